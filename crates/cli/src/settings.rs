@@ -223,7 +223,8 @@ impl Settings {
         let properties = global.security.command_config.as_ref().or(profile.command_config.as_ref());
         let properties = properties.map(|path| {
             let bytes = std::fs::read(path).with_context(|| unreadable(path.display()))?;
-            Ok::<_, anyhow::Error>((path.clone(), properties::decode(&bytes)))
+            let text = ottla_protocol::text::decode(&bytes).with_context(|| unreadable(path.display()))?;
+            Ok::<_, anyhow::Error>((path.clone(), text))
         });
         let properties = properties.transpose()?;
         let mechanism = properties.as_ref().and_then(|(_, text)| mechanism_in(text));

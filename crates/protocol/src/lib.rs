@@ -9,6 +9,7 @@ pub mod records;
 pub mod sasl;
 pub mod schema;
 pub mod settings;
+pub mod text;
 pub mod wire;
 
 /// Ends an error message if the request has had no effect, although its error code leaves that open, as REQUEST_TIMED_OUT does.

@@ -95,9 +95,8 @@ impl StaticSettings {
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let bytes = std::fs::read(path)
-            .map_err(|error| ConfigError::Unreadable { path: PathBuf::from(path), error })?;
-        let text = properties::decode(&bytes);
+        let text =
+            read_text(path).map_err(|error| ConfigError::Unreadable { path: PathBuf::from(path), error })?;
         let shared: Arc<Path> = Arc::from(path);
         let entries = properties::parse(&text).map_err(|error| ConfigError::Syntax {
             path: PathBuf::from(path),
@@ -124,6 +123,11 @@ impl StaticSettings {
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Setting)> {
         self.by_key.iter().map(|(key, setting)| (key.as_str(), setting))
     }
+}
+
+/// Reads a text file in whatever encoding it was saved.
+pub(super) fn read_text(path: &Path) -> std::io::Result<String> {
+    ottla_protocol::text::decode(&std::fs::read(path)?).map_err(std::io::Error::other)
 }
 
 /// The part of an invalid override that is a key. What follows may be a password, if `=` was forgotten or a script's variable is empty.

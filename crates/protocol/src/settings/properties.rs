@@ -22,15 +22,6 @@ pub struct SyntaxError {
     pub reason: String,
 }
 
-/// Decodes a file: as UTF-8 if it is valid, otherwise as Latin-1, like Java.
-pub fn decode(bytes: &[u8]) -> String {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
-    }
-}
-
 /// Parses all settings, in the order of the file. A key may occur more than once.
 ///
 /// # Errors
@@ -201,13 +192,6 @@ mod tests {
         assert!(error("a=\\ud800").reason.contains("surrogate"));
         assert_eq!(error("a=1\n=2").line, 2);
         assert!(error("=2").reason.contains("without a key"));
-    }
-
-    #[test]
-    fn bytes_are_utf_8_or_latin_1() {
-        assert_eq!(decode("a=ä".as_bytes()), "a=ä");
-        assert_eq!(decode(b"a=\xe4"), "a=ä");
-        assert_eq!(decode(b"\xef\xbb\xbfa=1"), "a=1");
     }
 
     proptest::proptest! {

@@ -1,0 +1,141 @@
+//! Text from people: files in whatever encoding an editor or a shell has saved them, and names that others have chosen.
+
+use std::borrow::Cow;
+
+/// How a file encodes its text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// UTF-8, or another encoding in which ASCII stands for itself.
+    Bytes,
+    /// UTF-16 with the low byte first, as PowerShell's `>` and Notepad's "Unicode" write it.
+    Utf16Le,
+    /// UTF-16 with the high byte first.
+    Utf16Be,
+}
+
+impl Encoding {
+    /// The encoding that a byte order mark at the start of `bytes` names, and the length of that mark.
+    pub fn of_mark(bytes: &[u8]) -> Option<(Encoding, usize)> {
+        match bytes {
+            [0xef, 0xbb, 0xbf, ..] => Some((Encoding::Bytes, 3)),
+            [0xff, 0xfe, ..] => Some((Encoding::Utf16Le, 2)),
+            [0xfe, 0xff, ..] => Some((Encoding::Utf16Be, 2)),
+            _ => None,
+        }
+    }
+
+    /// The encoding of a file that is known to be text. Without a mark, UTF-16 shows by the zero byte in its first character.
+    fn of_text(bytes: &[u8]) -> (Encoding, usize) {
+        Encoding::of_mark(bytes).unwrap_or(match bytes {
+            [1..=0xff, 0, ..] => (Encoding::Utf16Le, 0),
+            [0, 1..=0xff, ..] => (Encoding::Utf16Be, 0),
+            _ => (Encoding::Bytes, 0),
+        })
+    }
+}
+
+/// Why a file is not text. It never quotes the file, which may contain passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotText {
+    /// An odd number of bytes, or half of a surrogate pair.
+    #[error("it begins as UTF-16, but does not continue so; save it as UTF-8")]
+    BrokenUtf16,
+    /// A zero character.
+    #[error(
+        "line {line} has zero bytes, as when PowerShell's >> has appended UTF-16 to another encoding; save the file as UTF-8"
+    )]
+    ZeroBytes {
+        /// From 1.
+        line: usize,
+    },
+    /// Lines of ASCII, read as UTF-16.
+    #[error("it begins as UTF-16, but line {line} was appended in another encoding; save the file as UTF-8")]
+    MixedUtf16 {
+        /// From 1.
+        line: usize,
+    },
+}
+
+/// Decodes a text file: UTF-8 or UTF-16, with or without a byte order mark, and otherwise Latin-1, like Java. Line ends are kept.
+///
+/// # Errors
+/// A file that mixes encodings, of which a part would be misread, or that is not text.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    let (encoding, mark) = Encoding::of_text(bytes);
+    let bytes = &bytes[mark..];
+    let text = match encoding {
+        Encoding::Utf16Le => decode_utf16(bytes, u16::from_le_bytes)?,
+        Encoding::Utf16Be => decode_utf16(bytes, u16::from_be_bytes)?,
+        Encoding::Bytes => match std::str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
+        },
+    };
+    match text.split('\n').position(|line| line.contains('\0')) {
+        Some(index) => Err(NotText::ZeroBytes { line: index + 1 }),
+        // Files that were joined with `cat` have a mark at the start of each part.
+        None => Ok(text.replace("\n\u{feff}", "\n")),
+    }
+}
+
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(NotText::BrokenUtf16) };
+    let units: Vec<u16> = pairs.iter().map(|&pair| unit(pair)).collect();
+    // Appended ASCII has no line feed of UTF-16, so it is the last line. It reads as Chinese, and its settings would be lost.
+    let lines = units.split(|&unit| unit == u16::from(b'\n'));
+    let last = &bytes[bytes.len() - 2 * lines.clone().next_back().map_or(0, <[u16]>::len)..];
+    let is_ascii = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    if last.iter().all(is_ascii) && last.contains(&b'=') {
+        return Err(NotText::MixedUtf16 { line: lines.count() });
+    }
+    String::from_utf16(&units).map_err(|_| NotText::BrokenUtf16)
+}
+
+/// Whether a terminal or an editor acts on this character instead of showing it: control characters, separators of lines, and
+/// those that reverse the direction of the text behind them.
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// `text` as one line for a terminal, a log or a label, with a blank for each [unprintable](is_unprintable) character.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    if text.contains(is_unprintable) { text.replace(is_unprintable, " ").into() } else { text.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn every_encoding_gives_the_same_text() {
+        let text = "a=ä€😀\r\nb=密码\n";
+        for mark in ["", "\u{feff}"] {
+            let saved = format!("{mark}{text}");
+            assert_eq!(decode(saved.as_bytes()).unwrap(), text);
+            assert_eq!(decode(&utf16(&saved, u16::to_le_bytes)).unwrap(), text);
+            assert_eq!(decode(&utf16(&saved, u16::to_be_bytes)).unwrap(), text);
+        }
+        assert_eq!(decode(b"a=\xe4").unwrap(), "a=ä");
+        assert_eq!(decode(b"").unwrap(), "");
+        assert_eq!(decode("\u{feff}a=1\n\u{feff}b=2\n".as_bytes()).unwrap(), "a=1\nb=2\n");
+    }
+
+    #[test]
+    fn mixed_encodings_are_refused() {
+        let wide = utf16("\u{feff}a=1\r\n", u16::to_le_bytes);
+        assert_eq!(decode(&[b"b=2\n", &wide[2..]].concat()), Err(NotText::ZeroBytes { line: 2 }));
+        assert_eq!(decode(&[&wide[..], b"b=2\n"].concat()), Err(NotText::MixedUtf16 { line: 2 }));
+        assert_eq!(decode(&[&wide[..], b"b=22\n"].concat()), Err(NotText::BrokenUtf16));
+        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(NotText::ZeroBytes { line: 1 }), "UTF-32");
+    }
+
+    #[test]
+    fn what_a_terminal_would_act_on_becomes_a_blank() {
+        assert_eq!(printable("a\x1b[2J\r\n\u{9b}b\u{202e}c"), "a [2J   b c");
+        assert_eq!(printable("Grüße 😀"), "Grüße 😀");
+    }
+}
