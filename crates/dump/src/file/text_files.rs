@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use ottla_protocol::settings::properties::{Entry, decode, parse};
+use ottla_protocol::settings::properties::{Entry, parse};
+use ottla_protocol::text::decode;
 
 use super::read_small;
 use crate::mask::is_secret_setting;
@@ -100,12 +101,15 @@ pub(super) fn properties(path: &Path, show_secrets: bool, printer: &mut Printer)
     let bytes = read_small(path, printer)?;
     for span in settings(&bytes) {
         let part = &bytes[span.clone()];
-        let entries = match parse(&decode(part)) {
+        let entries = match decode(part)
+            .map_err(|error| error.to_string())
+            .and_then(|text| parse(&text).map_err(|error| error.reason))
+        {
             Ok(entries) => entries,
-            Err(error) => {
+            Err(reason) => {
                 // The line may contain a password.
                 let rest: &[u8] = if show_secrets { part } else { &[] };
-                printer.failure(span.start, &error.reason, rest)?;
+                printer.failure(span.start, &reason, rest)?;
                 return Ok(false);
             }
         };
