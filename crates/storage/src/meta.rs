@@ -191,8 +191,10 @@ fn read<T>(
         Ok(Some(contents)) => contents,
         Err(source) => return Err(MetaError::Io { path, source }),
     };
-    let text = std::str::from_utf8(&contents).map_err(|_| "not text".to_owned());
-    match text.and_then(decode) {
+    // Operators edit `meta.properties`. Zeros are left to `decode`: a crash may have caused them.
+    let text = ottla_protocol::text::decode(&contents).or_else(|_| String::from_utf8(contents));
+    let text = text.map_err(|_| "not text".to_owned());
+    match text.and_then(|text| decode(&text)) {
         Ok(value) => Ok(Some(value)),
         Err(why) => Err(MetaError::Unreadable { path, why }),
     }
@@ -233,6 +235,16 @@ mod tests {
         ];
         for (text, why) in cases {
             assert_eq!(MetaProperties::decode(&text), Err(why.to_owned()), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn meta_properties_may_have_been_saved_on_windows() {
+        let (files, dir) = (FaultyFiles::new(), Path::new("/"));
+        let text = format!("\u{feff}{FROM_KAFKA}\n").replace('\n', "\r\n");
+        for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
+            checkpoint::write_atomically(&files, &dir.join(META_PROPERTIES_FILE), &bytes).unwrap();
+            assert_eq!(MetaProperties::read(&files, dir).unwrap(), MetaProperties::decode(FROM_KAFKA).ok());
         }
     }
 
