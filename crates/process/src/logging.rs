@@ -76,7 +76,8 @@ impl<'writer> FormatFields<'writer> for SingleLineFields {
 fn filter(directives: &str) -> (Targets, Option<String>) {
     let quiet = [(CONSENSUS, LevelFilter::ERROR), (CONSENSUS_REQUESTS, LevelFilter::OFF)];
     let usual = Targets::new().with_default(LevelFilter::INFO).with_targets(quiet);
-    if directives.trim().is_empty() {
+    let directives = directives.trim().trim_matches(['"', '\'']);
+    if directives.is_empty() {
         return (usual, None);
     }
     let mut filter = match directives.parse::<Targets>() {
@@ -171,6 +172,9 @@ mod tests {
             assert!(filter(quiet).0.would_enable("audit", &Level::INFO), "{quiet}");
         }
         assert!(!filter("info,audit=off").0.would_enable("audit", &Level::INFO));
+        for typed in ["debug\r", "\"debug\"", "ottla_storage=debug\r"] {
+            assert!(filter(typed).0.would_enable("ottla_storage", &Level::DEBUG), "{typed}");
+        }
         let (usual, wrong) = filter("x=nonsense");
         assert!(wrong.is_some() && usual.would_enable("x", &Level::INFO));
     }
