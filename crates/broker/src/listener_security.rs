@@ -12,7 +12,7 @@ use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::settings::{of_controllers, server_tls};
 use ottla_process::audit::principal_called;
 use ottla_process::config::reader::scoped;
-use ottla_process::config::{ListenerTls, Listeners, SaslListener, listeners, sasl, tls};
+use ottla_process::config::{ListenerTls, Listeners, SaslListener, listeners, providers, sasl, tls};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -272,6 +272,12 @@ impl ListenerSecurity {
             );
             return Err((ErrorCode::InvalidConfig, text));
         };
+        if config.value.as_deref().is_some_and(providers::has_placeholder) {
+            let text = format!(
+                "{name} has a placeholder, but config.providers only applies to the settings with which a broker starts: send the value itself"
+            );
+            return Err((ErrorCode::InvalidConfig, text));
+        }
         let Some(value) = config.value.as_deref().filter(|_| key.sensitive) else { return Ok(()) };
         self.check_login(name, value, acls).map_err(|why| (ErrorCode::InvalidConfig, why))?;
         let sealed = self.secrets.seal(name, value);
@@ -312,6 +318,13 @@ impl ListenerSecurity {
                 true => self.secrets.open(name, value).map_err(|error| format!("{name}: {error}"))?,
                 false => value.clone(),
             };
+            // Earlier versions have accepted such values.
+            if providers::has_placeholder(&value) {
+                tracing::warn!(
+                    key = name,
+                    "a placeholder that was set at run time is taken literally; set the value itself"
+                );
+            }
             match is_among_brokers && key.name == JAAS {
                 true => users = Some(value),
                 false => settings.set(name, &value, Source::RunTime),

@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Builder, Compression};
+use ottla_transport::client::Client;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -219,6 +222,73 @@ fn odd_settings_warn_and_json_is_json() {
     assert!(log.lines().all(|line| line.starts_with('{') && line.ends_with('}')), "{log}");
     assert!(log.contains("did you mean num.partitions?"), "{log}");
     assert!(log.contains("this setting protects nothing"), "{log}");
+}
+
+#[tokio::test]
+async fn the_authorizer_has_its_effect_however_the_file_was_saved() {
+    let text = "\u{feff}authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\r\nsuper.users=User:root\r\n\r\n";
+    let wide =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    let denied = ErrorCode::TopicAuthorizationFailed;
+    for (saved, expected) in [
+        (text.as_bytes().to_vec(), denied),
+        (wide(text, u16::to_le_bytes), denied),
+        (wide(text, u16::to_be_bytes), denied),
+        (wide(&text[3..], u16::to_le_bytes), denied),
+        (wide(&text.replace("root", "ANONYMOUS"), u16::to_le_bytes), ErrorCode::None),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("server.properties"), saved).unwrap();
+        // No other test takes ports of this address.
+        let address = TcpListener::bind("127.0.0.16:0").unwrap().local_addr().unwrap();
+        let listener = format!("listeners=PLAINTEXT://{address}");
+        let _running =
+            BrokerProcess::start(directory.path(), &["server.properties", "--override", &listener]);
+        let client = Client::connect(address).await.unwrap();
+        let topic = CreatableTopic {
+            name: "t".into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        let response: CreateTopicsResponse = client.call(&request, 7).await.unwrap();
+        assert_eq!(response.topics[0].error_code, expected.code());
+    }
+}
+
+#[test]
+fn a_misspelled_protection_and_a_placeholder_without_a_value_stop_the_start() {
+    for (setting, expected) in [
+        ("authorizer.classname=A", "would protect nothing; did you mean authorizer.class.name?"),
+        ("ssl.key.password=${env:KEY}", "ssl.key.password=[hidden] (--override): it has a placeholder"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        // An address that is none ends a process that gets further.
+        let refused = output(directory.path(), &["--override", setting, "--override", "listeners=none"]);
+        assert!(stderr(&refused).contains(expected), "{}", stderr(&refused));
+        assert_eq!((refused.status.code(), directory.path().read_dir().unwrap().count()), (Some(1), 0));
+    }
+}
+
+#[test]
+fn subcommands_resolve_placeholders_as_the_broker_does() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
+                log.dirs='${f:site:data}' # from the site\nottla.http.listener=${f:site:http}";
+    std::fs::write(directory.path().join("server.properties"), file).unwrap();
+    let site = |http: &str| {
+        std::fs::write(directory.path().join("site"), format!("data=kept\nhttp={http}")).unwrap()
+    };
+    let run = |subcommand| output(directory.path(), &[subcommand, "--config", "server.properties"]);
+    site("127.0.0.1:0");
+    let running = BrokerProcess::start(directory.path(), &["server.properties"]);
+    site(&running.http);
+    assert_eq!(stderr(&run("health")), "ready\n");
+    running.signal("TERM");
+    assert_eq!(running.wait().0, Some(0));
+    assert!(directory.path().join("kept/meta.properties").exists());
+    assert_eq!(run("check").status.code(), Some(0), "{}", stderr(&run("check")));
 }
 
 #[test]

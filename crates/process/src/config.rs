@@ -4,17 +4,23 @@
 pub mod authorizer;
 pub mod env;
 pub mod error;
+pub mod host_name;
 pub mod listeners;
 pub mod nodes;
 pub mod notices;
+pub mod providers;
 pub mod quorum;
 pub mod reader;
 pub mod sasl;
 pub mod sources;
+mod spelling;
 pub mod tls;
+mod typed;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_sources;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

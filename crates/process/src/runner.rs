@@ -77,13 +77,16 @@ pub fn gather(sources: &ConfigArgs) -> anyhow::Result<StaticSettings> {
 /// The configuration that `read` derives from these settings.
 ///
 /// # Errors
-/// Those of [`gather`] and `read`, with the unknown keys.
+/// Those of [`gather`] and `read`, with the unknown keys; or a misspelled protection.
 pub fn configuration<T>(
     sources: &ConfigArgs,
     read: impl FnOnce(StaticSettings) -> Result<T, ConfigError>,
 ) -> anyhow::Result<T> {
     let settings = gather(sources)?;
     let notices = notices::of(&settings);
+    if let Some(refusal) = notices::refusal(&notices) {
+        anyhow::bail!(refusal);
+    }
     read(settings).map_err(|error| anyhow::anyhow!(notices::explained(&error, &notices)))
 }
 

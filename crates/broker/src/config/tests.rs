@@ -176,7 +176,7 @@ fn a_coordinator_on_all_interfaces_is_known_by_its_place_in_the_quorum() {
 }
 
 fn own_host() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
+    ottla_process::config::host_name::own(true)
 }
 
 #[test]
@@ -208,11 +208,14 @@ fn a_listener_is_of_a_role_that_the_node_has() {
 
 #[test]
 fn an_advertised_host_is_one_that_clients_can_reach() {
-    let here = own_host();
+    let here = ottla_process::config::host_name::own(false);
     let own = config(&["listeners=PLAINTEXT://:9092"]);
     assert_eq!(own.listeners[0].address().unwrap().to_string(), "[::]:9092", "IPv4 and IPv6");
     assert_eq!(own.listeners[0].host, "");
     assert_eq!(own.advertised("PLAINTEXT").unwrap().host, here);
+    let joining =
+        ["listeners=PLAINTEXT://:9092", "process.roles=broker", "controller.quorum.voters=7@db7:9093"];
+    assert_eq!(config(&joining).advertised("PLAINTEXT").unwrap().host, own_host());
     for host in ["0.0.0.0", "[::]"] {
         let text = error(&[&format!("listeners=PLAINTEXT://{host}:9092")]);
         assert!(
@@ -223,6 +226,18 @@ fn an_advertised_host_is_one_that_clients_can_reach() {
     assert!(error(&["advertised.listeners=PLAINTEXT://0.0.0.0:9092"]).starts_with("advertised.listeners="));
     assert!(error(&["advertised.listeners=X://a:1"]).contains("there is no listener X"));
     assert_eq!(config(&["advertised.listeners="]).advertised_listeners.len(), 1);
+}
+
+#[test]
+fn the_wildcard_of_ipv4_accepts_ipv6_unless_another_listener_does() {
+    let config = config(&[
+        "listeners=PLAINTEXT://0.0.0.0:7001,V4://0.0.0.0:7002,V6://[::1]:7002,CONTROLLER://0.0.0.0:7003",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,V4:PLAINTEXT,V6:PLAINTEXT",
+        "advertised.listeners=PLAINTEXT://db7:7001",
+    ]);
+    let listeners = config.listeners.iter().chain(&config.controller_listeners);
+    let addresses: Vec<_> = listeners.map(|listener| listener.address().unwrap().to_string()).collect();
+    assert_eq!(addresses, ["[::]:7001", "0.0.0.0:7002", "[::1]:7002", "[::]:7003"]);
 }
 
 #[test]

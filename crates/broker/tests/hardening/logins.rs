@@ -7,6 +7,12 @@ use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialDeletion,
     ScramCredentialUpsertion,
 };
+use ottla_protocol::generated::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
+use ottla_protocol::generated::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -95,6 +101,48 @@ async fn users_are_let_in_and_nobody_else() {
     let other = SaslMechanism::Scram(ScramMechanism::Sha512);
     let offered = "the broker does not offer SCRAM-SHA-512, but PLAIN, SCRAM-SHA-256";
     assert_eq!(log_in(&broker, other, "alice", "another").await, offered);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_gives_passwords_to_the_settings_of_the_start_alone() {
+    let mounted = tempfile::tempdir().unwrap();
+    std::fs::write(mounted.path().join("bob"), "from-the-mount\n").unwrap();
+    let placeholder = format!("${{k8s:{}:bob}}", mounted.path().display());
+    let key = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
+    let users = |name| format!("PlainLoginModule required user_{name}=\"{placeholder}\";");
+    let broker = started(&[
+        "connection.failed.authentication.delay.ms=0",
+        "config.providers=k8s",
+        "config.providers.k8s.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+        &format!("{key}={}", users("bob")),
+    ])
+    .await;
+
+    let configs =
+        vec![AlterableConfig { name: key.into(), value: Some(users("eve").into()), ..Default::default() }];
+    let resource =
+        AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs, ..Default::default() };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let altered: IncrementalAlterConfigsResponse = broker.client.call(&request, 1).await.unwrap();
+    let why = altered.responses[0].error_message.as_deref().unwrap_or_default();
+    assert!(why.starts_with(&format!("{key} has a placeholder")), "{why}");
+    assert_eq!(altered.responses[0].error_code, code(ErrorCode::InvalidConfig));
+
+    assert_eq!(log_in(&broker, PLAIN, "bob", "from-the-mount").await, "let in, 1 broker");
+    for (user, password) in [("bob", &*placeholder), ("eve", &placeholder), ("eve", "from-the-mount")] {
+        assert_eq!(
+            log_in(&broker, PLAIN, user, password).await,
+            "Authentication failed: invalid credentials"
+        );
+    }
+    let resource =
+        DescribeConfigsResource { resource_type: 4, resource_name: "1".into(), ..Default::default() };
+    let request =
+        DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
+    let described: DescribeConfigsResponse = broker.client.call(&request, 4).await.unwrap();
+    let described = format!("{described:?}");
+    assert!(described.contains(key) && !described.contains("from-the-mount"));
     broker.stop().await;
 }
 

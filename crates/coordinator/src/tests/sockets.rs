@@ -120,7 +120,8 @@ impl TestNode {
     fn configured(&self) -> Listeners {
         let VoterEndpoint { name, host, port } = self.endpoint();
         let told = AdvertisedListener { name: name.clone(), host: host.clone(), port };
-        let listener = Configured { name, host, port, protocol: SecurityProtocol::Plaintext };
+        let listener =
+            Configured { name, host, port, protocol: SecurityProtocol::Plaintext, shares_port: false };
         Listeners { controllers: vec![listener], advertised_controllers: vec![told], ..Listeners::default() }
     }
 

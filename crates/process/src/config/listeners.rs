@@ -65,15 +65,19 @@ pub struct Listener {
     pub port: u16,
     /// From `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
+    /// Whether another listener has the same port, for the other version of IP (KIP-797).
+    pub shares_port: bool,
 }
 
 impl Listener {
-    /// The address to listen on; `[::]` for all interfaces, which includes IPv4.
+    /// The address to listen on; `[::]` for all interfaces, which includes IPv4. As in Java, `0.0.0.0` means the same, unless another
+    /// listener has the port for IPv6.
     ///
     /// # Errors
     /// The host cannot be resolved.
     pub fn address(&self) -> io::Result<SocketAddr> {
-        let host = if self.host.is_empty() { "::" } else { &self.host };
+        let is_both = self.host.is_empty() || self.host == "0.0.0.0" && !self.shares_port;
+        let host = if is_both { "::" } else { &self.host };
         let addresses = (host, self.port).to_socket_addrs()?;
         preferred_address(addresses).ok_or_else(|| io::Error::other("it has no address"))
     }
@@ -277,14 +281,15 @@ fn served(r: &Reader<'_>, roles: Roles, controllers: &[String]) -> Result<Listen
     check_roles(r, roles, &all, controllers)?;
     let protocols = protocols(r)?;
     let mut read = Listeners::default();
-    for Endpoint { name, host, port } in all {
+    for Endpoint { name, host, port } in all.iter().cloned() {
         let is_for_clients = !controllers.contains(&name);
         let protocol = match is_for_clients {
             true => protocol(r, &protocols, &name)?,
             false => of_controller(&protocols, &name),
         };
         let listeners = if is_for_clients { &mut read.clients } else { &mut read.controllers };
-        listeners.push(Listener { name, host, port, protocol });
+        let shares_port = port != 0 && all.iter().any(|other| other.port == port && other.name != name);
+        listeners.push(Listener { name, host, port, protocol, shares_port });
     }
     read.to_controllers = controllers.first().map(|name| (name.clone(), of_controller(&protocols, name)));
     Ok(read)
@@ -400,7 +405,11 @@ fn advertised(
                 format!("set {ADVERTISED} to an address they can reach, for example {name}://my.host:{port}");
             return Err(r.bad(key, reason, advice));
         }
-        let host = if host.is_empty() { own_host_name(r, key)? } else { host };
+        let host = if host.is_empty() {
+            own_host_name(r, key, super::quorum::names_other_machines(r))?
+        } else {
+            host
+        };
         advertised.push(AdvertisedListener { name, host, port });
     }
     Ok(advertised)
@@ -423,13 +432,13 @@ pub fn is_local_host(host: &str) -> bool {
 fn own_host(r: &Reader<'_>, key: &str, told: &Listeners) -> Result<String, ConfigError> {
     match told.told_to_brokers().filter(|told| !is_local_host(&told.host)) {
         Some(told) => Ok(told.host.clone()),
-        None => own_host_name(r, key),
+        None => own_host_name(r, key, true),
     }
 }
 
 /// The machine's own name, for an advertised listener without a host.
-fn own_host_name(r: &Reader<'_>, key: &str) -> Result<String, ConfigError> {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+fn own_host_name(r: &Reader<'_>, key: &str, for_other_machines: bool) -> Result<String, ConfigError> {
+    let name = super::host_name::own(for_other_machines);
     if name.is_empty() {
         return Err(r.bad(
             key,

@@ -1,11 +1,16 @@
 //! Notices for operators about a configuration: unknown keys, keys without effect, and missing protection. They are collected first, and
 //! logged when logging has started. If a configuration is refused, the unknown keys follow the error.
 
-use ottla_cluster::config::{Key, Status, broker_keys, topic_key};
+use std::ffi::OsString;
+
+use ottla_cluster::config::{Status, listener_key};
+use ottla_protocol::text::printable;
 
 use super::error::ConfigError;
+use super::providers::{ALLOWED_PATHS, ALLOWLIST, PROVIDERS};
 use super::reader::registered;
-use super::sources::StaticSettings;
+use super::sources::{Source, StaticSettings};
+use super::spelling::{self, Names};
 
 /// A notice, which takes one line in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,8 +21,51 @@ pub enum Notice {
         key: String,
         /// Where it was given.
         origin: String,
-        /// A known key that resembles it.
-        meant: Option<&'static str>,
+        /// A known key that resembles it, or the variable for that key.
+        meant: Option<String>,
+    },
+    /// A misspelled key whose protection would be missing. No process starts with it.
+    MisspelledProtection {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// The right key or variable.
+        meant: String,
+    },
+    /// A key for a listener or provider that no other setting names.
+    Unattached {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// The key that would have to name it.
+        list: &'static str,
+    },
+    /// A value without its quotes or its remark, or with the home directory for `~`.
+    Understood {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+    },
+    /// A value with something that is probably not meant literally.
+    Literal {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// What that is.
+        what: &'static str,
+    },
+    /// A value that is taken literally, because there is data under this name.
+    LiteralPath {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// The directory or file.
+        path: String,
     },
     /// A key that promises protection which is not served.
     Unprotected {
@@ -34,17 +82,56 @@ pub enum Notice {
 }
 
 impl Notice {
+    /// The key, if it is about one.
+    pub(super) fn key(&self) -> Option<&str> {
+        match self {
+            Notice::Unknown { key, .. }
+            | Notice::MisspelledProtection { key, .. }
+            | Notice::Unattached { key, .. }
+            | Notice::Understood { key, .. }
+            | Notice::Literal { key, .. }
+            | Notice::LiteralPath { key, .. }
+            | Notice::Unprotected { key, .. } => Some(key),
+            Notice::NotUsed { .. } => None,
+        }
+    }
+
     /// Logs the notice.
     pub fn log(&self) {
         match self {
-            Notice::Unknown { key, origin, meant: Some(meant) } => {
+            Notice::Unknown { key, origin, meant: Some(meant) }
+            | Notice::MisspelledProtection { key, origin, meant } => {
                 tracing::warn!(key, origin, "unknown setting is ignored; did you mean {meant}?");
             }
             Notice::Unknown { key, origin, meant: None } => {
                 tracing::warn!(key, origin, "unknown setting is ignored");
             }
+            Notice::Unattached { key, origin, list } => {
+                tracing::warn!(
+                    key,
+                    origin,
+                    "this setting is ignored: it is for a name that is not in {list}"
+                );
+            }
+            Notice::Understood { key, origin } => {
+                tracing::info!(
+                    key,
+                    origin,
+                    "quotes and a # remark are left out of this value, and ~ in a path is the home directory"
+                );
+            }
+            Notice::Literal { key, origin, what } => {
+                tracing::warn!(key, origin, "{what} is taken literally, as part of this value");
+            }
+            Notice::LiteralPath { key, origin, path } => tracing::warn!(
+                key,
+                origin,
+                path,
+                "this value is taken literally, with its quotes, remark, ~ or placeholder, because there is data under that name; to change \
+                 that, stop the process and move the data"
+            ),
             Notice::Unprotected { key, origin } => {
-                tracing::warn!(key, origin, "this setting protects nothing: it is not supported yet");
+                tracing::warn!(key, origin, "this setting protects nothing: it is unknown or not supported");
             }
             Notice::NotUsed { keys } => {
                 let keys = keys.join(", ");
@@ -63,24 +150,48 @@ const PROTECTION: [&str; 6] = [
     "delegation.token.",
 ];
 
-/// All notices about these settings, unknown keys first.
+/// Keys without which a node runs, but lets in more than it should. Without the other keys of security it lets in less, or does not start.
+const RESTRICTIONS: [&str; 8] = [
+    "authorizer.class.name",
+    "connections.max.reauth.ms",
+    "listener.security.protocol.map",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    ALLOWED_PATHS,
+    ALLOWLIST,
+];
+
+/// All notices about these settings.
 pub fn of(settings: &StaticSettings) -> Vec<Notice> {
-    let mut notices = Vec::new();
+    let names = Names::of(settings);
+    let mut notices = settings.noted().to_vec();
     let mut unused = Vec::new();
     for (name, setting) in settings.iter() {
         let (key, origin) = (name.to_owned(), setting.source.to_string());
-        let known = registered(name);
-        let changes = known.is_none_or(|known| known.default != Some(setting.value.as_str()));
-        if PROTECTION.iter().any(|prefix| name.starts_with(prefix)) {
-            if changes && !known.is_some_and(Key::is_honoured) {
-                notices.push(Notice::Unprotected { key, origin });
+        let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix));
+        if names.contains(name) {
+            let changes = registered(name).filter(|known| known.default != Some(setting.value.as_str()));
+            match changes.map(|known| known.status) {
+                Some(Status::NotUsed(_)) if is_protection => {
+                    notices.push(Notice::Unprotected { key, origin })
+                }
+                Some(Status::NotUsed(_)) => unused.push(key),
+                Some(Status::Honoured(_) | Status::Fixed(_)) | None => {}
             }
-        } else if let Some(known) = known {
-            if changes && matches!(known.status, Status::NotUsed(_)) {
-                unused.push(key);
-            }
+        } else if matches!(&setting.source, Source::Environment(variable) if is_provided(settings, variable))
+        {
+            // The variable is there for its placeholder.
+        } else if let Some(meant) = names.meant(name) {
+            notices.push(misspelled(settings, key, &setting.value, &setting.source, &meant));
+        } else if listener_key(name).is_some() {
+            notices.push(Notice::Unattached { key, origin, list: "listeners" });
+        } else if name.starts_with(PROVIDERS) && name.ends_with(".class") {
+            notices.push(Notice::Unattached { key, origin, list: PROVIDERS });
+        } else if is_protection {
+            notices.push(Notice::Unprotected { key, origin });
         } else {
-            notices.push(Notice::Unknown { key, origin, meant: meant(name) });
+            notices.push(Notice::Unknown { key, origin, meant: None });
         }
     }
     if !unused.is_empty() {
@@ -89,14 +200,76 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
     notices
 }
 
+/// Notices about variables that would be settings with the right prefix: `OTTLA_LOG_DIRS`, `kafka_log_dirs`, `KAKFA_LOG_DIRS`.
+pub(super) fn of_unread_variables(
+    settings: &StaticSettings,
+    variables: &[(OsString, OsString)],
+) -> Vec<Notice> {
+    let names = Names::of(settings);
+    let notice = |(name, value): &(OsString, OsString)| {
+        let name = name
+            .to_str()
+            .filter(|name| !name.starts_with("KAFKA_") && !name.starts_with("OTTLA_DEFAULT_"))?;
+        let rest = spelling::after_similar_prefix(name).filter(|_| !is_provided(settings, name))?;
+        let meant = names.with_similar_letters(rest).or_else(|| names.with_similar_letters(name))?;
+        let source = Source::Environment(name.to_owned());
+        Some(misspelled(settings, name.to_owned(), value.to_string_lossy().trim(), &source, &meant))
+    };
+    variables.iter().filter_map(notice).collect()
+}
+
+/// Whether a placeholder names this variable.
+fn is_provided(settings: &StaticSettings, variable: &str) -> bool {
+    let end = format!(":{variable}}}");
+    settings
+        .iter()
+        .flat_map(|(_, setting)| &setting.provided)
+        .any(|(placeholder, _)| placeholder.ends_with(&end))
+}
+
+/// The notice about a `key` with this `value` that resembles `meant`.
+fn misspelled(settings: &StaticSettings, key: String, value: &str, source: &Source, meant: &str) -> Notice {
+    let default = registered(meant).and_then(|known| known.default);
+    let is_in_effect = settings.get(meant).is_some_and(|set| set.value == value);
+    let restricts =
+        RESTRICTIONS.iter().any(|it| meant.ends_with(it)) && !value.is_empty() && Some(value) != default;
+    let meant = match source {
+        Source::Environment(variable) => spelling::variable(meant, variable),
+        Source::File { .. } | Source::Override | Source::RunTime | Source::Default => meant.to_owned(),
+    };
+    let origin = source.to_string();
+    match restricts && !is_in_effect {
+        true => Notice::MisspelledProtection { key, origin, meant },
+        false => Notice::Unknown { key, origin, meant: Some(meant) },
+    }
+}
+
+/// Why no process may start with settings that have these notices. A warning would be overlooked, since everything seems to work.
+#[must_use]
+pub fn refusal(notices: &[Notice]) -> Option<String> {
+    notices.iter().find_map(|notice| match notice {
+        Notice::MisspelledProtection { key, origin, meant } => {
+            let text = format!(
+                "{key} ({origin}) is unknown and would protect nothing; did you mean {meant}? Correct it, or leave it out"
+            );
+            Some(printable(&text).into_owned())
+        }
+        _ => None,
+    })
+}
+
 /// The error in a configuration, and the unknown keys in it: one of them may be a misspelling of the key that is wrong or missing.
 #[must_use]
 pub fn explained(error: &ConfigError, notices: &[Notice]) -> String {
     let error = error.to_string();
     let unknown = notices.iter().filter_map(|notice| match notice {
-        Notice::Unknown { key, origin, meant } if !error.contains(key.as_str()) => {
-            let question = meant.map_or_else(String::new, |meant| format!("; did you mean {meant}?"));
-            Some(format!("{key} ({origin}{question})"))
+        Notice::Unknown { key, origin, meant: Some(meant) } => {
+            Some(format!("{key} ({origin}; did you mean {meant}?)"))
+        }
+        Notice::Unknown { key, origin, meant: None } | Notice::Unattached { key, origin, .. }
+            if !error.contains(key.as_str()) =>
+        {
+            Some(format!("{key} ({origin})"))
         }
         _ => None,
     });
@@ -105,32 +278,4 @@ pub fn explained(error: &ConfigError, notices: &[Notice]) -> String {
         true => error,
         false => format!("{error}; unknown settings are ignored: {}", unknown.join(", ")),
     }
-}
-
-/// The key that was probably meant by an unknown one: the broker's name of a topic key, or one that differs in a letter or two.
-fn meant(name: &str) -> Option<&'static str> {
-    if let Some(broker) = topic_key(name).and_then(|key| key.synonyms.first()) {
-        return Some(broker.name);
-    }
-    let close = |key: &&'static Key| Some((distance(name, key.name, 2)?, key.name));
-    broker_keys().iter().filter_map(close).min().map(|(_, name)| name)
-}
-
-/// How many letters have to be inserted, removed or changed to make `a` into `b`; `None` if more than `most`.
-fn distance(a: &str, b: &str, most: usize) -> Option<usize> {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
-    if a.len().abs_diff(b.len()) > most {
-        return None;
-    }
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let change = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    Some(row[b.len()]).filter(|&found| found <= most)
 }

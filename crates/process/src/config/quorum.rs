@@ -212,6 +212,13 @@ pub fn check_voter_count(count: usize) -> Result<(), (String, String)> {
     Ok(())
 }
 
+/// Whether a coordinator is named by another address than one that always means this machine.
+pub(super) fn names_other_machines(r: &Reader<'_>) -> bool {
+    let items = [r.list(VOTERS), r.list(BOOTSTRAP)].concat();
+    let mut addresses = items.iter().filter_map(|item| host_and_port(item.rsplit('@').next()?).ok());
+    addresses.any(|(host, _)| !super::is_local_host(&host))
+}
+
 fn host_and_port(text: &str) -> Result<(String, u16), String> {
     let text = text.trim();
     let (host, port) = text.rsplit_once(':').ok_or_else(|| format!("{text} has no port"))?;

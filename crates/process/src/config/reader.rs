@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_cluster::config::{ConfigMap, Key, Type, broker_key, listener_key};
 
 use super::error::{BadValue, ConfigError};
+use super::providers::has_placeholder;
 use super::sources::{Source, StaticSettings};
 
 /// Validated settings.
@@ -98,20 +99,22 @@ impl<'a> Reader<'a> {
 
     /// An error about the value of a key, whether it was set or is the default.
     pub fn bad(&self, name: &str, reason: impl Into<String>, advice: impl Into<String>) -> ConfigError {
-        let key = registered(name);
-        let sensitive = key.is_some_and(|key| key.sensitive);
-        let (value, origin) = match self.settings.get(name) {
-            Some(setting) => (setting.value.clone(), setting.source.clone()),
-            None => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), Source::Default),
-        };
-        ConfigError::BadValue(Box::new(BadValue {
-            key: name.to_owned(),
-            value: if sensitive { "[hidden]".to_owned() } else { value },
-            origin,
-            reason: reason.into(),
-            advice: advice.into(),
-        }))
+        bad(self.settings, name, reason.into(), advice.into())
     }
+}
+
+/// See [`Reader::bad`]. An unknown key with a placeholder counts as a secret.
+pub(super) fn bad(settings: &StaticSettings, name: &str, reason: String, advice: String) -> ConfigError {
+    let key = registered(name);
+    let (value, origin, reason, advice) = match settings.get(name) {
+        Some(set) => (set.shown(&set.value), set.source.clone(), set.shown(&reason), set.shown(&advice)),
+        None => {
+            (key.and_then(|key| key.default).unwrap_or_default().to_owned(), Source::Default, reason, advice)
+        }
+    };
+    let is_hidden = key.map_or_else(|| has_placeholder(&value), |key| key.sensitive);
+    let value = if is_hidden { "[hidden]".to_owned() } else { value };
+    ConfigError::BadValue(Box::new(BadValue { key: name.to_owned(), value, origin, reason, advice }))
 }
 
 /// The name of a key for one listener.

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use ottla_protocol::settings::properties;
 
-use super::env;
 use super::error::ConfigError;
+use super::notices::{self, Notice};
+use super::{env, providers, typed};
 
 /// Where a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,19 +52,40 @@ pub struct Setting {
     pub value: String,
     /// Where it was given.
     pub source: Source,
+    /// The placeholders that were in the value, each with the text that has replaced it.
+    pub provided: Vec<(String, String)>,
+}
+
+impl Setting {
+    /// The value or a part of it, for a message: what a provider has returned may be a secret, even in a key that is not meant for one.
+    pub(super) fn shown(&self, text: &str) -> String {
+        let provided = self.provided.iter().filter(|(_, value)| !value.trim().is_empty());
+        provided.fold(text.to_owned(), |text, (placeholder, value)| {
+            // A message may quote one item of a list. Very short ones would match its own words.
+            let items = value.split([',', ';']).map(str::trim).filter(|item| item.len() > 3);
+            let whole = Some(value.trim()).filter(|whole| whole.len() > 3 || text == *whole);
+            let mut hidden = text;
+            for part in whole.into_iter().chain(items) {
+                hidden = hidden.replace(part, "\0");
+            }
+            hidden.replace('\0', placeholder)
+        })
+    }
 }
 
 /// All given settings, by key, without defaults.
 #[derive(Clone, Debug, Default)]
 pub struct StaticSettings {
     by_key: BTreeMap<String, Setting>,
+    /// What was noticed while they were gathered.
+    noted: Vec<Notice>,
 }
 
 impl StaticSettings {
     /// Merges the sources.
     ///
     /// # Errors
-    /// An unreadable file, a file with a syntax error, an override that is not `key=value`.
+    /// An unreadable file, a file with a syntax error, an override that is not `key=value`, a placeholder without a value.
     pub fn gather(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -85,7 +107,21 @@ impl StaticSettings {
                 .ok_or_else(|| ConfigError::Override { text: without_value(text) })?;
             settings.set(key, value, Source::Override);
         }
+        settings.interpret(&variables)?;
         Ok(settings)
+    }
+
+    /// Turns the merged values into what they stand for.
+    fn interpret(&mut self, variables: &[(OsString, OsString)]) -> Result<(), ConfigError> {
+        let given = self.clone();
+        let home = variables.iter().find(|(name, _)| name == "HOME").and_then(|(_, home)| home.to_str());
+        let home = home.map(str::trim).filter(|home| !home.is_empty());
+        typed::understand(self, home, |_| true);
+        providers::resolve(self, variables)?;
+        typed::understand(self, home, |setting| !setting.provided.is_empty());
+        typed::keep_literal(self, &given);
+        self.noted.extend(notices::of_unread_variables(self, variables));
+        Ok(())
     }
 
     fn add_variables(&mut self, variables: impl Iterator<Item = (String, String, String)>) {
@@ -111,7 +147,30 @@ impl StaticSettings {
 
     /// Sets a key, replacing what was there.
     pub fn set(&mut self, key: &str, value: &str, source: Source) {
-        self.by_key.insert(key.trim().to_owned(), Setting { value: value.trim().to_owned(), source });
+        self.replace(
+            key.trim().to_owned(),
+            Setting { value: value.trim().to_owned(), source, provided: Vec::new() },
+        );
+    }
+
+    pub(super) fn replace(&mut self, key: String, setting: Setting) {
+        self.by_key.insert(key, setting);
+    }
+
+    /// Keeps a notice about a value, instead of an earlier one about the same.
+    pub(super) fn note(&mut self, notice: Notice) {
+        self.noted.retain(|earlier| earlier.key() != notice.key());
+        self.noted.push(notice);
+    }
+
+    pub(super) fn noted(&self) -> &[Notice] {
+        &self.noted
+    }
+
+    /// The items of a list that is set, without empty ones.
+    pub(super) fn items<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let list = self.get(key).map_or("", |setting| &setting.value);
+        list.split(',').map(str::trim).filter(|item| !item.is_empty())
     }
 
     /// The setting of exactly this key. The caller handles synonyms.

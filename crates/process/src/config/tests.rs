@@ -17,8 +17,11 @@ fn notices_of(file: &str) -> Vec<Notice> {
 
 #[test]
 fn odd_settings_are_noticed() {
-    let unknown =
-        |key: &str, meant| Notice::Unknown { key: key.to_owned(), origin: "--override".to_owned(), meant };
+    let unknown = |key: &str, meant: Option<&str>| Notice::Unknown {
+        key: key.to_owned(),
+        origin: "--override".to_owned(),
+        meant: meant.map(str::to_owned),
+    };
     assert_eq!(notices_of("num.partitons=3"), [unknown("num.partitons", Some("num.partitions"))]);
     assert_eq!(notices_of("retention.ms=3"), [unknown("retention.ms", Some("log.retention.ms"))]);
     assert_eq!(notices_of("zookeeper.connect=x"), [unknown("zookeeper.connect", None)]);
@@ -90,13 +93,15 @@ fn secrets_do_not_reach_an_error() {
 #[test]
 fn logins_are_noticed_only_where_they_do_nothing() {
     assert_eq!(
-        notices_of("sasl.enabled.mechanisms=PLAIN\nlistener.name.x.plain.sasl.jaas.config=M required;"),
+        notices_of(
+            "sasl.enabled.mechanisms=PLAIN\nlistener.name.sasl_ssl.plain.sasl.jaas.config=M required;"
+        ),
         []
     );
     let unprotected =
         |key: &str| Notice::Unprotected { key: key.to_owned(), origin: "--override".to_owned() };
-    assert_eq!(notices_of("listener.name.x.ssl.keystore.location=/x\nssl.keystore.type=PEM"), []);
-    let key = "listener.name.x.ssl.engine.factory.class";
+    assert_eq!(notices_of("listener.name.ssl.ssl.keystore.location=/x\nssl.keystore.type=PEM"), []);
+    let key = "listener.name.ssl.ssl.engine.factory.class";
     assert_eq!(notices_of(&format!("{key}=/x")), [unprotected(key)]);
 }
 

@@ -20,7 +20,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     ),
     Key::new("alter.config.policy.class.name", Class, NONE, ReadOnly, Any, JAVA),
     Key::new("background.threads", Int, Some("10"), ClusterWide, AtLeast(1), NO_THREADS),
-    Key::new("config.providers", List, Some(""), PerBroker, Any, JAVA),
+    Key::new("config.providers", List, Some(""), ReadOnly, Any, Honoured("Names of the providers that replace placeholders such as ${file:PATH:KEY} in settings at the start. Each needs config.providers.NAME.class, which is FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider in org.apache.kafka.common.config.provider.")),
     Key::new(
         "connections.max.idle.ms",
         Long,

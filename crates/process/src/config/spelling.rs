@@ -1,0 +1,142 @@
+//! Finds the key that was probably meant by a name without effect.
+
+use std::collections::BTreeSet;
+
+use ottla_cluster::config::{Key, broker_key, broker_keys, listener_key, topic_key};
+
+use super::providers;
+use super::reader::scoped;
+use super::sources::StaticSettings;
+
+const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "gssapi", "oauthbearer"];
+
+/// What variables have before a key, without separators. In a file or an argument it is a mistake.
+const PREFIXES: [&str; 6] = ["", "kafka", "kafkacfg", "cfg", "ottla", "ottladefault"];
+
+/// The names that have a meaning with the listeners and providers of some settings.
+pub(super) struct Names {
+    /// In lower case, including those that are only mapped to a protocol, or that only other nodes serve.
+    listeners: BTreeSet<String>,
+    of_providers: Vec<String>,
+}
+
+impl Names {
+    pub(super) fn of(settings: &StaticSettings) -> Names {
+        let keys = [
+            "listeners",
+            "advertised.listeners",
+            "listener.security.protocol.map",
+            "controller.listener.names",
+        ];
+        let value = |key| settings.get(key).map(|it| it.value.as_str()).or_else(|| broker_key(key)?.default);
+        let items = keys.into_iter().filter_map(value).flat_map(|list| list.split(','));
+        let listeners =
+            items.filter_map(|item| item.split(':').next()).map(|name| name.trim().to_lowercase());
+        let listeners = listeners.filter(|name| !name.is_empty()).collect();
+        Names { listeners, of_providers: providers::keys(settings) }
+    }
+
+    /// Whether this name is read, or is known to have no effect.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        let is_for = |key, listener: &String| for_listener(listener, key).any(|known| known == name);
+        broker_key(name).is_some()
+            || self.of_providers.iter().any(|known| known == name)
+            || listener_key(name).is_some_and(|key| self.listeners.iter().any(|it| is_for(key, it)))
+    }
+
+    /// The name that was probably meant by one that [is not known](Names::contains).
+    pub(super) fn meant(&self, name: &str) -> Option<String> {
+        if let Some(broker) = topic_key(name).and_then(|key| key.synonyms.first()) {
+            return Some(broker.name.to_owned());
+        }
+        match listener_key(name) {
+            Some(key) if !is_for_listeners(key) => Some(key.name.to_owned()),
+            Some(key) => self.with_known_listener(name, key),
+            None => self.with_similar_letters(name).or_else(|| self.with_same_words(name)),
+        }
+    }
+
+    /// The closest name that differs in case, in separators, in a prefix of variables, or in a letter or two.
+    pub(super) fn with_similar_letters(&self, name: &str) -> Option<String> {
+        let written = letters(name);
+        let forms: Vec<&str> = PREFIXES.iter().filter_map(|prefix| written.strip_prefix(prefix)).collect();
+        let distance = |known: &str| {
+            let known = letters(known);
+            let most = if known.len() < 10 { 1 } else { 2 };
+            let forms = forms.iter().filter(|form| form.len().abs_diff(known.len()) <= most);
+            forms.map(|form| strsim::osa_distance(form, &known)).min().filter(|&found| found <= most)
+        };
+        self.all(name).filter_map(|known| Some((distance(&known)?, known))).min().map(|(_, known)| known)
+    }
+
+    /// The only name that has these words in any order, and at most one more. A word too many, as in `zookeeper.ssl.cipher.suites`, usually
+    /// belongs to another program's key.
+    fn with_same_words(&self, name: &str) -> Option<String> {
+        let written: Vec<&str> = name.split('.').collect();
+        let mut similar = self.all(name).filter(|known| {
+            let mut known: Vec<&str> = known.split('.').collect();
+            let mut take = |word| known.iter().position(|it| it == word).map(|at| known.swap_remove(at));
+            written.len() > 1 && written.iter().all(|word| take(word).is_some()) && known.len() <= 1
+        });
+        similar.next().filter(|_| similar.next().is_none())
+    }
+
+    /// For a name that ends with the right key. Names of listeners resemble each other (INTERNAL and EXTERNAL, SSL and SASL, NET1 and
+    /// NET2), so that less may differ than in a key.
+    fn with_known_listener(&self, name: &str, key: &'static Key) -> Option<String> {
+        let (written, fixed) = (letters(name), letters(&format!("listener.name.{}", key.name)).len());
+        let digits = |text: &str| text.replace(|sign: char| !sign.is_ascii_digit(), "");
+        let similar =
+            self.listeners.iter().flat_map(|listener| for_listener(listener, key)).filter_map(|known| {
+                let most = usize::from(written.len() > fixed + 4 && digits(name) == digits(&known));
+                let distance = strsim::osa_distance(&written, &letters(&known));
+                (distance <= most).then_some((distance, known))
+            });
+        similar.min().map(|(_, known)| known)
+    }
+
+    /// All names, and those for the listener that `name` seems to be about.
+    fn all(&self, name: &str) -> impl Iterator<Item = String> {
+        let mut listeners = self.listeners.clone();
+        let named = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
+        listeners.extend(named.map(str::to_lowercase));
+        let names = move |key: &'static Key| {
+            let scoped: Vec<String> =
+                listeners.iter().flat_map(|listener| for_listener(listener, key)).collect();
+            scoped.into_iter().chain([key.name.to_owned()])
+        };
+        broker_keys().into_iter().flat_map(names).chain(self.of_providers.clone())
+    }
+}
+
+/// What follows the first word of a variable's name, if that word resembles KAFKA or OTTLA.
+pub(super) fn after_similar_prefix(variable: &str) -> Option<&str> {
+    let (first, rest) = variable.split_once(['_', '.', '-'])?;
+    ["kafka", "ottla"].iter().any(|prefix| strsim::osa_distance(&letters(first), prefix) <= 1).then_some(rest)
+}
+
+/// The variable that sets a key, with the prefix of the variable `like` if that is a right one.
+pub(super) fn variable(key: &str, like: &str) -> String {
+    let prefix = ["KAFKA_CFG_", "OTTLA_DEFAULT_"].into_iter().find(|prefix| like.starts_with(prefix));
+    let rest = key.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
+    format!("{}{rest}", prefix.unwrap_or("KAFKA_"))
+}
+
+/// Whether a key may have the prefix of a listener. For keys without effect it makes no difference.
+fn is_for_listeners(key: &Key) -> bool {
+    let has_family = ["ssl.", "sasl.", "connections.max.reauth."].iter().any(|it| key.name.starts_with(it));
+    key.scope.is_of_listeners() || has_family || !key.is_honoured()
+}
+
+/// The names with which a key is set for a listener, or for a mechanism on it.
+fn for_listener(listener: &str, key: &'static Key) -> impl Iterator<Item = String> {
+    let has_mechanism = key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms";
+    let mechanisms = MECHANISMS.iter().filter(move |_| has_mechanism);
+    let keys = mechanisms.map(|mechanism| format!("{mechanism}.{}", key.name)).chain([key.name.to_owned()]);
+    keys.filter(|_| is_for_listeners(key)).map(move |key| scoped(listener, &key))
+}
+
+/// The letters and digits of a name, in lower case.
+fn letters(name: &str) -> String {
+    name.chars().filter(|sign| sign.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
