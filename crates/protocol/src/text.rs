@@ -102,6 +102,22 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     if text.contains(is_unprintable) { text.replace(is_unprintable, " ").into() } else { text.into() }
 }
 
+/// `text` with `\uXXXX` for each [unprintable](is_unprintable) character, where nothing may be lost. A line of JSON keeps its meaning.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'));
+    if is_plain || !text.contains(is_unprintable) {
+        return text.into();
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_unprintable(character) {
+            true => escaped.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => escaped.push(character),
+        }
+    }
+    escaped.into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,6 +152,7 @@ mod tests {
     #[test]
     fn what_a_terminal_would_act_on_becomes_a_blank() {
         assert_eq!(printable("a\x1b[2J\r\n\u{9b}b\u{202e}c"), "a [2J   b c");
+        assert_eq!(escaped("ä\x7f\u{9b}\u{202e}\n"), r"ä\u007f\u009b\u202e\u000a");
         assert_eq!(printable("Grüße 😀"), "Grüße 😀");
     }
 }

@@ -2,3 +2,4 @@
 
 pub mod jaas;
 pub mod properties;
+pub mod typed;
