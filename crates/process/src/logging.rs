@@ -5,6 +5,7 @@ mod lines;
 
 use std::io::{IsTerminal, Write as _};
 
+use ottla_protocol::text::{escaped, printable};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
@@ -36,7 +37,7 @@ pub fn start(format: LogFormat) {
         LogFormat::Human => {
             lines.fmt_fields(SingleLineFields).with_ansi(std::io::stderr().is_terminal()).boxed()
         }
-        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Json => lines.with_writer(|| JsonLines).json().flatten_event(true).boxed(),
     };
     if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_err() {
         return;
@@ -60,15 +61,28 @@ pub fn flush() {
     lines::flush();
 }
 
-/// Formats fields without control characters: they may contain text from clients, whose line feeds could forge log lines. JSON does not
-/// need this.
+/// Formats fields without control characters: they may contain text from clients, whose line feeds could forge log lines.
 struct SingleLineFields;
 
 impl<'writer> FormatFields<'writer> for SingleLineFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> std::fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        writer.write_str(&text.replace(char::is_control, " "))
+        writer.write_str(&printable(&text))
+    }
+}
+
+/// Accepts lines of JSON, one per call, and escapes what JSON allows in a string although terminals act on it.
+struct JsonLines;
+
+impl std::io::Write for JsonLines {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        put(&format!("{}\n", escaped(String::from_utf8_lossy(line).trim_end())));
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
     }
 }
 
@@ -117,14 +131,26 @@ mod tests {
     fn a_text_with_line_feeds_forges_no_line() {
         if std::env::var_os(INSIDE).is_some() {
             start(LogFormat::Human);
-            let name = "eve\nINFO audit: a change was made\r\u{1b}[2K";
+            let name = "eve\nINFO audit: a change was made\r\u{1b}[2K\u{202e}";
             tracing::warn!(%name, "refused {name}");
             return;
         }
         let ended = inside("a_text_with_line_feeds_forges_no_line").output().unwrap();
         let log = String::from_utf8(ended.stderr).unwrap();
         assert!(log.contains("refused eve INFO audit: ") && log.contains("name=eve INFO audit: "), "{log:?}");
-        assert!(!log.trim_end().contains(char::is_control), "{log:?}");
+        assert!(!log.trim_end().contains(ottla_protocol::text::is_unprintable), "{log:?}");
+    }
+
+    #[test]
+    fn json_has_names_exactly_and_with_escapes() {
+        if std::env::var_os(INSIDE).is_some() {
+            start(LogFormat::Json);
+            tracing::warn!(name = "eve\n\u{7f}\u{9b}2K\u{202e}", "refused");
+            return super::flush();
+        }
+        let ended = inside("json_has_names_exactly_and_with_escapes").output().unwrap();
+        let log = String::from_utf8(ended.stderr).unwrap();
+        assert!(log.contains(r#""name":"eve\n\u007f\u009b2K\u202e""#) && log.ends_with("}\n"), "{log:?}");
     }
 
     #[test]

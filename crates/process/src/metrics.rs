@@ -9,6 +9,7 @@ use std::fmt::Error;
 
 pub use format::Format;
 pub use instruments::{Counter, LatencyHistogram};
+use ottla_protocol::text::escaped;
 use ottla_transport::tls;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
@@ -30,6 +31,13 @@ pub fn exposition(collector: Box<dyn Collector>) -> String {
         .and_then(|()| encode_eof(&mut text))
         .expect("writing to a String does not fail");
     text
+}
+
+/// The label for a name that a client has chosen. Blanks for its control characters would give two names one label, and Prometheus
+/// refuses a duplicate series. So they are escaped, and so is the backslash of what only looks like such an escape.
+#[must_use]
+pub fn label(name: &str) -> String {
+    escaped(&name.replace(r"\u00", r"\u005cu00").replace(r"\u20", r"\u005cu20")).into_owned()
 }
 
 /// `ottla_build_info`.

@@ -300,12 +300,10 @@ impl Shard {
         let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
         let Some(held_back) = open else { return };
         let held_back = (held_back > 0).then_some(held_back);
-        // A name with line feeds could forge lines.
-        let text = event.to_string().replace(char::is_control, " ");
         if is_done {
-            tracing::info!(held_back, "{text}");
+            tracing::info!(held_back, "{event}");
         } else {
-            tracing::warn!(held_back, "{text}");
+            tracing::warn!(held_back, "{event}");
         }
     }
 

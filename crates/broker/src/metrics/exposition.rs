@@ -5,7 +5,7 @@ use std::fmt::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ottla_process::metrics::{build, certificates, counter, gauge, histogram, log_dirs, signed};
+use ottla_process::metrics::{build, certificates, counter, gauge, histogram, label, log_dirs, signed};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_storage::directory::Strays;
 use prometheus_client::collector::Collector;
@@ -130,15 +130,15 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let help = "Members of groups that this broker coordinates";
     let mut family = e.encode_descriptor("group_members", help, None, MetricType::Gauge)?;
     for (group, members) in &now.members {
-        family.encode_family(&[("group", group.as_str())])?.encode_gauge(&signed(*members))?;
+        family.encode_family(&[("group", label(group))])?.encode_gauge(&signed(*members))?;
     }
     gauge(e, "group_offsets", "Committed offsets, one for each group and partition", now.offsets)?;
     let help = "The next offset that a group reads, as it has committed it";
     let mut family = e.encode_descriptor("group_committed_offset", help, None, MetricType::Gauge)?;
     for committed in &now.committed {
         let index = committed.index.to_string();
-        let labels =
-            [("group", committed.group.as_str()), ("topic", &committed.topic), ("partition", &index)];
+        let group = label(&committed.group);
+        let labels = [("group", group.as_str()), ("topic", &committed.topic), ("partition", &index)];
         family.encode_family(&labels)?.encode_gauge(&committed.offset)?;
     }
     counter(
@@ -331,5 +331,24 @@ mod tests {
         }
         assert_eq!(text.matches("# EOF").count(), 1);
         assert_eq!(lines_of(&text, "process_resident_memory_bytes").len(), 1, "{text}");
+    }
+
+    #[test]
+    fn groups_that_differ_in_control_characters_have_series_of_their_own() {
+        const GROUPS: [&str; 5] = ["a b", "a\u{1b}b", "a\rb", r"a\u001bb", r"a\user"];
+        let metrics = Arc::new(Metrics::new());
+        let committed =
+            |group: &str| CommittedView { group: group.into(), topic: "t".into(), index: 0, offset: 1 };
+        metrics.set_groups(move || GroupsView {
+            members: GROUPS.map(|group| (group.into(), 1)).into(),
+            committed: GROUPS.map(committed).into(),
+            ..GroupsView::default()
+        });
+        let text = text(&metrics);
+        for name in ["ottla_group_members{", "ottla_group_committed_offset{"] {
+            let lines = lines_of(&text, name);
+            let labels: Vec<_> = lines.iter().map(|line| line.split('"').nth(1).unwrap()).collect();
+            assert_eq!(labels, ["a b", r"a\\u001bb", r"a\\u000db", r"a\\u005cu001bb", r"a\\user"]);
+        }
     }
 }

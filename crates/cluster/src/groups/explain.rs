@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::text::printable;
 use ottla_protocol::wire::Str;
 
 use super::cleanup::{DeletedTopics, is_deleted};
@@ -159,7 +160,7 @@ fn shortened(text: &str) -> String {
     while !text.is_char_boundary(end) {
         end -= 1;
     }
-    text[..end].replace(char::is_control, " ")
+    printable(&text[..end]).into_owned()
 }
 
 /// The beginning of an id or a name.
