@@ -24,7 +24,7 @@ use crate::tls::Tls;
 
 const METADATA_VERSIONS: (i16, i16) = (1, 12);
 /// How long to wait for a broker to accept a connection, or to answer a request that never waits in the broker, before
-/// another one is tried.
+/// another one is tried. For requests this is only the first limit: see [`Client::call_impatiently`].
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Connection options of a [`Client`]; created by [`Client::options`].
@@ -59,7 +59,8 @@ impl ClientOptions {
         self
     }
 
-    /// Time limit for one request; 30 s by default.
+    /// Time limit for one request; 30 s by default. Where another broker could answer, the first attempt at a silent one
+    /// ends after 5 s, and each further one waits twice as long, up to this limit.
     pub fn request_max(mut self, limit: Duration) -> Self {
         self.connection.request_max = limit.min(TIMEOUT_MAX);
         self
@@ -141,6 +142,7 @@ impl ClientOptions {
             connections: Mutex::new(HashMap::new()),
             coordinators: Mutex::new(HashMap::new()),
             failures: Mutex::new(HashMap::new()),
+            patience: Mutex::new(HashMap::new()),
         };
         Client { shared: Arc::new(shared) }
     }
@@ -187,6 +189,8 @@ struct Shared {
     coordinators: Mutex<HashMap<String, i32>>,
     /// When connecting to an address last failed, unless a later attempt succeeded. Such addresses are tried last.
     failures: Mutex<HashMap<String, Instant>>,
+    /// Time limits above `SILENCE_MAX`, by address and name of the request, while a broker is slow to answer it.
+    patience: Mutex<HashMap<(String, &'static str), Duration>>,
 }
 
 impl Client {
@@ -370,7 +374,7 @@ impl Client {
                 // Versions before 4 cannot turn off topic creation.
                 request.allow_auto_topic_creation |= version < 4;
                 let request_number = self.shared.metadata_requests.fetch_add(1, Ordering::Relaxed) + 1;
-                let answer = self.call_within(&connection, &request, version, SILENCE_MAX).await;
+                let answer = self.call_replaceable(&connection, &request, version).await;
                 match &answer {
                     Ok(response) => self.update_metadata(response, request_number),
                     Err(error) => self.check_login(&connection, error).await?,
@@ -531,7 +535,7 @@ impl Client {
     ) -> Result<R, Error> {
         let connection = self.connection(broker).await?;
         let version = connection.version::<Q>(versions)?;
-        self.call_within(&connection, request, version, SILENCE_MAX).await
+        self.call_replaceable(&connection, request, version).await
     }
 
     /// Sends a request over a shared connection, and removes the connection when it fails.
@@ -554,7 +558,41 @@ impl Client {
     ) -> Result<R, Error> {
         let connection = self.any_connection().await?;
         let version = connection.version::<Q>(versions)?;
-        self.call_within(&connection, request, version, SILENCE_MAX).await
+        self.call_replaceable(&connection, request, version).await
+    }
+
+    /// Sends a request that another broker may answer if this one is silent. The only broker gets all of `request_max`.
+    async fn call_replaceable<Q: Message, R: Message>(
+        &self,
+        connection: &Arc<Connection>,
+        request: &Q,
+        version: i16,
+    ) -> Result<R, Error> {
+        match self.cluster().brokers.len() > 1 || self.shared.options.bootstrap.len() > 1 {
+            true => self.call_impatiently(connection, request, version).await,
+            false => self.call_within(connection, request, version, self.request_max()).await,
+        }
+    }
+
+    /// Gives a request up after `SILENCE_MAX`. The broker may only be slow, so each time the limit of the next such
+    /// request doubles, up to `request_max`, until it answers promptly again.
+    pub(crate) async fn call_impatiently<Q: Message, R: Message>(
+        &self,
+        connection: &Arc<Connection>,
+        request: &Q,
+        version: i16,
+    ) -> Result<R, Error> {
+        let patience = || self.shared.patience.lock().expect("no panic under this lock");
+        let key = (connection.address().to_string(), Q::NAME);
+        let limit = patience().get(&key).copied().unwrap_or(SILENCE_MAX);
+        let began = Instant::now();
+        let answer = self.call_within(connection, request, version, limit).await;
+        if let Err(Error::Connection { source: ClientError::Timeout(_), .. }) = answer {
+            patience().insert(key, (limit * 2).min(self.request_max()));
+        } else if answer.is_ok() && began.elapsed() < SILENCE_MAX {
+            patience().remove(&key);
+        }
+        answer
     }
 
     async fn call_within<Q: Message, R: Message>(

@@ -4,12 +4,46 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
-use ottla_protocol::settings::{jaas, properties};
+use ottla_protocol::settings::{jaas, properties, typed};
 use ottla_transport::tls::TlsOptions;
 
 use crate::client::ClientOptions;
 use crate::error::Error;
 use crate::tls::Tls;
+
+/// The keys that have an effect.
+const KEYS: [&str; 28] = [
+    "bootstrap.servers",
+    "client.id",
+    "request.timeout.ms",
+    "default.api.timeout.ms",
+    "socket.connection.setup.timeout.ms",
+    "metadata.max.age.ms",
+    "security.protocol",
+    "sasl.mechanism",
+    "sasl.mechanisms",
+    "sasl.jaas.config",
+    "sasl.username",
+    "sasl.password",
+    "ssl.ca.location",
+    "ssl.certificate.location",
+    "ssl.key.location",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+/// Keys of librdkafka that only resemble those.
+const OTHER_KEYS: [&str; 1] = ["ssl.crl.location"];
 
 /// Settings that depend on each other and are applied together at the end.
 #[derive(Default)]
@@ -31,6 +65,9 @@ impl ClientOptions {
     /// `ssl.certificate.location` and `ssl.key.location`). Other settings are ignored. If the file requires a login but
     /// has no credentials, those of an earlier [`ClientOptions::login`] are kept.
     ///
+    /// Paths, numbers and addresses may have quotes and a `# remark`, and paths may begin with `~`. Users and passwords
+    /// are literal. A misspelled key is logged as a warning. Placeholders such as `${file:…}` are refused.
+    ///
     /// ```
     /// # fn example() -> Result<(), ottla_client_sdk::Error> {
     /// let options = ottla_client_sdk::Client::options("127.0.0.1:9092").properties(
@@ -50,11 +87,20 @@ impl ClientOptions {
     /// # Errors
     /// [`Error::Options`] with the key or line. It never contains a password.
     pub fn properties(mut self, text: &str) -> Result<Self, Error> {
-        let entries = properties::parse(text)
+        let entries = properties::parse(text.trim_start_matches('\u{feff}'))
             .map_err(|error| Error::Options(format!("line {}: {}", error.line, error.reason)))?;
         let mut security = SecuritySettings::default();
         for entry in entries {
-            let (key, value) = (entry.key.as_str(), entry.value.trim().to_owned());
+            let key = entry.key.as_str();
+            if KEYS.contains(&key) {
+                refuse_placeholder(key, &entry.value)?;
+            } else if let Some(meant) = typed::misspelled(key, &KEYS).filter(|_| !OTHER_KEYS.contains(&key)) {
+                tracing::warn!(
+                    "line {} of the client's properties: {key} is ignored: did you mean {meant}?",
+                    entry.line
+                );
+            }
+            let value = understood(key, &entry.value);
             match key {
                 "bootstrap.servers" => self = self.bootstrap(&value),
                 "client.id" => self = self.client_id(value),
@@ -136,6 +182,32 @@ impl SecuritySettings {
     }
 }
 
+/// The value without what people type around it, unless it is free text.
+fn understood(key: &str, value: &str) -> String {
+    match key.rsplit('.').next() {
+        Some("location") => typed::path(value.trim()).display().to_string(),
+        Some(
+            "ms" | "servers" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites",
+        ) => typed::plain(value).to_owned(),
+        _ => value.trim().to_owned(),
+    }
+}
+
+/// Kafka's `config.providers` replace `${PROVIDER:…}`. Taken literally, it would be sent as the password.
+fn refuse_placeholder(key: &str, value: &str) -> Result<(), Error> {
+    let mut providers =
+        value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(':')?.0));
+    let is_name = |name: &&str| {
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    };
+    let Some(provider) = providers.find(is_name) else { return Ok(()) };
+    // Any other may be a part of a password.
+    let provider = if ["file", "env", "directory"].contains(&provider) { provider } else { "PROVIDER" };
+    let advice =
+        format!("this client has no config.providers to resolve ${{{provider}:…}}: write the value itself");
+    Err(wrong(key, &advice))
+}
+
 fn millis(key: &str, value: &str) -> Result<Duration, Error> {
     value.parse().map(Duration::from_millis).map_err(|_error| wrong(key, "write a number of milliseconds"))
 }
@@ -211,11 +283,31 @@ mod tests {
                 "sasl.jaas.config: name the user",
             ),
             ("request.timeout.ms=soon".to_owned(), "request.timeout.ms: write a number"),
+            (
+                format!("{login}sasl.jaas.config=M required username=a password=\"${{file:/hidden:pw}}\";"),
+                "sasl.jaas.config: this client has no config.providers to resolve ${file:…}",
+            ),
+            (
+                "ssl.key.password=${hidden:a}".to_owned(),
+                "ssl.key.password: this client has no config.providers",
+            ),
             ("a=1\n=hidden".to_owned(), "line 2"),
         ];
         for (text, why) in cases {
             let error = read(&text).unwrap_err();
             assert!(error.contains(why) && !error.contains("hidden"), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn quotes_and_remarks_are_understood_except_in_passwords() {
+        let text = "\u{feff}request.timeout.ms=\"7000\" # slow\r\nsecurity.protocol='SASL_SSL'\r\nsasl.mechanism=PLAIN # for now\r\n\
+            sasl.username=bob\r\nsasl.password=\"~${x}\" # y\r\nssl.truststore.location=\"~/ca.p12\"\r\n\
+            ssl.truststore.password='a' # b\r\nschema.registry.url=${env:URL}\r\n\r\n";
+        let options = read(text).unwrap();
+        assert_eq!(options.connection.request_max, Duration::from_secs(7));
+        assert_eq!(options.connection.login, Some(SaslLogin::plain("bob", "\"~${x}\" # y")));
+        let ca = std::env::home_dir().unwrap().join("ca.p12");
+        assert_eq!(options.tls.unwrap().options, Tls::new().authorities_with_password(ca, "'a' # b").options);
     }
 }

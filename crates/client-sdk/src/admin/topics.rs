@@ -18,7 +18,7 @@ use ottla_protocol::wire::Str;
 use super::{Admin, unless_done_before};
 use crate::ErrorCode;
 use crate::consumer::Isolation;
-use crate::error::{Error, check};
+use crate::error::{Error, check, code_of};
 use crate::metadata::{Broker, Topic};
 use crate::offsets::{Position, TopicPartition};
 use crate::retry::Retries;
@@ -143,6 +143,8 @@ pub struct LogDirectory {
     pub usable_bytes: Option<i64>,
     /// The replicas in it, with their sizes in bytes.
     pub replicas: Vec<(TopicPartition, i64)>,
+    /// Why the broker cannot describe it: `KafkaStorageError` if it is offline. It then has no replicas and no sizes.
+    pub error: Option<ErrorCode>,
 }
 
 impl Admin {
@@ -370,23 +372,20 @@ impl Admin {
         Ok(said.low_watermark)
     }
 
-    /// The log directories of all online brokers, with the replicas in them.
+    /// The log directories of all online brokers, with the replicas in them. One that is offline has
+    /// [`LogDirectory::error`].
     ///
     /// # Errors
     /// Errors that keep a broker from answering.
     pub async fn describe_log_directories(&self) -> Result<Vec<LogDirectory>, Error> {
         let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
-        let refused = |broker: i32, what: &str, code| {
-            let what = format!("broker {broker}: {what}");
-            check(code, |code| Error::Refused { what, code, message: None })
-        };
         let judge = |broker: i32, response: &DescribeLogDirsResponse| {
-            refused(broker, "DescribeLogDirs", response.error_code)
+            let what = format!("broker {broker}: DescribeLogDirs");
+            check(response.error_code, |code| Error::Refused { what, code, message: None })
         };
         let mut directories = Vec::new();
         for (broker, response) in self.ask_brokers(&request, DESCRIBE_LOG_DIRS_VERSIONS, judge).await? {
             for result in response.results {
-                refused(broker, &result.log_dir, result.error_code)?;
                 let replicas = result.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(|partition| {
                         let place = TopicPartition {
@@ -402,6 +401,7 @@ impl Admin {
                     total_bytes: known(result.total_bytes),
                     usable_bytes: known(result.usable_bytes),
                     replicas: replicas.collect(),
+                    error: Some(code_of(result.error_code)).filter(|code| *code != ErrorCode::None),
                 });
             }
         }

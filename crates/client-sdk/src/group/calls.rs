@@ -137,7 +137,10 @@ pub(super) async fn heartbeat(client: &Client, coordinator: i32, me: &Committer)
         group_instance_id: me.instance.clone(),
         ..HeartbeatRequest::default()
     };
-    let response: HeartbeatResponse = client.call_promptly(coordinator, &request, HEARTBEAT_VERSIONS).await?;
+    let connection = client.connection(coordinator).await?;
+    let version = connection.version::<HeartbeatRequest>(HEARTBEAT_VERSIONS)?;
+    // Even with a single broker: a dead connection has to be replaced before the session ends.
+    let response: HeartbeatResponse = client.call_impatiently(&connection, &request, version).await?;
     check(response.error_code, |code| Error::group(&me.group, code))
 }
 

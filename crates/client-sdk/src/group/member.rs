@@ -25,7 +25,7 @@ use crate::error::{Error, code_of};
 use crate::offsets::TopicPartition;
 use crate::retry::{Backoff, DENIED_PAUSE, FailureStreak, Retries};
 
-/// Time limits of the last commit and of LeaveGroup, when a member is closed.
+/// Time limit of LeaveGroup. Without an answer the member is removed when its session ends.
 const LEAVE_MAX: Duration = Duration::from_secs(5);
 /// How often to check whether a silent broker still is the coordinator, since it may take minutes to answer JoinGroup.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -527,7 +527,7 @@ impl Member {
         let committed = match self.options.commit_every {
             Some(_) => {
                 let what = format!("committing the offsets of group {}", self.options.group);
-                Retries::new(what, LEAVE_MAX).attempt(self.handle.commit()).await
+                Retries::new(what, self.handle.client.request_max()).attempt(self.handle.commit()).await
             }
             None => Ok(()),
         };

@@ -51,12 +51,15 @@ pub(crate) fn write_subscription(subscription: &Subscription, user_data: Option<
 }
 
 /// Decodes the subscription of any client's member. Versions later than the last known one are read like that, since
-/// fields are only ever appended.
+/// fields are only ever appended. segmentio/kafka-go states version 1, but writes only the fields of version 0.
 pub(crate) fn read_subscription(bytes: &Bytes) -> Result<Subscription, DecodeError> {
-    let mut reader = Reader::new(bytes.clone());
-    let version = reader.i16().clamp(0, SUBSCRIPTION_VERSION_MAX);
-    let message = ConsumerProtocolSubscription::read(&mut reader, version);
-    reader.check()?;
+    let version = Reader::new(bytes.clone()).i16().clamp(0, SUBSCRIPTION_VERSION_MAX);
+    let read = |version| {
+        let mut reader = Reader::new(bytes.slice(bytes.len().min(2)..));
+        let message = ConsumerProtocolSubscription::read(&mut reader, version);
+        reader.check().map(|()| (message, version))
+    };
+    let (message, version) = read(version).or_else(|_shorter| read(0))?;
     let owned = message.owned_partitions.iter().flat_map(|topic| {
         topic
             .partitions
@@ -160,5 +163,14 @@ mod tests {
         assert_eq!(read_subscription(&next.concat().into()).unwrap().generation, 3);
         assert!(read_subscription(&Bytes::from_static(&[0, 1, 0, 0])).is_err());
         assert_eq!(read_assignment(&Bytes::new()).unwrap(), vec![]);
+    }
+
+    #[test]
+    fn a_subscription_of_kafka_go_has_its_topics() {
+        for user_data in [&[0xff; 4][..], &[0; 4], b"\0\0\0\x06rack-a"] {
+            let bytes = [&[0, 1, 0, 0, 0, 2, 0, 1, b't', 0, 1, b'u'], user_data].concat();
+            let read = read_subscription(&bytes.into()).unwrap();
+            assert_eq!((read.topics, read.owned), (vec![Str::from("t"), Str::from("u")], vec![]));
+        }
     }
 }

@@ -61,7 +61,8 @@ pub fn answer(call: &mut Call, state: &mut BrokerState) -> Bytes {
         ApiKey::DescribeCluster => describe_cluster(call),
         ApiKey::DescribeLogDirs => {
             let known = DescribeLogDirsResult { total_bytes: 100, usable_bytes: 40, ..Default::default() };
-            let results = vec![known, DescribeLogDirsResult::default()];
+            let error_code = ErrorCode::KafkaStorageError.code();
+            let results = vec![known, DescribeLogDirsResult { error_code, ..Default::default() }];
             call.frame(&DescribeLogDirsResponse { results, ..Default::default() })
         }
         ApiKey::ElectLeaders => {
@@ -161,12 +162,13 @@ async fn brokers_that_do_not_serve_are_told_where_it_is_known() {
 }
 
 #[tokio::test]
-async fn directories_tell_the_size_of_their_volumes() {
+async fn directories_tell_the_size_of_their_volumes_or_that_they_are_offline() {
     let broker = MockBroker::start(BrokerState::new(Vec::new()));
     let client = Client::connect(&broker.address.to_string()).await.unwrap();
     let directories = client.admin().describe_log_directories().await.unwrap();
-    let sizes: Vec<_> = directories.iter().map(|one| (one.total_bytes, one.usable_bytes)).collect();
-    assert_eq!(sizes, [(Some(100), Some(40)), (None, None)]);
+    let sizes: Vec<_> =
+        directories.iter().map(|one| (one.total_bytes, one.usable_bytes, one.error)).collect();
+    assert_eq!(sizes, [(Some(100), Some(40), None), (None, None, Some(ErrorCode::KafkaStorageError))]);
 }
 
 #[tokio::test]

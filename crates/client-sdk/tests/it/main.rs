@@ -14,3 +14,4 @@ mod mock_broker;
 mod refusals;
 mod support;
 mod truncation;
+mod waiting;
