@@ -77,16 +77,19 @@ fn expand_one(node: &mut Node, frame: &Bytes, may_be_cut: bool, budget: &mut Bud
     None
 }
 
-/// A message after its version (an int16), if it consists of exactly these bytes.
+/// A message after its version (an int16), if it consists of exactly these bytes. segmentio/kafka-go states version 1,
+/// but writes only the fields of version 0.
 fn versioned(name: &'static str, frame: &Bytes, span: &Range<usize>, budget: &mut Budget) -> Option<Message> {
     let schema = schema::find(name)?;
     let version = i16::from_be_bytes(*frame.get(span.clone())?.first_chunk()?);
     if !schema.versions.has(version) {
         return None;
     }
-    let decoded = decode(schema, version, &frame.slice(..span.end), span.start + 2, &mut budget.nodes);
-    let whole = decoded.failure.is_none() && decoded.end == span.end;
-    whole.then_some(Message { name: schema.name, version, nodes: decoded.nodes })
+    [version, 0].into_iter().find_map(|written| {
+        let decoded = decode(schema, written, &frame.slice(..span.end), span.start + 2, &mut budget.nodes);
+        let whole = decoded.failure.is_none() && decoded.end == span.end;
+        whole.then_some(Message { name: schema.name, version, nodes: decoded.nodes })
+    })
 }
 
 fn enveloped(frame: &Bytes, span: &Range<usize>, budget: &mut Budget) -> Option<Message> {

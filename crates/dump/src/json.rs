@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_protocol::text::escaped;
 
 use crate::batch::{Batch, Batches, Record};
 use crate::file::RecordRow;
@@ -51,7 +52,7 @@ impl<'a> ObjectWriter<'a> {
 }
 
 fn text(out: &mut dyn Write, value: &str) -> io::Result<()> {
-    serde_json::to_writer(out, value).map_err(io::Error::from)
+    out.write_all(escaped(&serde_json::to_string(value)?).as_bytes())
 }
 
 fn base64(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {

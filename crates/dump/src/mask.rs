@@ -22,8 +22,17 @@ const SECRET_FIELDS: [&str; 11] = [
 ];
 
 /// Parts of the names of secret settings, of both brokers and clients.
-const SECRET_SETTINGS: [&str; 8] =
-    ["password", "passphrase", "secret", "jaas", "credential", "token", "certificate", "ottla.first.users"];
+const SECRET_SETTINGS: [&str; 9] = [
+    "password",
+    "passphrase",
+    "secret",
+    "jaas",
+    "credential",
+    "token",
+    "certificate",
+    "ottla.first.users",
+    "user.info",
+];
 
 /// The topic of Kafka's metadata log, which contains credentials and settings: its name and its id.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -64,10 +73,19 @@ fn mask_of(nodes: &mut [Node], array: Option<&'static str>, is_metadata: bool) {
     }
 }
 
-/// Whether the value of this setting is a secret.
+/// Whether the value of this setting is a secret. The name may be spelled as a variable.
 pub(crate) fn is_secret_setting(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    name.ends_with(".key") || SECRET_SETTINGS.iter().any(|word| name.contains(word))
+    let name = name.to_ascii_lowercase().replace('_', ".");
+    name.ends_with(".key")
+        || name.ends_with(".key.pem")
+        || SECRET_SETTINGS.iter().any(|word| name.contains(word))
+}
+
+/// Whether a secret is assigned anywhere in this line: in a part of a JAAS entry that has lost its backslash, behind `export`, or
+/// among Java's options.
+pub(crate) fn is_secret_text(line: &str) -> bool {
+    let mut names = line.rsplit('=').skip(1).filter_map(|before| before.split_whitespace().next_back());
+    names.any(|name| name.starts_with("user_") || is_secret_setting(name))
 }
 
 /// Whether messages with this schema may contain secrets. If so, undecoded bytes are not shown either.

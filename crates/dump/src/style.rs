@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use ottla_protocol::text::printable;
+
 /// The style of a piece of text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Style {
@@ -22,10 +24,11 @@ pub(crate) struct Colors {
 }
 
 impl Colors {
-    /// The text in its style.
+    /// The text in its style, without control characters of its own.
     pub fn style(self, style: Style, text: &str) -> Cow<'_, str> {
+        let text = printable(text);
         if !self.on || text.is_empty() {
-            return Cow::Borrowed(text);
+            return text;
         }
         // "Select graphic rendition" of ECMA-48: bold, cyan, faint, red.
         let code = match style {

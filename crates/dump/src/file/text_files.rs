@@ -6,13 +6,21 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_protocol::settings::properties::{Entry, parse};
-use ottla_protocol::text::decode;
+use ottla_protocol::text::{Encoding, decode};
 
 use super::read_small;
-use crate::mask::is_secret_setting;
+use crate::mask::{is_secret_setting, is_secret_text};
 use crate::printer::Printer;
 use crate::text::Source;
 use crate::tree::{Label, Node, TypeName, Value};
+
+/// Reads a file that a program wrote, and that somebody may have saved in another encoding; positions are then those in UTF-8.
+/// Damage is left as it is, to be shown.
+fn read_text(path: &Path, printer: &mut Printer) -> io::Result<Bytes> {
+    let bytes = read_small(path, printer)?;
+    let is_recoded = Encoding::of_mark(&bytes).is_some() || bytes.contains(&0);
+    Ok(decode(&bytes).ok().filter(|_| is_recoded).map_or(bytes, Bytes::from))
+}
 
 /// The positions of a file's lines, without line ends.
 fn lines(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
@@ -20,7 +28,8 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
     bytes.split_inclusive(|byte| *byte == b'\n').map(move |line| {
         let start = at;
         at += line.len();
-        start..start + line.strip_suffix(b"\n").unwrap_or(line).len()
+        let line = line.strip_suffix(b"\n").unwrap_or(line);
+        start..start + line.strip_suffix(b"\r").unwrap_or(line).len()
     })
 }
 
@@ -32,8 +41,9 @@ fn text(bytes: &Bytes, span: Range<usize>) -> Value {
 /// A checkpoint: its version, the number of entries, and one entry per line with topic, partition and offset, or epoch
 /// and offset, or one number.
 pub(super) fn checkpoint(path: &Path, printer: &mut Printer) -> io::Result<bool> {
-    let bytes = read_small(path, printer)?;
-    let mut found: Vec<Range<usize>> = lines(&bytes).filter(|line| !line.is_empty()).collect();
+    let bytes = read_text(path, printer)?;
+    let mut found: Vec<_> =
+        lines(&bytes).filter(|line| !bytes[line.clone()].trim_ascii().is_empty()).collect();
     let number = |line: Option<&Range<usize>>| {
         let text = std::str::from_utf8(&bytes[line?.clone()]).ok()?;
         text.trim().parse::<usize>().ok()
@@ -80,9 +90,7 @@ fn words(bytes: &[u8], line: &Range<usize>) -> Vec<Range<usize>> {
 /// The positions of settings. One that ends in a backslash continues on the next line.
 fn settings(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let goes_on = move |span: &Range<usize>| {
-        let line = &bytes[span.clone()];
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
-        line.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
+        bytes[span.clone()].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
     };
     let mut lines = lines(bytes);
     std::iter::from_fn(move || {
@@ -98,48 +106,55 @@ fn settings(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
 
 /// Properties, as used for the settings of a node and for the ids of directories and partitions.
 pub(super) fn properties(path: &Path, show_secrets: bool, printer: &mut Printer) -> io::Result<bool> {
+    let failure = |at, why: &str, rest: &[u8], printer: &mut Printer| {
+        // It may contain a password.
+        printer.failure(at, why, if show_secrets { rest } else { &[] }).map(|()| false)
+    };
     let bytes = read_small(path, printer)?;
-    for span in settings(&bytes) {
-        let part = &bytes[span.clone()];
-        let entries = match decode(part)
-            .map_err(|error| error.to_string())
-            .and_then(|text| parse(&text).map_err(|error| error.reason))
-        {
+    let text = match decode(&bytes) {
+        Ok(text) => text,
+        Err(error) => return failure(0, &error.to_string(), &bytes, printer),
+    };
+    // Where a backslash is missing, the lines of a private key read as settings of their own.
+    let mut is_in_pem = false;
+    for span in settings(text.as_bytes()) {
+        let part = &text[span.clone()];
+        let entries = match parse(part) {
             Ok(entries) => entries,
-            Err(reason) => {
-                // The line may contain a password.
-                let rest: &[u8] = if show_secrets { part } else { &[] };
-                printer.failure(span.start, &reason, rest)?;
-                return Ok(false);
-            }
+            Err(error) => return failure(span.start, &error.reason, part.as_bytes(), printer),
         };
         for Entry { key, value, .. } in entries {
-            let is_secret = !show_secrets && is_secret_setting(&key);
-            let value = if is_secret { Value::Masked(value.len()) } else { Value::Text(Bytes::from(value)) };
-            property(span.clone(), key, "text", value, printer)?;
+            let shown = |text: &str, is_secret: bool| match is_secret && !show_secrets {
+                true => Value::Masked(text.len()),
+                false => Value::Text(Bytes::from(text.to_owned())),
+            };
+            let is_secret = is_in_pem || is_secret_setting(&key) || is_secret_text(&format!("{key}={value}"));
+            property(span.clone(), shown(&key, is_in_pem), "text", shown(&value, is_secret), printer)?;
         }
+        is_in_pem = match (part.rfind("-----BEGIN"), part.rfind("-----END")) {
+            (None, None) => is_in_pem,
+            (begin, end) => begin > end,
+        };
     }
     Ok(true)
 }
 
 fn property(
     span: Range<usize>,
-    key: String,
+    key: Value,
     ty: &'static str,
     value: Value,
     printer: &mut Printer,
 ) -> io::Result<()> {
-    let parts = vec![
-        Node::named("key", "text", span.clone(), Value::Text(Bytes::from(key))),
-        Node::named("value", ty, span.clone(), value),
-    ];
+    let parts =
+        vec![Node::named("key", "text", span.clone(), key), Node::named("value", ty, span.clone(), value)];
     let node = Node::named("property", "", span, Value::Struct(parts));
     printer.entry(&node, Source { bytes: &[], at: 0 })
 }
 
 /// A JSON object, shown field by field.
 pub(super) fn json(path: &Path, printer: &mut Printer) -> io::Result<bool> {
-    let bytes = read_small(path, printer)?;
+    let bytes = read_text(path, printer)?;
     let parsed = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(&bytes);
     let map = match parsed {
         Ok(map) => map,
@@ -156,7 +171,7 @@ pub(super) fn json(path: &Path, printer: &mut Printer) -> io::Result<bool> {
             }
             other => Value::Text(Bytes::from(other.to_string())),
         };
-        property(0..bytes.len(), key, "JSON", value, printer)?;
+        property(0..bytes.len(), Value::Text(Bytes::from(key)), "JSON", value, printer)?;
     }
     Ok(true)
 }

@@ -12,6 +12,7 @@ mod secrets;
 mod sessions;
 mod support;
 mod tables;
+mod texts;
 
 #[path = "../../../protocol/tests/codec/filler.rs"]
 #[allow(dead_code, reason = "the codec's tests use more of it")]

@@ -156,6 +156,21 @@ fn passwords_in_the_settings_of_a_node() {
     check_settings(format!("ssl.key.password {SECRET}"), true);
     let module = format!("M required \\\n  user_alice={SECRET} \\\r\n  user_bob={SECRET};");
     check_settings(format!("listener.name.a.plain.sasl.jaas.config={module}"), true);
+    for line in [
+        "sasl.jaas.config=M required \\ \n  user_bob=\"*\";",
+        "sasl.jaas.config=M required\n  username=\"bob\" password = \"*\";",
+        "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\n*\n*==\n-----END PRIVATE KEY-----",
+        "ssl.key.pem=*",
+        "ottla.first.users=bob:\\\n *",
+        "OTTLA_FIRST_USERS=bob:*",
+        "export KAFKA_SSL_KEY_PASSWORD=*",
+        "basic.auth.user.info=bob:*",
+    ] {
+        check_settings(line.replace('*', SECRET), true);
+        let alice_last = format!("{}\nsuper.users=User:alice", line.replace('*', SECRET));
+        let wide: Vec<u8> = alice_last.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        check_file("server.properties", &wide, true, true);
+    }
     // The error may be in the password itself.
     check_settings(format!("ssl.key.password={SECRET}\\u00"), false);
 }
