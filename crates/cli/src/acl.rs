@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use ottla_client_sdk::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
+use ottla_protocol::text::printable;
 use serde::Serialize;
 
 use crate::failure::NotFound;
@@ -280,7 +281,7 @@ async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Sessi
 
 /// An entry as text for a terminal. Control characters are replaced, since they could hide parts of the entry.
 fn in_words(acl: &Acl) -> String {
-    acl.to_string().replace(char::is_control, " ")
+    printable(&acl.to_string()).into_owned()
 }
 
 /// An entry in a list.

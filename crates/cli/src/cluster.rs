@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
-use ottla_client_sdk::{Admin, Error, ErrorCode, Quorum, QuorumNode, Topic, Uuid};
+use ottla_client_sdk::{Admin, Error, ErrorCode, LogDirectory, Quorum, QuorumNode, Topic, Uuid};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -411,7 +411,23 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
     ];
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     session.out.rows(&columns, &rows, &format!("all {partitions} partitions are healthy"))?;
-    Ok(code(rows.is_empty()))
+    session.out.flush()?;
+    // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
+    let directories = timeout(DIRECTORIES_MAX, session.admin().describe_log_directories()).await;
+    let offline = remark_on_offline(&directories.ok().and_then(Result::ok).unwrap_or_default());
+    Ok(code(rows.is_empty() && offline == 0))
+}
+
+/// How long `cluster health` waits for the brokers' log directories.
+const DIRECTORIES_MAX: Duration = Duration::from_secs(3);
+
+/// Names the directories that are offline, and returns their number.
+pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
+    let offline: Vec<_> = directories.iter().filter(|directory| directory.error.is_some()).collect();
+    for LogDirectory { broker, path, .. } in &offline {
+        remark(&format!("broker {broker}: the log directory {path} is offline: the broker's log says why"));
+    }
+    offline.len()
 }
 
 /// `ottla health`.

@@ -193,9 +193,10 @@ fn pasted(args: &HexArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
         })?,
         (None, None) => HexInput::Requests,
     };
-    let mut text = String::new();
-    let read = io::stdin().take(HEX_TEXT_BYTES_MAX as u64).read_to_string(&mut text);
-    read.context("standard input: give hex, as `xxd FILE` writes it")?;
+    let mut text = Vec::new();
+    io::stdin().take(HEX_TEXT_BYTES_MAX as u64).read_to_end(&mut text).context("standard input")?;
+    let text =
+        ottla_protocol::text::decode(&text).context("standard input: give hex, as `xxd FILE` writes it")?;
     let bytes = hex::parse(&text)?;
     let mut printer = printer(&args.show, how);
     let is_whole = what.show(&bytes, args.show.show_secrets, &mut printer)?;

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use ottla_client_sdk::{SaslLogin, SaslMechanism, ScramMechanism, Tls};
+use ottla_protocol::settings::typed;
 
-use crate::failure::unreadable;
+use crate::settings::read_text;
 
 /// How to reach a cluster that requires TLS or a login.
 #[derive(Clone, Debug, Default, Args)]
@@ -173,14 +174,36 @@ pub fn ask(question: &str) -> Result<String> {
     Ok(password)
 }
 
-/// The password in a file, without its line end.
+/// The password in a file, without its line end and blank lines behind it.
 ///
 /// # Errors
 /// When the file cannot be read, or is empty.
 pub fn read(path: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(path).with_context(|| unreadable(path.display()))?;
-    match text.trim_end_matches(['\r', '\n']) {
+    let path = typed::path(path);
+    let text = read_text(&path)?;
+    let mut lines: Vec<&str> = text.lines().collect();
+    while lines.len() > 1 && lines.pop_if(|last| last.trim().is_empty()).is_some() {}
+    match lines.join("\n").trim_end_matches('\r') {
         "" => bail!("{}: there is no password in it: write it there, as one line", path.display()),
         password => Ok(password.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_literal_however_its_file_is_saved() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let password = "\"~pä\" # x ";
+        for end in ["", "\n", "\r\n", "\r\n\r\n \t\r\n"] {
+            let saved = format!("\u{feff}{password}{end}");
+            let wide = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [saved.as_bytes()[3..].to_vec(), saved.into_bytes(), wide] {
+                std::fs::write(&file, bytes).unwrap();
+                assert_eq!(read(file.path()).unwrap(), password);
+            }
+        }
     }
 }

@@ -27,6 +27,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
+use ottla_protocol::text::printable;
+use tracing_subscriber::field::MakeExt as _;
 
 use crate::options::{Color, Command, Options};
 use crate::output::OutputWriter;
@@ -54,6 +56,7 @@ fn run(options: Options) -> Result<ExitCode> {
         Command::Man { directory } => return manual::pages(directory.as_deref()),
         _ => {}
     }
+    settings::remark_on_misspelled_variables();
     let settings = Settings::resolve(&options.global, &environment)?;
     let settings = if let Command::Health = options.command { settings.of_probe() } else { settings };
     let mut out = OutputWriter::new(settings.output, options.global.color);
@@ -97,11 +100,19 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
     }
 }
 
-/// Logs errors, and what `RUST_LOG` selects.
+/// Logs what `RUST_LOG` selects; by default errors, and misspelled keys of `--command-config`.
 fn log_to_stderr(color: Color) {
+    let selected = settings::variable("RUST_LOG");
     let filter = tracing_subscriber::EnvFilter::builder()
         .with_default_directive(tracing_subscriber::filter::LevelFilter::ERROR.into())
-        .from_env_lossy();
+        .parse_lossy(selected.as_deref().unwrap_or("error,ottla_client_sdk::properties=warn"));
+    let fields = tracing_subscriber::fmt::format::debug_fn(|line, field, value| {
+        let value = format!("{value:?}");
+        match field.name() {
+            "message" => write!(line, "{}", printable(&value)),
+            name => write!(line, "{name}={}", printable(&value)),
+        }
+    });
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    log.with_ansi(color.is_wanted(&io::stderr())).init();
+    log.with_ansi(color.is_wanted(&io::stderr())).fmt_fields(fields.delimited(" ")).init();
 }

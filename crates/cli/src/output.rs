@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color as Shade, ContentArrangement, Table, presets};
+use ottla_protocol::text::{escaped, is_unprintable, printable};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use serde_json::Value;
@@ -81,6 +82,7 @@ impl Color {
 pub struct OutputWriter {
     format: OutputFormat,
     color: bool,
+    is_terminal: bool,
     writer: BufWriter<Box<dyn Write + Send>>,
     /// Whether output is dropped, because nobody reads it.
     is_closed: bool,
@@ -94,7 +96,8 @@ impl OutputWriter {
 
     fn to(writer: Box<dyn Write + Send>, format: OutputFormat, color: Color) -> OutputWriter {
         let writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
-        OutputWriter { format, color: color.is_wanted(&io::stdout()), writer, is_closed: false }
+        let (color, is_terminal) = (color.is_wanted(&io::stdout()), io::stdout().is_terminal());
+        OutputWriter { format, color, is_terminal, writer, is_closed: false }
     }
 
     /// Whether the format is JSON.
@@ -114,7 +117,7 @@ impl OutputWriter {
             return Ok(());
         }
         if rows.is_empty() {
-            return self.line(empty);
+            return empty.split('\n').try_for_each(|line| self.line(line));
         }
         let values = rows.iter().map(serde_json::to_value).collect::<Result<Vec<Value>, _>>()?;
         let table = self.table(columns, &values);
@@ -176,7 +179,7 @@ impl OutputWriter {
     /// # Errors
     /// When standard output cannot be written.
     pub fn json<T: Serialize>(&mut self, row: &T) -> io::Result<()> {
-        serde_json::to_writer(&mut self.writer, row)?;
+        self.writer.write_all(escaped(&serde_json::to_string(row)?).as_bytes())?;
         self.writer.write_all(b"\n")
     }
 
@@ -188,7 +191,7 @@ impl OutputWriter {
         if self.is_json() {
             return Ok(());
         }
-        writeln!(self.writer, "{text}")
+        writeln!(self.writer, "{}", printable(text))
     }
 
     /// Writes bytes unchanged.
@@ -197,6 +200,18 @@ impl OutputWriter {
     /// When standard output cannot be written.
     pub fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.writer.write_all(bytes)
+    }
+
+    /// Writes a part of a record: unchanged, unless a terminal would act on it.
+    ///
+    /// # Errors
+    /// When standard output cannot be written.
+    pub fn data(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !self.is_terminal {
+            return self.raw(bytes);
+        }
+        let is_harmful = |sign| is_unprintable(sign) && sign != '\n' && sign != '\t';
+        self.raw(String::from_utf8_lossy(bytes).replace(is_harmful, " ").as_bytes())
     }
 
     /// Writes buffered output.
@@ -239,27 +254,22 @@ impl OutputWriter {
     }
 }
 
-/// Prints a message to standard error.
+/// Prints a message to standard error, as one line: errors contain text from brokers and their clients.
 pub fn remark(text: &str) {
     // If standard error is closed, nobody needs the message.
-    drop(writeln!(io::stderr(), "{}", harmless(text)));
-}
-
-/// Replaces control characters except line feeds: errors contain text from brokers, which need not be trustworthy.
-fn harmless(text: &str) -> String {
-    text.replace(|sign: char| sign.is_control() && sign != '\n', " ")
+    drop(writeln!(io::stderr(), "{}", printable(text)));
 }
 
 fn shown(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
-        Value::String(text) => text.replace(char::is_control, " "),
+        Value::String(text) => printable(text).into_owned(),
         Value::Bool(true) => "yes".to_owned(),
         Value::Bool(false) => "no".to_owned(),
         Value::Array(parts) if parts.is_empty() => "-".to_owned(),
         Value::Array(parts) => parts.iter().map(shown).collect::<Vec<_>>().join(","),
-        Value::Number(_) | Value::Object(_) => value.to_string(),
+        Value::Number(_) | Value::Object(_) => escaped(&value.to_string()).into_owned(),
     }
 }
 
@@ -339,7 +349,24 @@ mod tests {
 
     #[test]
     fn control_characters_of_others_do_not_reach_the_terminal() {
-        assert_eq!(shown(&json!("a\u{1b}[31mb")), "a [31mb");
-        assert_eq!(harmless("a\u{1b}[31mb\nc"), "a [31mb\nc");
+        let name = "a\u{1b}[2J\n\u{7f}\u{9b}\u{202e}b";
+        let written = |format, is_terminal, write: &dyn Fn(&mut OutputWriter) -> io::Result<()>| {
+            let (reader, writer) = io::pipe().expect("a pipe");
+            write(&mut OutputWriter {
+                is_terminal,
+                ..OutputWriter::to(Box::new(writer), format, Color::Never)
+            })
+            .unwrap();
+            io::read_to_string(reader).unwrap()
+        };
+        let table = |out: &mut OutputWriter| out.rows(&[Column::new("id", "ID")], &[json!({"id": name})], "");
+        assert_eq!(written(OutputFormat::Text, false, &table), "ID\na [2J    b\n");
+        assert_eq!(written(OutputFormat::Text, false, &|out| out.line(name)), "a [2J    b\n");
+        assert_eq!(
+            written(OutputFormat::Json, false, &table),
+            "{\"id\":\"a\\u001b[2J\\n\\u007f\\u009b\\u202eb\"}\n"
+        );
+        assert_eq!(written(OutputFormat::Text, true, &|out| out.data(name.as_bytes())), "a [2J\n   b");
+        assert_eq!(written(OutputFormat::Text, false, &|out| out.data(name.as_bytes())), name);
     }
 }

@@ -1,6 +1,7 @@
 //! `ottla produce`: sends records.
 
 mod input;
+mod lines;
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -58,6 +59,9 @@ pub struct ProduceArgs {
     /// Sends each file as one record
     #[arg(long, conflicts_with = "key_separator")]
     whole: bool,
+    /// Takes lines byte for byte: keeps carriage returns, a byte order mark and blank last lines, and decodes no UTF-16
+    #[arg(long)]
+    exact: bool,
     /// The key of all records
     #[arg(long, conflicts_with = "key_separator")]
     key: Option<String>,
@@ -234,7 +238,7 @@ async fn send_all(
                 .with_context(|| input.name().to_owned())?;
             continue;
         }
-        let mut lines = input.lines().await?;
+        let mut lines = input.lines(args.exact).await?;
         loop {
             let is_more = tokio::select! {
                 biased;
@@ -245,7 +249,7 @@ async fn send_all(
             if !is_more {
                 break;
             }
-            progress.add(lines.line().len() as u64 + 1);
+            progress.add(lines.take_read_bytes());
             let where_from = || format!("{}, line {}", lines.name(), lines.number());
             let parsed = parse(args, lines.line()).with_context(where_from)?;
             if let Some(limiter) = &mut limiter {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_client_sdk::{Acks, Admin, Client, ProducerOptions};
+use ottla_protocol::text::printable;
 use rustix::pipe::fcntl_setpipe_size;
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -68,7 +69,7 @@ impl Session {
             return Ok(());
         }
         let mut stderr = std::io::stderr();
-        write!(stderr, "{what} [y/N] ")?;
+        write!(stderr, "{} [y/N] ", what.split('\n').map(printable).collect::<Vec<_>>().join("\n"))?;
         stderr.flush()?;
         let mut answer = String::new();
         stdin.read_line(&mut answer)?;

@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use ottla_client_sdk::{Client, ClientOptions};
-use ottla_protocol::settings::properties;
+use ottla_protocol::settings::{properties, typed};
 use serde::{Deserialize, Serialize};
 
 use crate::arguments;
 use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
 use crate::options::{GlobalArgs, OutputFormat};
-use crate::output::{Column, OutputWriter};
+use crate::output::{Column, OutputWriter, remark};
 
 const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -55,6 +55,45 @@ struct Profile {
     key_password_file: Option<PathBuf>,
 }
 
+/// The variables of this command.
+const VARIABLES: [&str; 8] = [
+    "OTTLA_BOOTSTRAP",
+    "OTTLA_PROFILE",
+    "OTTLA_CONFIG",
+    "OTTLA_USER",
+    "OTTLA_PASSWORD",
+    "OTTLA_CA_PASSWORD",
+    "OTTLA_KEY_PASSWORD",
+    "OTTLA_NEW_PASSWORD",
+];
+
+/// A variable, without the carriage return of a script from Windows. An empty one counts as unset.
+pub fn variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok()?;
+    Some(value.trim_end_matches('\r').to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Names the variables that were probably meant for this command, but have no effect.
+pub fn remark_on_misspelled_variables() {
+    for (name, _) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        let longer = || VARIABLES.into_iter().find(|known| name.starts_with(known) && name != *known);
+        let meant = typed::misspelled(&name, &VARIABLES).or_else(longer);
+        if let Some(meant) = meant.filter(|meant| variable(meant).is_none()) {
+            remark(&format!("ottla: {name} is ignored: did you mean {meant}?"));
+        }
+    }
+}
+
+/// The text of a file, in whichever encoding it was saved.
+///
+/// # Errors
+/// When it cannot be read, or is not text.
+pub fn read_text(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path).with_context(|| unreadable(path.display()))?;
+    ottla_protocol::text::decode(&bytes).with_context(|| path.display().to_string())
+}
+
 /// The environment variables that are used.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
@@ -70,28 +109,28 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Those of this process. An empty variable counts as unset.
+    /// Those of this process.
     pub fn of_process() -> Environment {
-        let of = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
+        let plain = |name| Some(typed::plain(&variable(name)?).to_owned()).filter(|text| !text.is_empty());
         Environment {
-            bootstrap: of("OTTLA_BOOTSTRAP"),
-            profile: of("OTTLA_PROFILE"),
-            config: of("OTTLA_CONFIG"),
-            config_home: of("XDG_CONFIG_HOME"),
-            home: of("HOME"),
-            user: of("OTTLA_USER"),
-            password: of("OTTLA_PASSWORD"),
-            ca_password: of("OTTLA_CA_PASSWORD"),
-            key_password: of("OTTLA_KEY_PASSWORD"),
+            bootstrap: plain("OTTLA_BOOTSTRAP"),
+            profile: plain("OTTLA_PROFILE"),
+            config: variable("OTTLA_CONFIG"),
+            config_home: variable("XDG_CONFIG_HOME"),
+            home: variable("HOME"),
+            user: plain("OTTLA_USER"),
+            password: variable("OTTLA_PASSWORD"),
+            ca_password: variable("OTTLA_CA_PASSWORD"),
+            key_password: variable("OTTLA_KEY_PASSWORD"),
         }
     }
 
     /// The path of the file, and whether it has to exist.
     fn file(&self) -> Option<(PathBuf, bool)> {
         if let Some(path) = &self.config {
-            return Some((PathBuf::from(path), true));
+            return Some((typed::path(path), true));
         }
-        let home = self.config_home.as_ref().map(PathBuf::from);
+        let home = self.config_home.as_ref().map(typed::path);
         let home = home.or_else(|| Some(Path::new(self.home.as_ref()?).join(".config")))?;
         Some((home.join("ottla/config.toml"), false))
     }
@@ -164,10 +203,10 @@ impl Sources<'_> {
             self.password(&security.key_password_file, of_profile, &environment.key_password)?;
         let has_tls = security.tls || profile.tls || ca.is_some() || certificate.is_some();
         Ok(has_tls.then(|| Encryption {
-            ca: ca.cloned(),
+            ca: ca.map(typed::path),
             ca_password,
-            certificate: certificate.clone(),
-            key_file: key_file.clone(),
+            certificate: certificate.as_ref().map(typed::path),
+            key_file: key_file.as_ref().map(typed::path),
             key_password,
         }))
     }
@@ -217,15 +256,11 @@ impl Settings {
             environment,
             is_near: global.profile.is_some(),
         };
-        let of_profile = profile.timeout.as_deref().map(arguments::duration).transpose();
+        let of_profile = profile.timeout.as_deref().map(typed::plain).map(arguments::duration).transpose();
         let of_profile = of_profile.map_err(|error| anyhow!("profile: timeout: {error}"))?;
         let own_timeout = global.timeout.or(of_profile);
         let properties = global.security.command_config.as_ref().or(profile.command_config.as_ref());
-        let properties = properties.map(|path| {
-            let bytes = std::fs::read(path).with_context(|| unreadable(path.display()))?;
-            let text = ottla_protocol::text::decode(&bytes).with_context(|| unreadable(path.display()))?;
-            Ok::<_, anyhow::Error>((path.clone(), text))
-        });
+        let properties = properties.map(typed::path).map(|path| read_text(&path).map(|text| (path, text)));
         let properties = properties.transpose()?;
         let mechanism = properties.as_ref().and_then(|(_, text)| mechanism_in(text));
         Ok(Settings {
@@ -285,12 +320,12 @@ impl Settings {
 
 /// How long to look for a missing topic, which may just have been created at another broker.
 const UNKNOWN_TOPIC_MAX: Duration = Duration::from_secs(1);
-/// Time limit for connecting to one broker, so that there is time for two others.
+/// Connecting to one broker leaves time for two others, but with fewer addresses it may take this long in any case.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 fn within(options: ClientOptions, limit: Duration, addresses: usize) -> ClientOptions {
     options
-        .connect_max((limit / addresses.clamp(1, 3) as u32).min(CONNECT_MAX))
+        .connect_max((limit / addresses.clamp(1, 3) as u32).min(CONNECT_MAX.max(limit / 3)))
         .request_max(limit)
         .call_max(limit)
         .unknown_topic_max(UNKNOWN_TOPIC_MAX.min(limit))
@@ -303,7 +338,7 @@ fn mechanism_in(text: &str) -> Option<Mechanism> {
     let entries = properties::parse(text).ok()?;
     // The last one counts.
     let entry = entries.iter().rfind(is_mechanism)?;
-    Mechanism::from_str(entry.value.trim(), true).ok()
+    Mechanism::from_str(typed::plain(&entry.value), true).ok()
 }
 
 fn shown(path: Option<&Path>) -> String {
@@ -315,8 +350,8 @@ fn shown(path: Option<&Path>) -> String {
 
 fn read(environment: &Environment) -> Result<(Option<PathBuf>, File)> {
     let Some((path, is_needed)) = environment.file() else { return Ok((None, File::default())) };
-    let text = match std::fs::read_to_string(&path) {
-        Ok(text) => text,
+    let text = match std::fs::read(&path) {
+        Ok(bytes) => ottla_protocol::text::decode(&bytes).with_context(|| path.display().to_string())?,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && !is_needed => {
             return Ok((Some(path), File::default()));
         }
@@ -326,8 +361,17 @@ fn read(environment: &Environment) -> Result<(Option<PathBuf>, File)> {
         let line = 1 + text[..error.span().map_or(0, |span| span.start)].matches('\n').count();
         // The parser's other messages quote the file, which may contain a password.
         let what = match error.message() {
-            what if what.starts_with("unknown field") => what,
-            _ => "write NAME = \"TEXT\", each name once",
+            what if what.starts_with("unknown field") || what.starts_with("unknown variant") => {
+                let names: Vec<&str> = what.split('`').skip(1).step_by(2).collect();
+                match names.split_first().and_then(|(name, known)| typed::misspelled(name, known)) {
+                    Some(meant) => format!(
+                        "{}: did you mean `{meant}`?",
+                        what.split(", expected").next().unwrap_or(what)
+                    ),
+                    None => what.to_owned(),
+                }
+            }
+            _ => "write NAME = \"TEXT\", each name once".to_owned(),
         };
         anyhow!("{}: line {line}: {what}", path.display())
     })?;
@@ -476,6 +520,13 @@ key-password = "of own.p12"
         assert_eq!((settings.bootstrap.as_str(), settings.timeout), (BOOTSTRAP, TIMEOUT));
         assert_eq!(settings.of_probe().timeout, PROBE_TIMEOUT);
         assert_eq!(resolve(&["--timeout", "1m"], &[])?.of_probe().timeout, Duration::from_secs(60));
+        Ok(())
+    }
+
+    #[test]
+    fn a_long_timeout_also_counts_for_connecting() -> Result<()> {
+        let options = format!("{:?}", resolve(&["--timeout", "1m"], &[])?.client()?);
+        assert!(options.contains("connect_max: 20s"), "{options}");
         Ok(())
     }
 }

@@ -312,7 +312,9 @@ async fn describe(name: &str, session: &mut Session) -> Result<()> {
     let bounds = bounds(&admin, &topic).await?;
     let mut sizes: BTreeMap<i32, i64> = BTreeMap::new();
     // The size of the largest replica. Some brokers do not report sizes; the offsets are useful without.
-    for directory in admin.describe_log_directories().await.unwrap_or_default() {
+    let directories = admin.describe_log_directories().await.unwrap_or_default();
+    crate::cluster::remark_on_offline(&directories);
+    for directory in directories {
         for (place, bytes) in directory.replicas.iter().filter(|(place, _)| place.topic == topic.name) {
             let size = sizes.entry(place.partition).or_default();
             *size = (*size).max(*bytes);

@@ -83,7 +83,7 @@ impl PasswordArgs {
         if let Some(path) = &self.new_password_file {
             return login::read(path);
         }
-        if let Some(password) = std::env::var("OTTLA_NEW_PASSWORD").ok().filter(|text| !text.is_empty()) {
+        if let Some(password) = crate::settings::variable("OTTLA_NEW_PASSWORD") {
             return Ok(password);
         }
         let password = login::ask(&format!("new password of {}: ", self.name))

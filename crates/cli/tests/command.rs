@@ -305,3 +305,60 @@ fn a_password_that_stays_is_told() {
     let one = "logs in by SCRAM-SHA-256, and by SCRAM-SHA-512 with the old password\n";
     assert!(said(&["--only", "scram-sha-256"]).ends_with(one));
 }
+
+#[test]
+fn an_offline_directory_is_named() {
+    let health = run(&["cluster", "health", "-b", &mock_cluster::start([NOW; 3])], "");
+    let line = |id| format!("broker {id}: the log directory /b  [2J is offline: the broker's log says why\n");
+    assert_eq!((health.status.code(), text(&health.stderr)), (Some(1), line(1) + &line(2)));
+}
+
+/// As PowerShell's `>` saves it.
+fn of_windows(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}\n\n").replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn files_from_windows_and_habits_of_shells_are_understood() {
+    let home = tempfile::tempdir().unwrap();
+    let save = |name: &str, text: &str| std::fs::write(home.path().join(name), of_windows(text)).unwrap();
+    let ottla = |args: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.args(args).env_clear().env("HOME", home.path());
+        command.env("OTTLA_CONFIG", "\"~/c.toml\"").env("OTTLA_PROFILE", "p # mine\r");
+        command
+    };
+    let cluster = mock_cluster::start([NOW; 3]);
+    save("c.toml", "[profiles.p]\nbootstrap = \"nowhere\"\ncommand-config = \"~/c.properties\" # Kafka's");
+    save(
+        "c.properties",
+        &format!(
+            "bootstrap.servers=\"{cluster}\" # test\nacks=all\nsecurity.protocl=SSL\nssl.crl.location=a"
+        ),
+    );
+    let output = ottla(&["topic", "delete", "a"])
+        .env("OTTLA_PASWORD", "hush")
+        .env("OTTLA_USERNAME", "u")
+        .output()
+        .unwrap();
+    let said = text(&output.stderr);
+    assert_eq!(text(&output.stdout), "topic a: deleted\n", "{said}");
+    for (name, meant) in [
+        ("OTTLA_PASWORD", "OTTLA_PASSWORD"),
+        ("OTTLA_USERNAME", "OTTLA_USER"),
+        ("security.protocl", "security.protocol"),
+    ] {
+        assert!(said.contains(&format!("{name} is ignored: did you mean {meant}?")), "{said}");
+    }
+    assert!(said.lines().count() == 3 && !said.contains("hush"), "{said}");
+
+    save("hex", REQUEST);
+    let hex = ottla(&["dump", "hex"]).stdin(std::fs::File::open(home.path().join("hex")).unwrap()).output();
+    assert_eq!(text(&hex.unwrap().stdout), text(&run(&["dump", "hex"], REQUEST).stdout));
+
+    for (line, meant) in [("password_file = \"a\"", "password-file"), ("mechanism = \"PLAIN\"", "plain")] {
+        save("c.toml", &format!("[profiles.p]\n{line}"));
+        let said = text(&ottla(&["profile"]).output().unwrap().stderr);
+        assert!(said.ends_with(&format!("did you mean `{meant}`?\n")), "{said}");
+    }
+}

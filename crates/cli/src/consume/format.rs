@@ -62,12 +62,12 @@ impl Format {
         for part in &self.0 {
             match part {
                 FormatPart::Text(text) => out.raw(text.as_bytes())?,
-                FormatPart::Topic => out.raw(record.topic().as_bytes())?,
+                FormatPart::Topic => out.data(record.topic().as_bytes())?,
                 FormatPart::Partition => out.raw(record.partition().to_string().as_bytes())?,
                 FormatPart::Offset => out.raw(record.offset().to_string().as_bytes())?,
                 FormatPart::Timestamp => out.raw(record.timestamp_ms().to_string().as_bytes())?,
-                FormatPart::Key => out.raw(record.key().unwrap_or_default())?,
-                FormatPart::Value => out.raw(record.value().unwrap_or_default())?,
+                FormatPart::Key => out.data(record.key().unwrap_or_default())?,
+                FormatPart::Value => out.data(record.value().unwrap_or_default())?,
                 FormatPart::Headers => headers(record, out)?,
             }
         }
@@ -80,9 +80,9 @@ fn headers(record: &ConsumerRecord, out: &mut OutputWriter) -> io::Result<()> {
         if index > 0 {
             out.raw(b",")?;
         }
-        out.raw(name)?;
+        out.data(name)?;
         out.raw(b"=")?;
-        out.raw(value.unwrap_or_default())?;
+        out.data(value.unwrap_or_default())?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use ottla_protocol::generated::delete_topics::{
 use ottla_protocol::generated::describe_configs::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
 };
+use ottla_protocol::generated::describe_log_dirs::{DescribeLogDirsResponse, DescribeLogDirsResult};
 use ottla_protocol::generated::describe_quorum::{
     DescribeQuorumResponse, ReplicaState, ResponsePartitionData, ResponseTopicData,
 };
@@ -26,7 +27,8 @@ use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader
 use ottla_protocol::wire::{Reader, Writer};
 
 /// APIs that are served, each in one version.
-const SERVED: [(ApiKey, i16); 8] = [
+const SERVED: [(ApiKey, i16); 9] = [
+    (ApiKey::DescribeLogDirs, 4),
     (ApiKey::ApiVersions, 3),
     (ApiKey::Metadata, 12),
     (ApiKey::DescribeQuorum, 2),
@@ -70,6 +72,7 @@ fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3]) {
             ApiKey::DeleteTopics => {
                 deleted(&DeleteTopicsRequest::read(&mut reader, version)).write(&mut writer, version);
             }
+            ApiKey::DescribeLogDirs => directories().write(&mut writer, version),
             ApiKey::DescribeConfigs => settings().write(&mut writer, version),
             ApiKey::IncrementalAlterConfigs => {
                 let responses = vec![AlterConfigsResourceResponse::default()];
@@ -127,6 +130,15 @@ fn deleted(request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
     let code = if is_there { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
     let result = DeletableTopicResult { error_code: code.code(), ..Default::default() };
     DeleteTopicsResponse { responses: vec![result], ..Default::default() }
+}
+
+/// The second one is offline, and has control characters in its name.
+fn directories() -> DescribeLogDirsResponse {
+    let results =
+        [("/a", ErrorCode::None), ("/b\n\u{1b}[2J", ErrorCode::KafkaStorageError)].map(|(path, code)| {
+            DescribeLogDirsResult { log_dir: path.into(), error_code: code.code(), ..Default::default() }
+        });
+    DescribeLogDirsResponse { results: results.into(), ..Default::default() }
 }
 
 fn settings() -> DescribeConfigsResponse {
