@@ -250,6 +250,9 @@ async fn send_all(
                 break;
             }
             progress.add(lines.take_read_bytes());
+            if args.json && !args.exact && lines.line().trim_ascii().is_empty() {
+                continue;
+            }
             let where_from = || format!("{}, line {}", lines.name(), lines.number());
             let parsed = parse(args, lines.line()).with_context(where_from)?;
             if let Some(limiter) = &mut limiter {

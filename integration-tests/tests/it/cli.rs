@@ -561,3 +561,17 @@ fn the_session_in_the_docs_is_what_one_sees() {
     }
     assert!(commands >= 10, "{commands} commands");
 }
+
+#[test]
+fn input_from_windows_gives_the_same_records_unless_it_is_taken_exactly() {
+    let broker = BrokerOptions::default().start();
+    let json = "\u{feff}{\"value\":\"ü\"}\r\n \r\n{\"value\":\"v\"}\r\n\r\n";
+    let wide: Vec<u8> = json.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    said_with(&broker, &["produce", "t", "--json"], &wide);
+    let lines = "\u{feff}\u{1b}w\r\n\r\n".as_bytes();
+    said_with(&broker, &["produce", "t"], lines);
+    said_with(&broker, &["produce", "t", "--exact"], lines);
+    said_with(&broker, &["produce", "t", "--whole", "-"], lines);
+    let exact = text(lines);
+    assert_eq!(said(&broker, &["consume", "t"]), format!("ü\nv\n\u{1b}w\n{exact}{exact}\n"));
+}
