@@ -68,6 +68,28 @@ fn clients_log_in_by_every_mechanism() {
     }
 }
 
+/// Debian's has a librdkafka before 2.6.1, which repeats its nonce.
+#[test]
+fn kcat_logs_in_by_scram() {
+    let [open, secured] = [(); 2].map(|()| free_port());
+    let _broker = BrokerOptions::default()
+        .port(open)
+        .set("listeners", format!("PLAINTEXT://127.0.0.1:{open},SASL_PLAINTEXT://127.0.0.1:{secured}"))
+        .set("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512")
+        .set(
+            "ottla.first.users",
+            "SCRAM-SHA-256=[name=dora,password=map];SCRAM-SHA-512=[name=dora,password=map]",
+        )
+        .start();
+    let address = format!("127.0.0.1:{secured}");
+    for mechanism in ["-Xsasl.mechanism=SCRAM-SHA-256", "-Xsasl.mechanism=SCRAM-SHA-512"] {
+        let login =
+            ["-Xsecurity.protocol=SASL_PLAINTEXT", mechanism, "-Xsasl.username=dora", "-Xsasl.password=map"];
+        let listed = clients::kcat(&[&login[..], &["-b", &address, "-L", "-m", "30"]].concat());
+        assert!(listed.contains(&format!("at {address}")), "{listed}");
+    }
+}
+
 fn java_logs_in(secured: &str, encrypted: &str, ca: &str) {
     let mut tries = clients::JavaTries::default();
     let mut add = |address: &str, mechanism: &str, password: &str, expected: &str| {

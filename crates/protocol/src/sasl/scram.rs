@@ -242,10 +242,10 @@ impl ScramFirst {
     /// Answers the first message. `nonce` has to be new for each exchange, printable and without commas.
     #[must_use]
     pub fn challenge(self, credential: ScramCredential, nonce: &str) -> (ScramChallenge, Vec<u8>) {
-        let nonce = format!("{}{nonce}", self.nonce);
+        let (client_nonce, nonce) = (self.nonce.clone(), format!("{}{nonce}", self.nonce));
         let message = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
         let said = format!("{},{message}", self.bare);
-        (ScramChallenge { credential, header: self.header, nonce, said }, message.into_bytes())
+        (ScramChallenge { credential, header: self.header, client_nonce, nonce, said }, message.into_bytes())
     }
 }
 
@@ -254,6 +254,8 @@ impl ScramFirst {
 pub struct ScramChallenge {
     credential: ScramCredential,
     header: String,
+    client_nonce: String,
+    /// The client's, and behind it the server's.
     nonce: String,
     /// Both messages so far, which are part of what the proof signs.
     said: String,
@@ -274,7 +276,9 @@ impl ScramChallenge {
         if BASE64.decode(binding).ok().as_deref() != Some(self.header.as_bytes()) {
             return Err(MALFORMED);
         }
-        if fields.next().and_then(|field| field.strip_prefix("r=")) != Some(&self.nonce) {
+        let nonce = fields.next().and_then(|field| field.strip_prefix("r=")).ok_or(MALFORMED)?;
+        // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's.
+        if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
             return Err(MALFORMED);
         }
         let mechanism = self.credential.mechanism;

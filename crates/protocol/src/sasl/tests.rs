@@ -123,6 +123,25 @@ fn a_proof_counts_for_its_own_exchange_alone() {
 }
 
 #[test]
+fn the_clients_nonce_may_be_repeated_once_and_nothing_else() {
+    use base64::Engine as _;
+    let stored = ScramCredential::of_password(ScramMechanism::Sha256, "pencil", &RFC_SALT, 4096);
+    let proof = base64::engine::general_purpose::STANDARD.encode([0; 32]);
+    let check = |nonce: &str| {
+        let (server, _) = ScramFirst::parse(b"n,,n=user,r=abc").unwrap().challenge(stored.clone(), "one");
+        server.check(format!("c=biws,r={nonce},p={proof}").as_bytes())
+    };
+    for nonce in ["abcone", "abcabcone"] {
+        assert_eq!(check(nonce), Err(SaslError::Refused), "{nonce}: it depends on the proof");
+    }
+    for nonce in
+        ["", "abc", "one", "abcabc", "xyzabcone", "abcabcabcone", "abcabctwo", "abconeabcone", "abconex"]
+    {
+        assert_eq!(check(nonce), Err(SaslError::Malformed("final SCRAM message")), "{nonce}");
+    }
+}
+
+#[test]
 fn a_client_does_not_work_for_a_hostile_server() {
     let prove = |challenge: &str| {
         let (client, _) = ScramClient::begin(ScramMechanism::Sha256, "user", "pencil", "abc");
