@@ -103,6 +103,7 @@ impl Broker {
         let listeners =
             ListenerReconciler::new(&state, &mut bound.clients, joined.controllers, joined.registration);
         authorization::check(&state, &bound.clients);
+        state.security.watch_certificate(images.clone(), &shell.health);
         replication.start(Arc::new(state.controller.clone()), state.topics.clone());
         let limits = ConnectionLimits::new(&config, &state.image());
         let options = server_options(&config, limits.resolve().await);

@@ -13,6 +13,7 @@ use ottla_coordinator::settings::{of_controllers, server_tls};
 use ottla_process::audit::principal_called;
 use ottla_process::config::reader::scoped;
 use ottla_process::config::{ListenerTls, Listeners, SaslListener, listeners, providers, sasl, tls};
+use ottla_process::health::Health;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -71,6 +72,24 @@ impl ListenerSecurity {
         let servers = Mutex::new(listeners.iter().filter_map(tls).collect());
         let (config, secrets, applied) = (config.clone(), Secrets::new(logs), watch::Sender::new(-1));
         Self { config, secrets, servers, client, applied }
+    }
+
+    /// Logs if other brokers would refuse this one's certificate, and keeps it from being ready while that is so and there are others.
+    pub fn watch_certificate(&self, images: watch::Receiver<Arc<MetadataImage>>, health: &Health) {
+        let Some(client) = self.client.clone() else { return };
+        let (me, listener) = (BrokerId(self.config.node_id), self.config.inter_broker_listener.clone());
+        let flaw = move |image: &MetadataImage| {
+            let why = client.own_flaw(&image.broker(me)?.endpoint(&listener)?.host)?;
+            Some(format!("other brokers refuse this one on the listener {listener}: {why}"))
+        };
+        if let Some(why) = flaw(&images.borrow().clone()) {
+            tracing::warn!(why, "this broker is ready only as long as it is alone");
+        }
+        health.set_replication_probe(move || {
+            let image = images.borrow().clone();
+            let has_others = image.brokers().any(|broker| broker.id != me && !broker.fenced);
+            has_others.then(|| flaw(&image)).flatten()
+        });
     }
 
     /// The listeners according to this image. If the settings are no longer usable, those of the start.

@@ -27,7 +27,7 @@ pub struct SecurityArgs {
     /// Encrypts the connection (TLS)
     #[arg(long, global = true)]
     pub tls: bool,
-    /// Trusts only the certificate authorities in this file (PEM or PKCS12) instead of the system's; implies --tls
+    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) instead of the system's; implies --tls
     #[arg(long, global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// Reads the password of --ca from this file, if it has one; by default from OTTLA_CA_PASSWORD
@@ -36,7 +36,7 @@ pub struct SecurityArgs {
     /// The client's certificate, for brokers that request one; implies --tls
     #[arg(long, global = true, value_name = "FILE")]
     pub certificate: Option<PathBuf>,
-    /// The certificate's private key, if it is not in the same file (PEM or PKCS12)
+    /// The certificate's private key, if it is not in the same file (PEM, PKCS12 or JKS)
     #[arg(long, global = true, value_name = "FILE", requires = "certificate")]
     pub key_file: Option<PathBuf>,
     /// Reads the private key's password from this file, if it has one; by default from OTTLA_KEY_PASSWORD or the
@@ -145,15 +145,17 @@ impl Encryption {
     }
 }
 
-/// Whether this is PKCS12 that needs a password, or PEM with an encrypted key. Pipes are not checked, since they can be
-/// read only once.
+/// Whether this is PKCS12 or JKS that needs a password, or PEM with an encrypted key. Pipes are not checked, since they
+/// can be read only once.
 fn is_locked(path: &Path) -> bool {
-    const ENCRYPTED: &[u8] = b"-----BEGIN ENCRYPTED PRIVATE KEY-----";
+    const ENCRYPTED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
     path.is_file()
         && std::fs::read(path).is_ok_and(|bytes| match bytes.as_slice() {
             // A sequence in DER, longer than 127 bytes.
             [0x30, 0x80..=0xff, ..] => Tls::new().key_store(path, "").check().is_err(),
-            text => text.windows(ENCRYPTED.len()).any(|window| window == ENCRYPTED),
+            // JKS, whose keys always have a password.
+            [0xfe, 0xed, 0xfe, 0xed, ..] => true,
+            text => ottla_protocol::text::decode(text).is_ok_and(|text| text.contains(ENCRYPTED)),
         })
 }
 

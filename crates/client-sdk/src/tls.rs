@@ -34,13 +34,14 @@ impl Tls {
         Tls::default()
     }
 
-    /// Trusts only the certificate authorities in this file: PEM or PKCS12.
+    /// Trusts only the certificate authorities in this file: PEM, PKCS12 or JKS. A broker's own certificate may be
+    /// in it, too.
     pub fn authorities(mut self, file: impl AsRef<Path>) -> Self {
         self.options.trust = Some(store([file.as_ref()], ""));
         self
     }
 
-    /// Like [`Tls::authorities`], for a PKCS12 file with a password (Java's trust store).
+    /// Like [`Tls::authorities`], for a PKCS12 or JKS file with a password (Java's trust store).
     pub fn authorities_with_password(mut self, file: impl AsRef<Path>, password: &str) -> Self {
         self.options.trust = Some(store([file.as_ref()], password));
         self
@@ -64,8 +65,8 @@ impl Tls {
         self
     }
 
-    /// Like [`Tls::certificate`], for one file with both certificate and private key: PKCS12 (Java's key store) or PEM.
-    /// The password is that of the file or of its key; pass an empty one if there is none.
+    /// Like [`Tls::certificate`], for one file with both certificate and private key: PKCS12 or JKS (Java's key stores), or
+    /// PEM. The password is that of the file or of its key; pass an empty one if there is none.
     pub fn key_store(mut self, file: impl AsRef<Path>, password: &str) -> Self {
         self.options.keys = Some(store([file.as_ref()], password));
         self
@@ -96,5 +97,5 @@ impl Tls {
 fn store<const N: usize>(files: [&Path; N], password: &str) -> Store {
     let paths = files.map(Path::to_owned).into();
     let password = (!password.is_empty()).then(|| Secret(password.to_owned()));
-    Store::Files { paths, format: StoreFormat::Any, password }
+    Store::Files { paths, format: StoreFormat::Any, password, key_password: None }
 }

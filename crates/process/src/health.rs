@@ -36,6 +36,8 @@ pub enum State {
     Fenced,
     /// Running, but nothing can be decided: the metadata quorum has no leader, or this node cannot reach it.
     Leaderless,
+    /// Running, but other brokers cannot replicate from this one. The text says why.
+    Unreplicable(String),
     /// The orderly stop has begun.
     Stopping,
 }
@@ -46,9 +48,12 @@ impl State {
     pub fn serves(&self) -> bool {
         match self {
             State::Ready | State::Degraded(_) => true,
-            State::Starting | State::Waiting(_) | State::Fenced | State::Leaderless | State::Stopping => {
-                false
-            }
+            State::Starting
+            | State::Waiting(_)
+            | State::Fenced
+            | State::Leaderless
+            | State::Unreplicable(_)
+            | State::Stopping => false,
         }
     }
 }
@@ -79,6 +84,8 @@ pub struct Health {
     has_leader: Probe<bool>,
     /// What is not in sync here, for a node with replicated data.
     behind: Probe<Option<String>>,
+    /// Why other brokers cannot replicate from this one.
+    unreplicable: Probe<Option<String>>,
     workers: OnceLock<Workers>,
 }
 
@@ -91,6 +98,7 @@ impl Default for Health {
             membership: Mutex::default(),
             has_leader: OnceLock::new(),
             behind: OnceLock::new(),
+            unreplicable: OnceLock::new(),
             workers: OnceLock::new(),
         }
     }
@@ -133,6 +141,11 @@ impl Health {
         assert!(self.has_leader.set(Box::new(has_leader)).is_ok(), "a process has one coordinator");
     }
 
+    /// Makes the node ready only while `why_not` gives no reason why others cannot replicate from it. It is called for each query.
+    pub fn set_replication_probe(&self, why_not: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        assert!(self.unreplicable.set(Box::new(why_not)).is_ok(), "a process has one broker");
+    }
+
     /// Sets the runtime that serves clients, which is not the one that answers health checks.
     pub fn set_workers(&self, workers: Handle) {
         assert!(self.workers.set(Workers::new(workers)).is_ok(), "a process has one runtime for its clients");
@@ -166,7 +179,8 @@ impl Health {
                 *current = State::Degraded(faults.join("; "));
             }
             (State::Degraded(_), true) => *current = State::Ready,
-            (State::Ready, true) | (State::Fenced | State::Leaderless | State::Stopping, _) => {}
+            (State::Ready, true)
+            | (State::Fenced | State::Leaderless | State::Unreplicable(_) | State::Stopping, _) => {}
         }
     }
 
@@ -184,6 +198,9 @@ impl Health {
         let state = self.state.lock().expect("no panic while it is held").clone();
         if !state.serves() {
             return state;
+        }
+        if let Some(why) = self.unreplicable.get().and_then(|asked| asked()) {
+            return State::Unreplicable(why);
         }
         match (self.membership(), state) {
             (Membership::Fenced, _) => State::Fenced,
@@ -210,6 +227,7 @@ impl std::fmt::Display for State {
             State::Leaderless => {
                 f.write_str("no leader: most coordinators are down, or this one cannot reach them")
             }
+            State::Unreplicable(why) => write!(f, "cannot replicate: {why}"),
             State::Stopping => f.write_str("stopping"),
         }
     }

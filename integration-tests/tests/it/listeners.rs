@@ -380,7 +380,7 @@ async fn what_clients_have_to_show_and_speak_is_changed() {
     assert!(may(of(TlsVersion::V1_2)).await && !may(of(TlsVersion::V1_3)).await);
     fixture.change(&[("ssl.enabled.protocols", "TLSv1.3")]).await.expect("a good one");
     assert!(may(of(TlsVersion::V1_3)).await && !may(of(TlsVersion::V1_2)).await);
-    fixture.refuses(&[("ssl.cipher.suites", "ROT13")], "the cipher suite ROT13 is not supported").await;
+    fixture.refuses(&[("ssl.cipher.suites", "ROT13")], "ROT13 is not supported; choose from").await;
     let by = |suite: &str| TlsOptions { cipher_suites: vec![suite.to_owned()], ..nobody() };
     fixture.change(&[("ssl.cipher.suites", "TLS_AES_128_GCM_SHA256")]).await.expect("a good one");
     assert!(may(by("TLS_AES_128_GCM_SHA256")).await && !may(by("TLS_AES_256_GCM_SHA384")).await);

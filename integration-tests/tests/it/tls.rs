@@ -54,9 +54,18 @@ impl CertificateFiles {
 
     /// Runs `openssl` where the files are.
     pub fn openssl(&self, arguments: &str) {
-        let mut command = Command::new("openssl");
+        self.run("openssl", arguments);
+    }
+
+    /// Runs `keytool` where the files are.
+    pub fn keytool(&self, arguments: &str) {
+        self.run("keytool", &format!("-J-XX:TieredStopAtLevel=1 -noprompt {arguments}"));
+    }
+
+    fn run(&self, program: &str, arguments: &str) {
+        let mut command = Command::new(program);
         command.args(arguments.split_whitespace()).current_dir(self.directory.path());
-        let done = command.output().expect("openssl runs");
+        let done = command.output().expect(program);
         assert!(done.status.success(), "{arguments}: {}", String::from_utf8_lossy(&done.stderr));
     }
 }
@@ -259,4 +268,94 @@ async fn nodes_know_each_other_by_a_password_and_let_nobody_else_in() {
     assert!(matches!(refused, ClientError::Login { .. }), "{refused}");
     let refused = ask_coordinator(&cluster, &files, Some("node.pem"), None).await.unwrap_err();
     assert!(matches!(refused, ClientError::Closed(_)), "{refused}");
+}
+
+/// Makes `NAME.key` and `NAME.crt`, of version 1 and signed by `old-ca.pem`, and `NAME.pem` with both.
+fn version_1(files: &CertificateFiles, name: &str) {
+    let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    if !files.directory.path().join("old-ca.pem").exists() {
+        files.openssl(&format!("req -x509 {key} -keyout old-ca.key -out old-ca.pem -subj /CN=old"));
+    }
+    // Since OpenSSL 3.2 it has to be asked for.
+    let help = Command::new("openssl").args(["req", "-help"]).output().expect("openssl runs");
+    let is_new = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-x509v1");
+    files.openssl(&format!(
+        "req {} -config /dev/null {key} -keyout {name}.key -subj /CN={name} -CA old-ca.pem -CAkey old-ca.key -out {name}.crt",
+        if is_new { "-x509v1" } else { "" }
+    ));
+    let parts =
+        ["key", "crt"].map(|ending| fs::read_to_string(files.path(&format!("{name}.{ending}"))).unwrap());
+    files.write(&format!("{name}.pem"), &parts.concat());
+}
+
+#[test]
+fn brokers_and_clients_work_with_one_jks_store_and_version_1() {
+    let files = CertificateFiles::new();
+    version_1(&files, "localhost");
+    version_1(&files, "dora");
+    files.openssl("pkcs12 -export -in localhost.pem -passout pass:of-store -out node.p12");
+    files.keytool("-importkeystore -srckeystore node.p12 -srcstorepass of-store -destkeystore node.jks -deststoretype JKS -deststorepass of-store");
+    files.keytool("-importcert -file old-ca.pem -keystore node.jks -storepass of-store");
+    let store = files.path("node.jks");
+    let stores = [
+        ("ssl.keystore.location", store.as_str()),
+        ("ssl.keystore.password", "of-store"),
+        ("ssl.truststore.location", &store),
+        ("ssl.endpoint.identification.algorithm", ""),
+        ("ssl.enabled.protocols", "TLSv1.3,TLSv1.2,TLSv1.1"),
+    ];
+    let of_nodes = [
+        ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:SSL"),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("ssl.client.auth", "required"),
+        ("group.initial.rebalance.delay.ms", "0"),
+    ];
+    let cluster = Cluster::start(&[&stores[..], &of_nodes].concat());
+    let address = cluster.brokers[0].address();
+    let mut tries = JavaTries::default();
+    tries.add(
+        "by-java",
+        &[&stores[..], &[("bootstrap.servers", &address), ("security.protocol", "SSL")]].concat(),
+        "ok",
+    );
+    tries.run();
+    files.write("line", "needs two replicas\n");
+    let [ca, certificate, key] = [("ca", "old-ca.pem"), ("certificate", "dora.crt"), ("key", "dora.key")]
+        .map(|(what, name)| format!("-Xssl.{what}.location={}", files.path(name)));
+    let tls =
+        ["-Xsecurity.protocol=SSL", "-Xssl.endpoint.identification.algorithm=none", &ca, &certificate, &key];
+    let write =
+        ["-b", &address, "-P", "-t", "by-kcat", "-Xmessage.timeout.ms=60000", "-l", &files.path("line")];
+    clients::kcat(&[&tls[..], &write].concat());
+    let log = cluster.brokers[0].log_text();
+    assert!(log.contains("are not supported; the others are used") && log.contains("TLSv1.1"), "{log}");
+}
+
+#[test]
+fn a_broker_whose_certificate_others_refuse_is_ready_only_alone() {
+    let files = CertificateFiles::new();
+    version_1(&files, "127.0.0.1");
+    let ca = fs::read_to_string(files.path("old-ca.pem")).unwrap();
+    files.write("both.pem", &(ca + &files.authority.pem));
+    let mut cluster = Cluster::prepare(&[
+        ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("ssl.keystore.location", &files.path("127.0.0.1.pem")),
+        ("ssl.truststore.location", &files.path("both.pem")),
+    ]);
+    let good = files.authority.host(&["127.0.0.1"]);
+    cluster.brokers[1].set(&format!("ssl.keystore.location={}", files.store("good.pem", &good)));
+    cluster.coordinators.iter_mut().for_each(|node| node.start());
+    for broker in &mut cluster.brokers[..2] {
+        broker.start();
+        broker.wait_ready();
+    }
+    let (flawed, advice) = (&cluster.brokers[0], "-extfile <(echo subjectAltName=IP:127.0.0.1)");
+    assert!(flawed.log_text().contains(advice), "{}", flawed.log_text());
+    let (_, why) = wait_until(Duration::from_secs(30), "not ready", || {
+        flawed.health().filter(|(status, _)| *status == 503)
+    });
+    assert!(why.starts_with("cannot replicate: ") && why.contains(advice), "{why}");
+    files.store("127.0.0.1.pem", &good);
+    cluster.brokers[0].wait_ready();
 }

@@ -85,7 +85,7 @@ fn listener_tls(
         return Err(r.bad(
             KEY_STORE,
             reason,
-            "name a file with a private key and its certificates, PEM or PKCS12",
+            "name a file with a private key and its certificates: PEM, PKCS12 or JKS",
         ));
     }
     if options.client_auth != ClientAuth::None && options.trust.is_none() {

@@ -3,21 +3,30 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ClientConfig, Error};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::reload::Reloaded;
+use super::trust::Servers;
 use super::{TlsError, TlsOptions, explain};
 
 /// The TLS settings of a client, for many connections.
 #[derive(Debug)]
 pub struct ClientTls {
-    config: Arc<Reloaded<ClientConfig>>,
+    material: Arc<Reloaded<Material>>,
+}
+
+#[derive(Debug)]
+struct Material {
+    config: Arc<ClientConfig>,
+    servers: Arc<Servers>,
+    /// This client's own certificates, if it has any.
+    chain: Vec<CertificateDer<'static>>,
 }
 
 impl ClientTls {
@@ -26,7 +35,7 @@ impl ClientTls {
     /// # Errors
     /// Why the client cannot speak TLS.
     pub fn new(options: TlsOptions) -> Result<Arc<ClientTls>, TlsError> {
-        Ok(Arc::new(ClientTls { config: Reloaded::new(options, config)? }))
+        Ok(Arc::new(ClientTls { material: Reloaded::new(options, make)? }))
     }
 
     /// Uses other options from now on. Open connections stay. False if the options are unchanged.
@@ -34,7 +43,25 @@ impl ClientTls {
     /// # Errors
     /// As [`ClientTls::new`]; then the previous options stay in use.
     pub fn change(&self, options: TlsOptions) -> Result<bool, TlsError> {
-        self.config.change(options)
+        self.material.change(options)
+    }
+
+    /// Why a client like this one would refuse this one's own certificate from a server at `host`, whichever authorities it trusts
+    /// and whatever the time. Must be called inside a tokio runtime.
+    #[must_use]
+    pub fn own_flaw(&self, host: &str) -> Option<String> {
+        let material = self.material.latest();
+        let (own, others) = material.chain.split_first()?;
+        let name = ServerName::try_from(host).ok()?;
+        match material.servers.verify_server_cert(own, others, &name, &[], UnixTime::now()).err()? {
+            Error::InvalidCertificate(
+                CertificateError::UnknownIssuer
+                | CertificateError::BadSignature
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYetContext { .. },
+            ) => None,
+            error => Some(explain::describe(&error)),
+        }
     }
 
     /// Completes the TLS handshake on an established connection. `host` is the requested host: a name, or an address without brackets.
@@ -48,91 +75,26 @@ impl ClientTls {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::other(format!("{host} is not a host name that a certificate can contain"))
         })?;
-        let connector = TlsConnector::from(self.config.current().await);
+        let connector = TlsConnector::from(self.material.current().await.config.clone());
         let connected = connector.connect(name, stream).await;
         connected.map_err(|error| io::Error::new(error.kind(), explain::explain_handshake(&error)))
     }
 }
 
-fn config(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
-    let provider = options.provider()?;
-    let mut roots = RootCertStore::empty();
-    match &options.trust {
-        Some(trust) => {
-            for certificate in trust.certificates()? {
-                roots.add(certificate).map_err(|error| TlsError::Options(format!("trust store: {error}")))?;
-            }
-        }
-        None => {
-            // Some of the system's certificates may be of an unsupported kind; the others are used.
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if roots.is_empty() {
-                let reason =
-                    "this system has no trusted certificates; configure those that sign the brokers'";
-                return Err(TlsError::Options(reason.to_owned()));
-            }
-        }
-    }
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build();
-    let verifier = verifier.map_err(|error| TlsError::Options(format!("trust store: {error}")))?;
-    let wrong = |error: Error| TlsError::Options(explain::describe(&error));
+fn make(options: &TlsOptions) -> Result<Material, TlsError> {
+    let provider = options.provider();
+    let servers = Arc::new(Servers::new(options.trust.as_ref(), options.checks_host, &provider)?);
+    let own = options.keys.as_ref().map(|keys| keys.certified_key(&provider)).transpose()?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&options.protocol_versions())
-        .map_err(wrong)?;
-    let builder = match options.checks_host {
-        true => builder.with_webpki_verifier(verifier),
-        false => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost(verifier))),
+        .map_err(|error| TlsError::Options(explain::describe(&error)))?
+        .dangerous()
+        .with_custom_certificate_verifier(servers.clone());
+    let (chain, config) = match own {
+        None => (Vec::new(), builder.with_no_client_auth()),
+        Some(own) => {
+            (own.cert.clone(), builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
+        }
     };
-    match &options.keys {
-        None => Ok(builder.with_no_client_auth()),
-        Some(keys) => {
-            let identity = keys.identity()?;
-            builder.with_client_auth_cert(identity.chain, identity.key).map_err(wrong)
-        }
-    }
-}
-
-/// Accepts a valid certificate of a trusted authority for any host.
-#[derive(Debug)]
-struct AnyHost(Arc<WebPkiServerVerifier>);
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        // The name is checked last, so everything else is valid then.
-        match self.0.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
+    Ok(Material { config: Arc::new(config), servers, chain })
 }

@@ -43,14 +43,41 @@ fn certificate(reason: &CertificateError) -> String {
         }
         CertificateError::NotValidForName => "its certificate is for another host".to_owned(),
         CertificateError::NotValidForNameContext { expected, presented } => match &presented[..] {
-            [] => format!("its certificate names no host, but must be for {}", expected.to_str()),
+            [] => {
+                let host = expected.to_str();
+                format!("its certificate names no host, but must be for {host}; {}", how_to_name(&host))
+            }
             names => {
                 let names: Vec<&str> = names.iter().map(|name| bare(name)).collect();
                 format!("its certificate is for {}, not for {}", names.join(", "), expected.to_str())
             }
         },
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "its certificate is signed by a method that is not supported, such as SHA-1 or DSA; have it signed again, by an RSA or \
+             ECDSA key: openssl x509 -req -sha256 -in REQUEST -CA ca.pem -CAkey ca.key"
+                .to_owned()
+        }
+        CertificateError::Other(other) if other.0.is::<super::trust::IndirectVersion1>() => other.0.to_string(),
+        // The library's own errors have no other public form.
+        CertificateError::Other(other) if other.0.to_string() == "CaUsedAsEndEntity" => {
+            "its certificate is that of an authority (CA:TRUE), and is not itself in the trust store; add it there, or make one \
+             with: openssl req -addext basicConstraints=CA:FALSE"
+                .to_owned()
+        }
+        CertificateError::Other(other) if other.0.to_string() == "EndEntityUsedAsCa" => {
+            "its certificate is not signed by a trusted authority: the certificate that signed it lacks CA:TRUE".to_owned()
+        }
         other => format!("its certificate is invalid: {other}"),
     }
+}
+
+/// What to do about a certificate that has its host only in the CN, as all of version 1 have.
+pub(super) fn how_to_name(host: &str) -> String {
+    let kind = if host.parse::<std::net::IpAddr>().is_ok() { "IP" } else { "DNS" };
+    format!(
+        "a name in the CN does not count, and X.509 version 1 has no other. Make a certificate with: openssl x509 -req -in REQUEST \
+         -CA ca.pem -CAkey ca.key -days 365 -extfile <(echo subjectAltName={kind}:{host})"
+    )
 }
 
 /// The library formats names as `DnsName("host")`.

@@ -5,12 +5,15 @@
 
 mod client;
 mod explain;
+mod java_pattern;
+mod jks;
 mod key_cost;
 mod keys;
 mod principal;
 mod reload;
 mod server;
 mod store;
+mod trust;
 
 pub use client::ClientTls;
 pub use explain::explain;
@@ -31,8 +34,8 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 pub struct TlsOptions {
     /// This end's private key and certificates. Required for a server; a client needs them only if it is asked for them.
     pub keys: Option<Store>,
-    /// The authorities whose certificates are accepted from the other end. Without it, a client trusts the system's authorities. A
-    /// server that asks for certificates needs it.
+    /// The certificates that are accepted from the other end, and the authorities whose certificates are. Without it, a client
+    /// trusts the system's authorities. A server that asks for certificates needs it.
     pub trust: Option<Store>,
     /// For a server: `trust` may be changed by more people than the rest of the configuration, so clients that authenticate by a
     /// certificate count as stored users ([`is_stored_user`](crate::server::ConnectionInfo::is_stored_user)).
@@ -41,6 +44,8 @@ pub struct TlsOptions {
     pub versions: Vec<TlsVersion>,
     /// Cipher suites by their registered names; empty for all that are supported.
     pub cipher_suites: Vec<String>,
+    /// Versions and cipher suites that the settings name beside those, and that are not supported.
+    pub left_out: Vec<String>,
     /// For a server: whether clients have to show certificates.
     pub client_auth: ClientAuth,
     /// For a client: whether the server's certificate must be valid for the requested host. Without this check, any server with a
@@ -56,6 +61,7 @@ impl Default for TlsOptions {
             is_trust_stored: false,
             versions: vec![TlsVersion::V1_2, TlsVersion::V1_3],
             cipher_suites: Vec::new(),
+            left_out: Vec::new(),
             client_auth: ClientAuth::None,
             checks_host: true,
         }
@@ -126,20 +132,19 @@ impl TlsOptions {
     }
 
     /// The cryptography provider, with the selected cipher suites.
-    fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
+    fn provider(&self) -> Arc<CryptoProvider> {
+        if !self.left_out.is_empty() {
+            let names = self.left_out.join(", ");
+            tracing::warn!(
+                names,
+                "these TLS versions or cipher suites are not supported; the others are used"
+            );
+        }
         let mut provider = aws_lc_rs::default_provider();
         if !self.cipher_suites.is_empty() {
-            let name = |suite: &rustls::SupportedCipherSuite| registered_name(suite);
-            let served: Vec<String> = provider.cipher_suites.iter().map(name).collect();
-            if let Some(unknown) = self.cipher_suites.iter().find(|wanted| !served.contains(wanted)) {
-                let served = served.join(", ");
-                return Err(TlsError::Options(format!(
-                    "the cipher suite {unknown} is not supported; choose from {served}"
-                )));
-            }
-            provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&name(suite)));
+            provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&registered_name(suite)));
         }
-        Ok(Arc::new(provider))
+        Arc::new(provider)
     }
 
     fn protocol_versions(&self) -> Vec<&'static SupportedProtocolVersion> {

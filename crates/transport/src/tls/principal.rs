@@ -3,10 +3,11 @@
 
 use std::fmt::Write as _;
 
-use regex::{Captures, Regex};
 use x509_cert::Certificate;
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{Any, Decode as _, Encode as _, Tag, Tagged as _};
+
+use super::java_pattern::{JavaPattern, Undecided};
 
 /// Attributes that have a name in RFC 2253; all others are written by number.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -97,7 +98,7 @@ enum Rule {
     /// `DEFAULT`: the name is not changed.
     Whole,
     /// `RULE:pattern/replacement/` and its optional suffix.
-    Mapped { pattern: Regex, replacement: String, case: Case },
+    Mapped { pattern: Box<JavaPattern>, case: Case },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,13 +121,14 @@ impl Default for PrincipalRules {
 }
 
 impl PrincipalRules {
-    /// Parses comma-separated rules. Patterns are regular expressions, without look-around and back references.
+    /// Parses comma-separated rules. Patterns are Java's regular expressions.
     ///
     /// # Errors
     /// The first that is neither `DEFAULT` nor `RULE:pattern/replacement/[LU]`.
     pub fn parse(text: &str) -> Result<PrincipalRules, RuleError> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
+        let is_gap = |sign: char| sign == ',' || sign.is_whitespace();
+        let mut rest = text.trim_start_matches(is_gap);
         while !rest.is_empty() {
             let (rule, behind) = match rest.strip_prefix("DEFAULT") {
                 Some(behind) => (Rule::Whole, behind),
@@ -135,7 +137,7 @@ impl PrincipalRules {
             rules.push(rule);
             let behind = behind.trim_start();
             rest = match behind.strip_prefix(',') {
-                Some(next) => next.trim_start(),
+                Some(next) => next.trim_start_matches(is_gap),
                 None if behind.is_empty() => behind,
                 None => return Err(RuleError(format!("a comma is missing before {behind}"))),
             };
@@ -143,20 +145,20 @@ impl PrincipalRules {
         Ok(if rules.is_empty() { PrincipalRules::default() } else { PrincipalRules(rules) })
     }
 
-    /// Maps a name; `None` if no rule matches.
+    /// Maps a name; `None` if no rule matches, or if that cannot be decided for one: a later rule would make it another user.
     #[must_use]
     pub fn apply(&self, name: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Whole => Some(name.to_owned()),
-            Rule::Mapped { pattern, replacement, case } => {
-                let mapped = expanded(replacement, &pattern.captures(name)?);
-                Some(match case {
-                    Case::AsItIs => mapped,
-                    Case::Lower => mapped.to_lowercase(),
-                    Case::Upper => mapped.to_uppercase(),
-                })
+        for rule in &self.0 {
+            let Rule::Mapped { pattern, case } = rule else { return Some(name.to_owned()) };
+            match (pattern.replace(name), case) {
+                (Ok(None), _) => {}
+                (Ok(Some(mapped)), Case::AsItIs) => return Some(mapped),
+                (Ok(Some(mapped)), Case::Lower) => return Some(mapped.to_lowercase()),
+                (Ok(Some(mapped)), Case::Upper) => return Some(mapped.to_uppercase()),
+                (Err(Undecided), _) => return None,
             }
-        })
+        }
+        None
     }
 }
 
@@ -171,9 +173,9 @@ fn mapped(text: &str) -> Result<(Rule, &str), RuleError> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::AsItIs, rest),
     };
-    let whole = Regex::new(&format!("^(?:{pattern})$"));
-    let pattern = whole.map_err(|error| RuleError(format!("the pattern {pattern}: {error}")))?;
-    Ok((Rule::Mapped { pattern, replacement: replacement.to_owned(), case }, rest))
+    let compiled = JavaPattern::new(pattern, replacement);
+    let pattern = compiled.map_err(|error| RuleError(format!("the pattern {pattern}: {error}")))?;
+    Ok((Rule::Mapped { pattern: Box::new(pattern), case }, rest))
 }
 
 /// Splits at the next slash that is not escaped by a backslash.
@@ -188,34 +190,6 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
         }
     }
     None
-}
-
-/// Expands a replacement as Java's `Matcher` does: `$1` is a group, with as many digits as there are groups for, and a backslash
-/// escapes. A `$` without a group stands for itself, as in Kafka.
-fn expanded(replacement: &str, groups: &Captures<'_>) -> String {
-    let mut text = String::new();
-    let mut signs = replacement.chars().peekable();
-    while let Some(sign) = signs.next() {
-        let first = signs.peek().and_then(|next| next.to_digit(10)).filter(|_| sign == '$');
-        match (sign, first) {
-            ('\\', _) => text.extend(signs.next()),
-            (_, Some(first)) if (first as usize) < groups.len() => {
-                signs.next();
-                let mut group = first as usize;
-                while let Some(digit) = signs.peek().and_then(|next| next.to_digit(10)) {
-                    let longer = group * 10 + digit as usize;
-                    if longer >= groups.len() {
-                        break;
-                    }
-                    group = longer;
-                    signs.next();
-                }
-                text.push_str(groups.get(group).map_or("", |found| found.as_str()));
-            }
-            _ => text.push(sign),
-        }
-    }
-    text
 }
 
 #[cfg(test)]
@@ -282,12 +256,50 @@ mod tests {
     }
 
     #[test]
+    fn rules_give_what_they_give_in_kafka() {
+        let cases = include_str!("../../tests/data/principal-rules.tsv")
+            .lines()
+            .filter(|line| !line.starts_with('#'));
+        let wrong: Vec<_> = cases
+            .filter_map(|line| {
+                let [rules, name, expected] = line.split('\t').collect::<Vec<_>>()[..] else {
+                    panic!("{line}")
+                };
+                let mapped = PrincipalRules::parse(rules)
+                    .map(|rules| rules.apply(name).unwrap_or("(none)".to_owned()));
+                (mapped.as_deref().unwrap_or("(invalid)") != expected).then(|| format!("{line}: {mapped:?}"))
+            })
+            .collect();
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+
+    #[test]
+    fn a_name_that_cannot_be_decided_does_not_reach_the_next_rule() {
+        let rules = r"RULE:CN=((a|aa)+)+\1b/x/,DEFAULT";
+        check(rules, "CN=aaa", Some("CN=aaa"));
+        check(rules, &format!("CN={}cb", "a".repeat(200)), None);
+        check(rules, &format!("OU={}", "a".repeat(5000)), None);
+        check("RULE:^CN=(.*)$/$1/,DEFAULT", "CN=admin\r", None);
+        check("DEFAULT", "CN=admin\r", Some("CN=admin\r"));
+    }
+
+    #[test]
     fn what_is_no_rule_is_refused() {
         for (text, part) in [
             ("RULE:a/b", "neither DEFAULT nor RULE"),
             ("default", "neither DEFAULT nor RULE"),
             ("DEFAULT RULE:a/b/", "a comma is missing"),
             ("RULE:(/b/", "the pattern ("),
+            ("RULE:a)(b/b/", "a ) closes no group"),
+            ("RULE:[a/b/", "ends too early"),
+            ("RULE:(*FAIL)/b/", "* repeats nothing"),
+            (r"RULE:\p{InGreek}/b/", r"\p{InGreek} is not supported"),
+            (r"RULE:\p{javaMirrored}/b/", r"\p{javaMirrored} is not supported"),
+            (r"RULE:\X/b/", r"\X is not supported"),
+            (r"RULE:\b{g}/b/", r"\b{g} is not supported"),
+            (r"RULE:\k<no>/b/", "no group is named no"),
+            ("RULE:(?<cn>a)/${ou}/", "no group is named ou"),
+            ("RULE:(?c)a/b/", "(?c is not supported"),
         ] {
             let error = PrincipalRules::parse(text).unwrap_err().to_string();
             assert!(error.contains(part), "{text} gives: {error}");

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::sign::SingleCertAndKey;
 
 use super::principal::{distinguished_name, expiry};
 use super::reload::Reloaded;
-use super::{ClientAuth, PrincipalRules, TlsError, TlsOptions};
+use super::trust::{Clients, names_a_host};
+use super::{ClientAuth, PrincipalRules, TlsError, TlsOptions, explain};
 
 /// The principal for a certificate without a subject.
 const NOBODY: &str = "User:";
@@ -125,34 +127,39 @@ fn without_unused_trust(mut options: TlsOptions) -> TlsOptions {
 fn make(options: &TlsOptions) -> Result<TlsMaterial, TlsError> {
     let keys = options.keys.as_ref();
     let keys = keys.ok_or_else(|| TlsError::Options("TLS needs a key and a certificate".to_owned()))?;
-    let identity = keys.identity()?;
-    let name = distinguished_name(&identity.chain[0]).map_err(TlsError::Options)?;
-    let expires = expiry(&identity.chain[0]).map_err(TlsError::Options)?;
-    let provider = options.provider()?;
+    let provider = options.provider();
+    let own = keys.certified_key(&provider)?;
+    let name = distinguished_name(&own.cert[0]).map_err(TlsError::Options)?;
+    let expires = expiry(&own.cert[0]).map_err(TlsError::Options)?;
+    if !names_a_host(&own.cert[0]) {
+        tracing::warn!(
+            store = keys.place(),
+            "the certificate names no host in subjectAltName, so nodes and clients that check host names may refuse it; {}",
+            explain::how_to_name("HOST")
+        );
+    }
+    let versions = options.protocol_versions();
+    let mut suites = provider.cipher_suites.iter().filter(|suite| versions.contains(&suite.version()));
+    if !suites.any(|suite| suite.usable_for_signature_algorithm(own.key.algorithm())) {
+        let kind = own.key.algorithm();
+        return Err(TlsError::Options(format!(
+            "no supported cipher suite in ssl.cipher.suites fits both ssl.enabled.protocols and the key, which is {kind:?}"
+        )));
+    }
     let clients = match (options.client_auth, &options.trust) {
         (ClientAuth::None, _) => WebPkiClientVerifier::no_client_auth(),
         (ClientAuth::Requested | ClientAuth::Required, None) => {
             let reason = "clients have to send certificates, but there is no trust store to verify them";
             return Err(TlsError::Options(reason.to_owned()));
         }
-        (wanted, Some(trust)) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in trust.certificates()? {
-                roots.add(certificate).map_err(|error| TlsError::Options(format!("trust store: {error}")))?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-            let verifier =
-                if wanted == ClientAuth::Requested { verifier.allow_unauthenticated() } else { verifier };
-            verifier.build().map_err(|error| TlsError::Options(format!("trust store: {error}")))?
-        }
+        (wanted, Some(trust)) => Arc::new(Clients::new(trust, wanted == ClientAuth::Required, &provider)?),
     };
-    let wrong = |error: rustls::Error| TlsError::Options(super::explain::describe(&error));
+    let wrong = |error: rustls::Error| TlsError::Options(explain::describe(&error));
     let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&options.protocol_versions())
+        .with_protocol_versions(&versions)
         .map_err(wrong)?
         .with_client_cert_verifier(clients)
-        .with_single_cert(identity.chain, identity.key)
-        .map_err(wrong)?;
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     let asks_clients = options.client_auth != ClientAuth::None;
     if asks_clients {
         // A client that resumes a session keeps its first certificate, which is not verified again, and may have expired meanwhile.

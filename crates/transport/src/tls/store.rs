@@ -1,4 +1,4 @@
-//! Reads keys and certificates from PEM and PKCS12, in files or in the configuration itself.
+//! Reads keys and certificates from PEM, PKCS12 and JKS, in files or in the configuration itself.
 
 use std::fmt;
 use std::fs::OpenOptions;
@@ -7,22 +7,27 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_protocol::text;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use pem::PemError;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustix::fs::OFlags;
+use rustls::InconsistentKeys;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
+use rustls::sign::CertifiedKey;
 
-use super::TlsError;
 use super::key_cost::{TOO_EXPENSIVE, is_affordable};
+use super::{TlsError, explain, jks, trust};
 use crate::limits::STORE_BYTES_MAX;
 
-/// First bytes of Java's old format JKS.
-const JKS_MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+/// First bytes of Java's format JCEKS.
+const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 /// First byte of a DER sequence, with which PKCS12 begins.
 const DER_SEQUENCE: u8 = 0x30;
+const NO_PASSWORD: &str = "it is encrypted, but no password is set";
 /// The error for a key whose encryption is too old.
 const OLD_WAY: &str = "its key is encrypted with an outdated method";
 
@@ -47,6 +52,8 @@ pub enum Store {
         format: StoreFormat,
         /// Decrypts the store, or the key in it.
         password: Option<Secret>,
+        /// `ssl.key.password`. Only in JKS can a key have another password than its store; elsewhere it stands in for `password`.
+        key_password: Option<Secret>,
     },
     /// PEM text in the configuration.
     Pem {
@@ -59,7 +66,7 @@ pub enum Store {
     },
 }
 
-/// `ssl.keystore.type` and `ssl.truststore.type`.
+/// `ssl.keystore.type` and `ssl.truststore.type`. JKS is recognized whatever they say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum StoreFormat {
     /// Determined by the file's content.
@@ -71,23 +78,36 @@ pub enum StoreFormat {
     Pkcs12,
 }
 
+impl StoreFormat {
+    /// Which of the two passwords decrypts a key in PEM.
+    pub(super) fn pem_password<T>(self, of_store: Option<T>, of_key: Option<T>) -> Option<T> {
+        of_store.filter(|_| self != StoreFormat::Pem).or(of_key)
+    }
+}
+
 /// A private key and its certificates, the key's own first.
-pub(super) struct Identity {
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: PrivateKeyDer<'static>,
+struct Identity {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
 }
 
 /// The content of a store.
 enum Content {
     Pem(Vec<u8>),
     Pkcs12(Vec<u8>),
+    Jks(Vec<jks::Entry>),
 }
 
 impl Store {
     /// A file of any format.
     #[must_use]
     pub fn file(path: impl Into<PathBuf>) -> Store {
-        Store::Files { paths: vec![path.into()], format: StoreFormat::Any, password: None }
+        Store::Files {
+            paths: vec![path.into()],
+            format: StoreFormat::Any,
+            password: None,
+            key_password: None,
+        }
     }
 
     /// Whether both are the same files, or the same text. Passwords are not compared.
@@ -116,9 +136,19 @@ impl Store {
         }
     }
 
+    /// The store's password, and the key's.
+    fn passwords(&self) -> (Option<&str>, Option<&str>) {
+        let (of_store, of_key) = match self {
+            Store::Files { password, key_password, .. } => (password.as_ref(), key_password.as_ref()),
+            Store::Pem { password, .. } => (None, password.as_ref()),
+        };
+        (of_store.map(|word| word.0.as_str()), of_key.map(|word| word.0.as_str()))
+    }
+
+    /// The password for PKCS12.
     fn password(&self) -> Option<&str> {
-        let (Store::Files { password, .. } | Store::Pem { password, .. }) = self;
-        password.as_ref().map(|password| password.0.as_str())
+        let (of_store, of_key) = self.passwords();
+        of_store.or(of_key)
     }
 
     fn unusable(&self, reason: impl Into<String>) -> TlsError {
@@ -130,38 +160,74 @@ impl Store {
             Store::Files { paths, format, .. } => (paths, *format),
             Store::Pem { text, .. } => return Ok(Content::Pem(text.0.clone().into_bytes())),
         };
-        let mut bytes = Vec::new();
+        let mut texts = String::new();
         for path in paths {
-            bytes.extend(read(path)?);
-            bytes.push(b'\n');
-        }
-        if bytes.starts_with(&JKS_MAGIC) {
-            return Err(self.unusable(
-                "this is in Java's old format JKS, which is not supported; convert it: keytool -importkeystore \
-                 -srckeystore OLD.jks -destkeystore NEW.p12 -deststoretype PKCS12",
-            ));
-        }
-        // In PKCS12, the length after this byte takes more than one byte, whose first is not ASCII.
-        let is_der = bytes.starts_with(&[DER_SEQUENCE]) && bytes.get(1).is_some_and(|next| *next >= 0x80);
-        match format {
-            StoreFormat::Pem if is_der => {
-                Err(self.unusable("this is not PEM, although its type is set to PEM"))
+            let bytes = read(path)?;
+            if bytes.starts_with(&jks::MAGIC) {
+                let entries = jks::entries(&bytes, self.passwords().0);
+                return entries.map(Content::Jks).map_err(|reason| self.unusable(reason));
             }
-            StoreFormat::Pkcs12 if !is_der => {
-                Err(self.unusable("this is not PKCS12, although its type is set to PKCS12"))
+            if bytes.starts_with(&JCEKS_MAGIC) {
+                return Err(self.unusable(
+                    "this is in Java's format JCEKS, which is not supported; convert it: keytool -importkeystore \
+                     -srckeystore OLD -srcstoretype JCEKS -destkeystore NEW.p12 -deststoretype PKCS12",
+                ));
             }
-            StoreFormat::Any | StoreFormat::Pem | StoreFormat::Pkcs12 if is_der => {
-                // The line feed after a file is only needed for PEM.
-                bytes.pop();
-                Ok(Content::Pkcs12(bytes))
+            // In PKCS12, the length after this byte takes more than one byte, whose first is not ASCII.
+            match (format, matches!(bytes[..], [DER_SEQUENCE, 0x80..=0xff, ..])) {
+                (StoreFormat::Pem, true) => {
+                    return Err(self.unusable("this is not PEM, although its type is set to PEM"));
+                }
+                (StoreFormat::Pkcs12, false) => {
+                    return Err(self.unusable("this is not PKCS12, although its type is set to PKCS12"));
+                }
+                (StoreFormat::Any | StoreFormat::Pkcs12, true) => return Ok(Content::Pkcs12(bytes)),
+                (StoreFormat::Any | StoreFormat::Pem, false) => {}
             }
-            StoreFormat::Any | StoreFormat::Pem | StoreFormat::Pkcs12 => Ok(Content::Pem(bytes)),
+            // Programs in C may write the zero byte at the end of their text, too.
+            let text =
+                text::decode(&bytes).or_else(|error| text::decode(bytes.strip_suffix(&[0]).ok_or(error)?));
+            texts +=
+                &text.map_err(|error| self.unusable(format!("this is not PEM, PKCS12 or JKS: {error}")))?;
+            texts.push('\n');
         }
+        Ok(Content::Pem(texts.into_bytes()))
     }
 
-    /// The key and its certificates.
-    pub(super) fn identity(&self) -> Result<Identity, TlsError> {
+    /// The key, ready to sign, and its certificates.
+    pub(super) fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
+        let Identity { chain, key } = self.identity()?;
+        let key = provider.key_provider.load_private_key(key).map_err(|_| {
+            self.unusable(
+                "its key is damaged, or is not RSA with at least 2048 bits, ECDSA or Ed25519 (older versions of keytool make DSA); \
+                 make another: keytool -genkeypair -keyalg RSA -keysize 2048 -ext SAN=DNS:HOST -keystore NEW",
+            )
+        })?;
+        let certified = CertifiedKey::new(chain, key);
+        let matches = match certified.cert.first().and_then(|own| trust::key_of_version_1(own)) {
+            Some(public) if certified.key.public_key().as_ref() == Some(&public) => Ok(()),
+            Some(_) => Err(InconsistentKeys::KeyMismatch.into()),
+            None => certified.keys_match(),
+        };
+        matches.map_err(|error| self.unusable(explain::describe(&error)))?;
+        Ok(certified)
+    }
+
+    fn identity(&self) -> Result<Identity, TlsError> {
         match self.content()? {
+            Content::Jks(entries) => {
+                let entry = entries.into_iter().find_map(|entry| Some((entry.key?, entry.chain)));
+                let (key, chain) = entry.ok_or_else(|| self.unusable("there is no private key in it"))?;
+                let (of_store, of_key) = self.passwords();
+                let of_store = of_store.ok_or_else(|| self.unusable(NO_PASSWORD))?;
+                let key = jks::decrypt(&key, of_key.unwrap_or(of_store)).ok_or_else(|| {
+                    self.unusable(match of_key {
+                        Some(_) => "its key's password is wrong",
+                        None => "its key has another password than the store; set ssl.key.password",
+                    })
+                })?;
+                Ok(Identity { chain, key: PrivatePkcs8KeyDer::from(key).into() })
+            }
             Content::Pem(text) => self.pem_identity(&text),
             Content::Pkcs12(bytes) => {
                 let store = KeyStore::from_pkcs12(
@@ -185,14 +251,21 @@ impl Store {
         }
     }
 
-    /// The trusted certificates, at least one.
+    /// The trusted certificates, at least one. As in Java, the certificate of a key in the store is among them.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let certificates: Vec<_> = match self.content()? {
             Content::Pem(text) => self.blocks(&text)?.into_iter().filter_map(certificate).collect(),
+            Content::Jks(entries) => {
+                entries.into_iter().filter_map(|entry| entry.chain.into_iter().next()).collect()
+            }
             Content::Pkcs12(bytes) => {
                 let archive = Pkcs12Archive::from_pkcs12(&bytes, self.password().unwrap_or_default());
                 let archive = archive.map_err(|error| self.locked(&error))?;
-                let trusted = archive.certs.into_iter().filter(|bag| bag.local_key_id.is_none());
+                let has_key = |id: &[u8]| {
+                    archive.keys.iter().flat_map(|key| &key.local_key_id).any(|it| it.as_ref() == id)
+                };
+                let trusted =
+                    archive.certs.iter().filter(|bag| bag.local_key_id.as_deref().is_none_or(has_key));
                 trusted.map(|bag| CertificateDer::from(bag.cert.as_der().to_vec())).collect()
             }
         };
@@ -207,7 +280,7 @@ impl Store {
         match error {
             MacError(_) | UnpadError | Pkcs5Error(_) | InvalidData => self.unusable(match self.password() {
                 Some(_) => "its password is wrong",
-                None => "it is encrypted, but no password is set",
+                None => NO_PASSWORD,
             }),
             InvalidParameters => self.unusable(
                 "it is encrypted with more than 1,000,000 rounds, by scrypt with more than 1 GiB, or with invalid parameters",
@@ -265,7 +338,11 @@ impl Store {
             "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(der()).into(),
             "EC PRIVATE KEY" => PrivateSec1KeyDer::from(der()).into(),
             "ENCRYPTED PRIVATE KEY" => {
-                let password = self.password();
+                let (of_store, of_key) = self.passwords();
+                let password = match self {
+                    Store::Files { format, .. } => format.pem_password(of_store, of_key),
+                    Store::Pem { .. } => of_key,
+                };
                 let password =
                     password.ok_or_else(|| self.unusable("its key is encrypted; set ssl.key.password"))?;
                 let info = EncryptedPrivateKeyInfoRef::try_from(block.contents());

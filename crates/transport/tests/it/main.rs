@@ -14,6 +14,7 @@ mod corpus;
 mod limits;
 mod memory;
 mod order;
+mod recipes;
 mod sent_files;
 mod stop;
 mod support;

@@ -28,7 +28,7 @@ fn pem(text: String) -> Option<Store> {
 }
 
 /// Answers with the request's body behind its number; tells who asked last.
-fn echo(options: TlsOptions, rules: &str) -> (TestServer, Arc<Mutex<Option<String>>>) {
+pub fn echo(options: TlsOptions, rules: &str) -> (TestServer, Arc<Mutex<Option<String>>>) {
     let tls = ServerTls::new(options, Some(PrincipalRules::parse(rules).unwrap())).unwrap();
     let asked = Arc::new(Mutex::new(None));
     let told = asked.clone();
@@ -40,7 +40,7 @@ fn echo(options: TlsOptions, rules: &str) -> (TestServer, Arc<Mutex<Option<Strin
     (server, asked)
 }
 
-async fn connect(
+pub async fn connect(
     server: &TestServer,
     host: &str,
     tls: &Result<Arc<ClientTls>, TlsError>,
@@ -54,7 +54,7 @@ async fn connect(
     Client::connect_with(format!("{host}:{}", server.address.port()), options).await
 }
 
-async fn ask(client: &Client, body: &[u8]) -> Result<Bytes, ClientError> {
+pub async fn ask(client: &Client, body: &[u8]) -> Result<Bytes, ClientError> {
     Ok(client.send(ApiKey::Metadata, 1, body).await?.await?.slice(4..))
 }
 
@@ -398,7 +398,7 @@ async fn authorities_that_change_on_disk_are_used_for_new_connections() {
 }
 
 /// Runs a command line in `directory`.
-fn run(directory: &std::path::Path, line: &str) {
+pub fn run(directory: &std::path::Path, line: &str) {
     let done = Command::new("sh").args(["-c", line]).current_dir(directory).output().unwrap();
     assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
 }
@@ -419,6 +419,7 @@ fn stores_of_other_tools_are_read() {
         "cat chain.pem locked.key > locked.pem",
         "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in key.pem -passout pass:hush -out old.key",
         "printf '\\376\\355\\376\\355\\0\\0\\0\\2' > old.jks",
+        "printf '\\316\\316\\316\\316' > old.jceks",
     ] {
         run(directory.path(), line);
     }
@@ -435,7 +436,7 @@ fn stores_of_other_tools_are_read() {
     let server = |files: &[&str], password: Option<&str>| {
         let password = password.map(|word| Secret(word.to_owned()));
         let paths = files.iter().map(|name| at(name)).collect();
-        let keys = Some(Store::Files { paths, format: StoreFormat::Any, password });
+        let keys = Some(Store::Files { paths, format: StoreFormat::Any, password, key_password: None });
         opened(TlsOptions { keys, ..trusting("hush") })
     };
     let keys = pem(issued.store());
@@ -454,7 +455,8 @@ fn stores_of_other_tools_are_read() {
         (&["key.pem"], None, "there is no certificate in it"),
         (&["ca.pem"], None, "there is no private key in it"),
         (&["key.pem", "ca.pem"], None, "the certificate does not belong to the private key"),
-        (&["old.jks"], Some("hush"), "convert it: keytool -importkeystore"),
+        (&["old.jks"], Some("hush"), "it begins as JKS, but is damaged"),
+        (&["old.jceks"], Some("hush"), "convert it: keytool -importkeystore"),
         (&["missing"], None, "No such file"),
     ] {
         let error = server(files, password).unwrap_err();

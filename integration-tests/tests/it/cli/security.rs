@@ -285,6 +285,14 @@ fn locked_keys_and_stores_are_opened() {
     files.openssl("pkcs12 -export -in client-store.pem -passout pass: -out open.p12");
     rows(&list(&["--certificate", &files.path("open.p12")], &words[..1]));
 
+    files.keytool(
+        "-importkeystore -srckeystore keys.p12 -srcstorepass hush -destkeystore keys.jks -deststoretype JKS \
+         -deststorepass secret -srcalias 1 -destkeypass secret",
+    );
+    let in_jks = ["--certificate", &files.path("keys.jks")];
+    rows(&list(&in_jks, &[words[0], ("OTTLA_KEY_PASSWORD", "secret")]));
+    refused(&list(&in_jks, &words[..1]), 2, "say --key-password-file FILE, or set OTTLA_KEY_PASSWORD");
+
     let profile = format!(
         "[profiles.p]\nca = {trust:?}\nca-password = \"changeit\"\ncertificate = {store:?}\nkey-password-file = {hush:?}\n"
     );
