@@ -79,6 +79,13 @@ pub fn raise_descriptor_limit() {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("up to the hard limit");
 }
 
+/// For tests with ten thousand connections, which take turns: `cargo test` runs them in one process, with one limit.
+pub fn take_most_descriptors() -> std::sync::MutexGuard<'static, ()> {
+    static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    raise_descriptor_limit();
+    TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
 /// Opens `count` connections.
 pub fn connected(address: SocketAddr, count: usize) -> Vec<TcpStream> {
     (0..count).map(|_| TcpStream::connect(address).expect("the broker takes it")).collect()

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 /// The path of a file that exists if this test has failed in this run for another reason than a time-out.
 pub(crate) fn place() -> PathBuf {
-    let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+    let run = std::env::var("NEXTEST_RUN_ID").or_else(|_| std::env::var("OTTLA_TEST_RUN"));
+    let run = run.unwrap_or_else(|_| std::process::id().to_string());
     let thread = std::thread::current();
     let name = thread.name().expect("the test's thread has its name");
     std::env::temp_dir().join(format!("ottla-it-verdict-{run}-{name}"))

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::floods::LOGIN_REQUEST_BYTES_MAX;
-use ottla_integration_tests::unauthenticated::{connected, logged_in, options, raise_descriptor_limit};
+use ottla_integration_tests::unauthenticated::{
+    connected, logged_in, options, raise_descriptor_limit, take_most_descriptors,
+};
 use ottla_integration_tests::wire::{Connection, Reply};
 use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient, floods, process, wait_until};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
@@ -23,7 +25,7 @@ const MIB: u64 = 1 << 20;
 /// that do log in are served meanwhile, also on that listener. The benchmarks measure the cost.
 #[test]
 fn ten_thousand_strangers() {
-    raise_descriptor_limit();
+    let _turn = take_most_descriptors();
     let secured = free_port();
     let broker = options(secured).start();
     let address = SocketAddr::from(([127, 0, 0, 1], secured));
