@@ -380,6 +380,19 @@ fn slices_read_without_waiting_only_what_is_cached() {
     assert_eq!(slice.read_at(&mut buf, slice.len_bytes()).unwrap(), 0);
 }
 
+/// Linux 5.9 and 5.10 answer for data that is not cached as they do at the end of a file.
+#[test]
+fn only_a_read_that_waits_can_find_the_end_of_a_file() {
+    let files = FaultyFiles::new();
+    let mut log = open(&files, LogConfig::default());
+    append(&mut log, 1, 100);
+    append(&mut log, 1, 100);
+    let slice = log.read(Offset(1), Offset(2), 1 << 20, true).unwrap();
+    log.truncate_to(Offset(1), 0).unwrap();
+    assert_eq!(slice.read_at_nowait(&mut [0; 10], 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(slice.read_at(&mut [0; 10], 0).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
 #[test]
 fn records_are_found_by_timestamp() {
     let files = FaultyFiles::new();

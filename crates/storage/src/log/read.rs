@@ -78,7 +78,11 @@ impl LogSlice {
     /// # Errors
     /// Also `WouldBlock`.
     pub fn read_at_nowait(&self, buf: &mut [u8], at: usize) -> io::Result<usize> {
-        self.read_with(buf, at, |file, buf, position| file.read_at_nowait(buf, position))
+        self.read_with(buf, at, |file, buf, position| match file.read_at_nowait(buf, position) {
+            // Linux 5.9 and 5.10 also return 0 for data that is not cached. A read that waits tells whether the file ends here.
+            Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
+            read => read,
+        })
     }
 
     /// The operating system's file that holds the slice, and the position of its first byte there; `None` if there is none.
