@@ -8,6 +8,7 @@ use ottla_cluster::replica::{EpochEnd, Fetched, FollowerAction, Following, Progr
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 use ottla_storage::log::{Log, LogError};
+use ottla_storage::producers::ProducerStates;
 
 use crate::error::PartitionError;
 use crate::partition::{Inner, Partition, SyncUrgency};
@@ -38,6 +39,8 @@ pub struct FetchedData<'a> {
     pub log_start_offset: Offset,
     /// Batches; the last may be incomplete.
     pub records: &'a [u8],
+    /// The producers of the records that the leader has deleted, if this replica may not know them.
+    pub start_producers: Option<&'a ProducerStates>,
 }
 
 /// What an answer has led to.
@@ -171,6 +174,7 @@ impl Partition {
             // start where the log begins.
             log.keep_start().map_err(|error| self.write_error(inner, error))?;
         }
+        self.adopt_producers(inner, data, now_ms)?;
         let appended = self.append_fetched(inner, &batches, data, now_ms);
         if let Some(log) = inner.open_log() {
             let local = progress_of(log);
@@ -248,6 +252,7 @@ impl Partition {
             && first.header().base_offset < end
         {
             self.begin_before(inner, first.header().base_offset, now_ms)?;
+            self.adopt_producers(inner, data, now_ms)?;
         }
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
@@ -259,6 +264,16 @@ impl Partition {
         }
         inner.unsynced_bytes += bytes as u64;
         fault.map_or(Ok(bytes), Err)
+    }
+
+    fn adopt_producers(
+        &self,
+        inner: &mut Inner,
+        data: &FetchedData<'_>,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        let Some(producers) = data.start_producers else { return Ok(()) };
+        self.log(inner, now_ms)?.adopt_producers(producers).map_err(|error| self.write_error(inner, error))
     }
 
     /// The leader's log starts inside of a batch. An empty log that starts there, too, is restarted where that batch begins.

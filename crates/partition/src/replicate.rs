@@ -9,6 +9,7 @@ use ottla_cluster::replica::{
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
+use ottla_storage::producers::ProducerStates;
 
 use crate::error::PartitionError;
 use crate::follow::epoch_end;
@@ -36,6 +37,8 @@ pub struct FollowerRead {
     pub high_watermark: Offset,
     /// First offset of the log.
     pub log_start_offset: Offset,
+    /// The producers of deleted records, for a follower that may not know them.
+    pub start_producers: Option<ProducerStates>,
 }
 
 impl Partition {
@@ -79,10 +82,13 @@ impl Partition {
                 log.read_for_follower(fetch.offset, end, limits.max_bytes, limits.at_least_one_batch)?;
             Some(slice).filter(|slice| slice.len_bytes() > 0)
         };
+        // A follower whose log ends in this leadership has seen everything before. Others may have to begin anew.
+        let begins = diverging.is_none() && fetch.offset == start && fetch.last_epoch != fetch.leader_epoch;
+        let start_producers = if begins { log.start_producers(now.wall_ms)? } else { None };
         if let Some(slice) = &slice {
             self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);
         }
-        Ok(FollowerRead { slice, diverging, high_watermark, log_start_offset: start })
+        Ok(FollowerRead { slice, diverging, high_watermark, log_start_offset: start, start_producers })
     }
 
     /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn

@@ -26,6 +26,7 @@ const ALL: &[Planted] = &[
     Planted::Storage(storage::Bug::EarlierBatchesForgotten),
     Planted::Storage(storage::Bug::SyncCoversCut),
     Planted::Storage(storage::Bug::CleanerForgets),
+    Planted::Storage(storage::Bug::DeletedProducersUnknown),
     Planted::Cluster(cluster::Bug::TruncateToHighWatermark),
     Planted::Cluster(cluster::Bug::WatermarkOnLeaderChange),
     Planted::Cluster(cluster::Bug::JoinsBehind),

@@ -165,6 +165,7 @@ impl World {
                     let known = &DIRECTORIES[..self.config.directories];
                     let below = *self.env.random.pick(known).expect("there is one");
                     self.brokers[&victim].disk.set_fault(below, fault);
+                    self.history.may_lack_snapshots |= fault == DiskFault::Full;
                     self.faults.add(&mut self.env, 5_000_000, TemporaryFault::Disk(victim, below));
                 }
             }
@@ -218,6 +219,7 @@ impl World {
                 *self.env.random.pick(&[".index", ".timeindex", ".snapshot"]).expect("there are some");
             if let Some(path) = broker.disk.flip(suffix, &mut self.env.random) {
                 self.env.trace.count("flips");
+                self.history.may_lack_snapshots |= suffix == ".snapshot";
                 self.env.trace.tell(|| format!("a bit flips in {}", path.display()));
             }
         }

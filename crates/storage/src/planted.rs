@@ -17,6 +17,8 @@ pub enum Bug {
     SyncCoversCut,
     /// The cleaner removes the last value of a key, and keeps those before it.
     CleanerForgets,
+    /// A replica that begins at its leader's start does not learn the producers of what was deleted.
+    DeletedProducersUnknown,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -10,6 +10,7 @@ use ottla_protocol::generated::fetch::{
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::wire::Records;
+use ottla_storage::producers::ProducerStates;
 
 use super::{Key, epoch_after};
 use crate::follow::{FetchEffect, FetchPosition, FetchedData};
@@ -414,11 +415,22 @@ fn answered(
             let end = &data.diverging_epoch;
             fetched.diverging = (end.end_offset >= 0)
                 .then_some(EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) });
+            let start_producers = match &data.start_producers[..] {
+                [] => None,
+                snapshot => match ProducerStates::decode(snapshot, now_ms) {
+                    Ok(producers) => Some(producers),
+                    Err(why) => {
+                        let why = format!("the leader sent an invalid producer snapshot: {why}");
+                        return Ok(Err(PartitionError::Corrupt(why)));
+                    }
+                },
+            };
             let data = FetchedData {
                 fetched,
                 high_watermark: Offset(data.high_watermark),
                 log_start_offset: Offset(data.log_start_offset),
                 records: records_of(data),
+                start_producers: start_producers.as_ref(),
             };
             Ok(partition.handle_fetched(&data, now_ms))
         }

@@ -360,6 +360,8 @@ impl Answers {
         let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);
         self.bytes += records.size_bytes();
         self.slices.extend(slice);
+        let start_producers = read.start_producers.map(|producers| producers.encode()).unwrap_or_default();
+        self.bytes += start_producers.len();
         // A follower that has to truncate its log reports what it has on disk only once it knows that the rest matches: so its next
         // request is answered even without news.
         slot.told = read.diverging.is_none().then_some(bounds);
@@ -367,6 +369,7 @@ impl Answers {
             data.high_watermark = read.high_watermark.0;
             data.log_start_offset = read.log_start_offset.0;
             data.records = records;
+            data.start_producers = start_producers.into();
             if let Some(at) = read.diverging {
                 data.diverging_epoch =
                     EpochEndOffset { epoch: at.epoch.0, end_offset: at.end.0, ..EpochEndOffset::default() };

@@ -104,3 +104,31 @@ fn a_replica_that_its_leader_has_filled_still_knows_what_producers_wrote() {
     again.lead(1, 1, &[2], 1);
     assert!(again.try_append(2, ProducerId(7), 0, 0).unwrap().duplicate_of.is_some());
 }
+
+/// It has seen only the first batch. The leader has deleted all three, or up to the middle of the last.
+#[test]
+fn a_replica_that_was_away_learns_the_producers_of_what_was_deleted_meanwhile() {
+    for (start, leader_epoch) in [(2, 1), (4, 0), (5, 0), (6, 0), (6, 1)] {
+        let (one, two) = pair();
+        one.try_append(2, ProducerId(7), 0, 0).unwrap();
+        one.catch_up(&two);
+        two.partition.flush_now();
+        one.try_append(2, ProducerId(8), 3, 0).unwrap();
+        one.try_append(2, ProducerId(7), 0, 2).unwrap();
+        one.lead(leader_epoch, 1, &[1], 1);
+        one.partition.flush_now();
+        one.partition.delete_records(Offset(start), NOW).unwrap();
+        two.follow(1, leader_epoch);
+        one.catch_up(&two);
+        two.partition.flush_now();
+        for node in [two.crashed(), two] {
+            node.lead(2, 2, &[2], 1);
+            for (id, epoch, sequence) in [(7, 0, 0), (8, 3, 0), (7, 0, 2)] {
+                let again = node.try_append(2, ProducerId(id), epoch, sequence).unwrap();
+                assert!(again.duplicate_of.is_some(), "from {start}: {id} at {sequence}");
+            }
+            node.try_append(2, ProducerId(8), 3, 4).expect_err("it overtakes a batch");
+            assert_eq!(node.bounds().1, 6);
+        }
+    }
+}

@@ -535,6 +535,7 @@ fn answers_to_old_questions_change_nothing() {
         high_watermark: Offset(5),
         log_start_offset: Offset(0),
         records: &leader.file(),
+        start_producers: None,
     };
     leader.catch_up(&follower);
     assert_eq!(follower.partition.handle_fetched(&late, NOW).unwrap(), FetchEffect::Dropped);

@@ -211,6 +211,7 @@ impl Node {
                     high_watermark: read.high_watermark,
                     log_start_offset: read.log_start_offset,
                     records: &records,
+                    start_producers: read.start_producers.as_ref(),
                 };
                 follower.partition.handle_fetched(&data, NOW)
             }

@@ -639,6 +639,8 @@ pub struct PartitionData {
     pub snapshot_id: SnapshotId,
     /// Ottla only: end offset of the leader's log, if the follower's fetch offset is out of range; otherwise -1. (versions 12+, tag 10000)
     pub leader_end_offset: i64,
+    /// Ottla only: a producer snapshot of what the leader has deleted, for a follower that has nothing behind that. (versions 12+, tag 10001)
+    pub start_producers: Bytes,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -661,6 +663,7 @@ impl Default for PartitionData {
             current_leader: LeaderIdAndEpoch::default(),
             snapshot_id: SnapshotId::default(),
             leader_end_offset: -1,
+            start_producers: Bytes::new(),
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -691,6 +694,7 @@ impl PartitionData {
                 1 => out.current_leader = LeaderIdAndEpoch::read(r, version),
                 2 => out.snapshot_id = SnapshotId::read(r, version),
                 10000 => out.leader_end_offset = r.i64(),
+                10001 => out.start_producers = r.bytes(),
                 _ => return false,
             }
             true
@@ -732,6 +736,11 @@ impl PartitionData {
             if self.leader_end_offset != -1 {
                 w.tag(10000, |w| {
                     w.i64(self.leader_end_offset);
+                });
+            }
+            if !self.start_producers.is_empty() {
+                w.tag(10001, |w| {
+                    w.bytes(&self.start_producers);
                 });
             }
         });

@@ -1,5 +1,5 @@
 //! Invariants: each epoch has one leader. That has everything that is committed, and its producer state matches its
-//! log.
+//! log and what was deleted from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,9 +75,18 @@ impl History {
         partition: &Partition,
         batches: &[BatchSummary],
     ) {
-        let mut producer_batches = ProducerBatches::default();
+        let start = partition.with_open_log(|log| log.start_offset()).unwrap_or_default();
+        let mut producer_batches = self.deleted_producers(tp, start);
         producer_batches.add(batches);
-        self.compare_producers(env, broker, tp, partition, &producer_batches);
+        self.compare_producers(env, broker, tp, partition, &producer_batches, true);
+    }
+
+    /// The producer state according to the batches below a log's start.
+    fn deleted_producers(&self, tp: Tp, start: Offset) -> ProducerBatches {
+        let all = self.committed.get(&tp).map_or(&[][..], |committed| &committed.batches);
+        let mut deleted = ProducerBatches::default();
+        deleted.add(&all[..all.partition_point(|batch| batch.next <= start)]);
+        ProducerBatches { first: None, ..deleted }
     }
 
     /// Does [`History::check_producers`] after each change of a replica, but only reads new batches.
@@ -92,12 +101,13 @@ impl History {
         let is_longer = before.is_some_and(|before| before.end <= now.end && before.start == now.start);
         let known = self.producer_batches.get_mut(&(broker, tp)).map(std::mem::take).filter(|_| is_longer);
         let (mut producer_batches, from) = known.map_or_else(
-            || (ProducerBatches::default(), Offset(0)),
+            || (self.deleted_producers(tp, now.start), Offset(0)),
             |producer_batches| (producer_batches, before.unwrap_or_default().end),
         );
         let held = before.map_or(now.end, |before| before.end);
         producer_batches.add(&self.new_batches(env, (broker, tp), partition, (from, now.end), held));
-        self.compare_producers(env, broker, tp, partition, &producer_batches);
+        // A follower that has emptied its log learns the producers with the next answer.
+        self.compare_producers(env, broker, tp, partition, &producer_batches, now.start < now.end);
         self.producer_batches.insert((broker, tp), producer_batches);
     }
 
@@ -108,16 +118,20 @@ impl History {
         tp: Tp,
         partition: &Partition,
         producer_batches: &ProducerBatches,
+        knows_deleted: bool,
     ) {
         let written = |batch: &BatchSummary| {
             (batch.producer, batch.producer_epoch, batch.sequence, batch.base, batch.next)
         };
-        // Deleted batches may still be known.
-        let first = producer_batches.first.unwrap_or(Offset(i64::MAX));
+        let first = match knows_deleted && !self.may_lack_snapshots {
+            true => Offset(0),
+            false => producer_batches.first.unwrap_or(Offset(i64::MAX)),
+        };
         let wrong = partition.with_open_log(|log| {
             let known = log.producers().batches().map(|header| written(&BatchSummary::from(&header)));
             let known = known.filter(|(.., base, _)| *base >= first);
-            let is_right = known.eq(producer_batches.last.values().flatten().map(written));
+            let expected = producer_batches.last.values().flatten().filter(|batch| batch.base >= first);
+            let is_right = known.eq(expected.map(written));
             (!is_right).then(|| format!("{:?}", log.producers()))
         });
         if let Some(known) = wrong.flatten() {
@@ -133,7 +147,7 @@ impl History {
 /// The producer state according to batches.
 #[derive(Debug, Default)]
 pub(super) struct ProducerBatches {
-    /// Base offset of the first batch.
+    /// Base offset of the first batch that is not deleted.
     first: Option<Offset>,
     /// The last batches of each producer in its last epoch, as many as it may send again.
     last: BTreeMap<ProducerId, Vec<BatchSummary>>,

@@ -95,6 +95,8 @@ pub(crate) struct History {
     views: SmallMap<(Address, Tp), ReplicaView>,
     /// The producer state according to each replica's log.
     producer_batches: SmallMap<(Address, Tp), ProducerBatches>,
+    /// A producer snapshot was damaged, or there was no room for one: producers of deleted records may be unknown.
+    pub(crate) may_lack_snapshots: bool,
     leaders: BTreeMap<(Tp, LeaderEpoch), Address>,
     acknowledged: Vec<(Tp, Offset, u32)>,
     cleanup: Cleanup,
@@ -125,6 +127,7 @@ impl History {
             committed: SmallMap::default(),
             views: SmallMap::default(),
             producer_batches: SmallMap::default(),
+            may_lack_snapshots: false,
             leaders: BTreeMap::new(),
             acknowledged: Vec::new(),
             cleanup: config.cleanup,

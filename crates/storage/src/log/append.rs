@@ -349,7 +349,7 @@ impl Log {
         made.map_err(|error| self.creation_error("cannot create the log's directory", error))
     }
 
-    fn creation_error(&self, what: &str, error: io::Error) -> LogError {
+    pub(super) fn creation_error(&self, what: &str, error: io::Error) -> LogError {
         if is_no_space(&error) {
             LogError::NoSpace
         } else {

@@ -10,6 +10,7 @@ mod config;
 mod read;
 mod rolled;
 mod shared_files;
+mod start_producers;
 mod sync;
 mod trim;
 

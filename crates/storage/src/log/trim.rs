@@ -323,7 +323,7 @@ impl Log {
         Ok(if point < self.start_offset { offset.min(self.start_offset) } else { point })
     }
 
-    fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
+    pub(super) fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
         let segment = &self.segments[self.segment_index(offset)];
         let located = segment.locate(offset).map_err(|error| self.segment_error(segment, offset, error))?;
         Ok(located.map_or(offset, |batch| batch.base_offset.min(offset)))

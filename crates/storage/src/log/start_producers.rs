@@ -1,0 +1,53 @@
+//! The producers of deleted records, which a replica that begins at its leader's start cannot learn from batches. Without them it
+//! would, as a leader, write a repeated batch again, and accept one that overtakes another.
+
+use ottla_protocol::ids::Offset;
+
+use super::{Log, LogError, is_passing};
+use crate::planted::{Bug, planted};
+use crate::producers::ProducerStates;
+
+impl Log {
+    /// The producer state before the first batch of the log; `None` if there is none.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn start_producers(&self, now_ms: i64) -> Result<Option<ProducerStates>, LogError> {
+        if self.start_offset == Offset(0) || self.producers.is_empty() {
+            return Ok(None);
+        }
+        if self.start_offset == self.end_offset {
+            return Ok(Some(self.producers.clone()));
+        }
+        let before = |first| crate::recovery::producers_before(self, first, now_ms);
+        match self.batch_boundary(self.start_offset).and_then(before) {
+            Ok((producers, _)) => Ok(Some(producers).filter(|producers| !producers.is_empty())),
+            // Damage in deleted records must not keep a follower from getting the others.
+            Err(LogError::Damaged(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Takes the leader's [`Log::start_producers`], durably, if this log has neither records nor producers of its own.
+    ///
+    /// # Errors
+    /// `NoSpace`, `Io`: they were not taken. `Failed`.
+    pub fn adopt_producers(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
+        let is_blank = self.start_offset == self.end_offset && self.producers.is_empty();
+        if !is_blank || planted(Bug::DeletedProducersUnknown) {
+            return Ok(());
+        }
+        self.keep_start()?;
+        // Recovery removes a snapshot beyond the log's end, so the segment that shows the end is on disk first.
+        let written = self.sync_all_names().and_then(|()| {
+            self.descriptors
+                .with_reclaim(|| producers.write_snapshot(self.files(), &self.dir, self.end_offset))
+        });
+        written.map_err(|error| match is_passing(&error) {
+            true => self.creation_error("cannot write a producer snapshot in", error),
+            false => self.fence("cannot write a producer snapshot", &error),
+        })?;
+        (self.producers, self.snapshot_at) = (producers.clone(), Some(self.end_offset));
+        Ok(())
+    }
+}
