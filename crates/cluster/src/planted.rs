@@ -33,6 +33,8 @@ pub enum Bug {
     DamageKept,
     /// DeleteRecords is answered before the followers have deleted.
     DeletedHereOnly,
+    /// A cancelled reassignment removes a new replica although too few others have everything that is committed.
+    CancelDropsEligible,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -41,6 +41,7 @@ const ALL: &[Planted] = &[
     Planted::Cluster(cluster::Bug::ChecksumsIgnored),
     Planted::Cluster(cluster::Bug::DamageKept),
     Planted::Cluster(cluster::Bug::DeletedHereOnly),
+    Planted::Cluster(cluster::Bug::CancelDropsEligible),
 ];
 
 impl Planted {

@@ -30,6 +30,8 @@ pub(crate) enum TemporaryFault {
     Lossy,
     Disk(Address, &'static str),
     Coordinator,
+    /// A partition of the topic under test moves away from its leader, until that crashes and the move is cancelled.
+    Move(i32, Address),
 }
 
 /// The active faults, and the time of the next one.
@@ -60,6 +62,7 @@ const KINDS: &[(&str, u64)] = &[
     ("controller", 5),
     ("stop", 3),
     ("reassign", 3),
+    ("cancelled move", 3),
     ("elect", 1),
 ];
 
@@ -187,6 +190,7 @@ impl World {
             "stop" => self.broker(victim).stop(),
             "rot" => self.rot(),
             "reassign" => self.reassign(),
+            "cancelled move" => self.move_without_followers(),
             _ => self.elect(),
         }
     }
@@ -363,14 +367,40 @@ impl World {
             replicas.swap_remove(usize::try_from(at).unwrap_or(0));
         }
         let is_cancel = self.env.random.one_in(5);
-        let partition = ReassignablePartition {
-            partition_index: i32::try_from(number).unwrap_or(0),
-            replicas: (!is_cancel).then_some(replicas),
-            ..ReassignablePartition::default()
-        };
+        self.ask_to_move(&topic.name, i32::try_from(number).unwrap_or(0), (!is_cancel).then_some(replicas));
+    }
+
+    /// Stops the followers of a partition and replaces its leader, so that for a while only that and the new replica
+    /// have everything.
+    fn move_without_followers(&mut self) {
+        if self.brokers.len() < 4 || !self.is_well() {
+            return;
+        }
+        let number =
+            i32::try_from(self.env.random.below(crate::PARTITIONS.unsigned_abs().into())).unwrap_or(0);
+        let topic = self.quorum.image().topic_by_name(crate::TOPIC);
+        let Some(partition) = topic.and_then(|topic| topic.partition(number)).cloned() else { return };
+        let Ok(leader) = Address::try_from(partition.leader.0) else { return };
+        let mut target = Vec::new();
+        for broker in self.brokers.values_mut().filter(|broker| broker.id != partition.leader) {
+            target.push(broker.id.0);
+            if partition.replicas.contains(&broker.id) {
+                broker.stop();
+            } else {
+                self.env.paused.insert(broker.address(), self.env.now_us + 300_000);
+            }
+        }
+        self.ask_to_move(crate::TOPIC, number, Some(target));
+        self.faults.add(&mut self.env, 2_000_000, TemporaryFault::Move(number, leader));
+    }
+
+    /// Begins a reassignment, or without `replicas` cancels it.
+    fn ask_to_move(&mut self, topic: &str, partition_index: i32, replicas: Option<Vec<i32>>) {
+        let partition =
+            ReassignablePartition { partition_index, replicas, ..ReassignablePartition::default() };
         let request = AlterPartitionReassignmentsRequest {
             topics: vec![ReassignableTopic {
-                name: (&*topic.name).into(),
+                name: topic.into(),
                 partitions: vec![partition],
                 ..ReassignableTopic::default()
             }],
@@ -399,6 +429,12 @@ impl World {
                 self.brokers[&broker].disk.set_fault(below, DiskFault::None)
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
+            TemporaryFault::Move(number, leader) => {
+                if self.brokers.values().all(|broker| broker.damaged.is_none()) {
+                    self.crash(leader, true);
+                }
+                self.ask_to_move(crate::TOPIC, number, None);
+            }
         }
     }
 

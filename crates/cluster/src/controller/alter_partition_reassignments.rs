@@ -15,6 +15,7 @@ use super::quota::RequestBudget;
 use super::reassignment::{Reassignment, Revert, is_in_progress, revert, start};
 use super::{Controller, Outcome, Refusal, code_and_message};
 use crate::image::{MetadataRecord, PartitionImage, TopicImage};
+use crate::planted::{Bug, planted};
 
 impl Controller<'_> {
     /// Begins, replaces or (without replicas) cancels the reassignment of each partition independently. New replicas are added to the old
@@ -103,8 +104,8 @@ impl Controller<'_> {
             let text = "Invalid replica assignment: addingReplicas contains all replicas.".to_owned();
             (ErrorCode::InvalidReplicaAssignment, text)
         })?;
-        let is_unclean = reverted.isr.is_empty();
-        if is_unclean && !self.allows_unclean(&topic.name) {
+        let (is_unclean, allows_unclean) = (reverted.isr.is_empty(), self.allows_unclean(&topic.name));
+        if is_unclean && !allows_unclean {
             let text = format!(
                 "Unable to revert partition assignment for {}:{number} because it would require an unclean leader \
                  election.",
@@ -115,9 +116,13 @@ impl Controller<'_> {
         let mut change = self.change_of(topic, number, partition);
         // With an empty ISR the election chooses a leader outside of it, and makes that one the only member.
         change.set_election(if is_unclean { Election::Unclean } else { self.election_for(topic) });
-        let (adding, removing) = (Vec::new(), Vec::new());
         let Revert { replicas, isr } = reverted;
-        change.set_replicas(Reassignment { replicas, isr, adding, removing });
+        if !allows_unclean && change.needs_others_than(&replicas) && !planted(Bug::CancelDropsEligible) {
+            // The partition moves back: new replicas that have everything go when the old ones have caught up.
+            change.set_replicas(start(partition, &replicas));
+        } else {
+            change.set_replicas(Reassignment { replicas, isr, adding: Vec::new(), removing: Vec::new() });
+        }
         Ok(change.record())
     }
 }

@@ -8,6 +8,8 @@
 //! * The ISR is never empty: its last member stays in it without leading. If that member may have lost records, the partition waits for
 //!   an eligible replica. Only when none is eligible any more does the last member lead: the others may have lost more.
 //! * If the last member has lost its log, an eligible replica takes its place in the ISR, even one that cannot lead yet.
+//! * A reassignment removes no replica that has everything committed while fewer than `min.insync.replicas` such replicas would remain.
+//!   The leader may have crashed and lost records without being fenced yet, so it does not help that there is one.
 //! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
 //! * Every record begins a new partition epoch.
 
@@ -315,6 +317,13 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
+    /// Whether a replica that has everything committed is not among `staying`, and too few of those have everything.
+    pub(super) fn needs_others_than(&self, staying: &[BrokerId]) -> bool {
+        let complete = [self.isr.clone(), self.eligible()].concat();
+        let kept = complete.iter().filter(|id| staying.contains(id)).count();
+        kept < complete.len() && kept < self.requirements.min_insync_replicas.min(staying.len())
+    }
+
     fn complete_reassignment(&mut self) {
         // Without a leader, the last member of the ISR may have lost records that an eligible replica has. So the reassignment does not
         // end by removing that replica.
@@ -328,7 +337,9 @@ impl<'a> PartitionChange<'a> {
             adding: self.adding.clone(),
             removing: self.removing.clone(),
         };
-        if let Some((replicas, isr)) = moved.completed() {
+        if let Some((replicas, isr)) =
+            moved.completed().filter(|(staying, _)| !self.needs_others_than(staying))
+        {
             let (adding, removing) = (Vec::new(), Vec::new());
             self.set_replicas(Reassignment { replicas, isr, adding, removing });
             if self.elects_preferred_when_moved {

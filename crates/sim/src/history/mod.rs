@@ -9,6 +9,7 @@ mod deleted;
 mod groups;
 mod isr;
 mod leaders;
+mod moved;
 mod proposed;
 mod replicas;
 mod unclean;
@@ -91,6 +92,7 @@ impl ReplicaView {
 /// Everything that is known.
 pub(crate) struct History {
     durability: Durability,
+    min_insync_replicas: usize,
     committed: SmallMap<Tp, Committed>,
     views: SmallMap<(Address, Tp), ReplicaView>,
     /// The producer state according to each replica's log.
@@ -124,6 +126,7 @@ impl History {
     pub(crate) fn new(config: &RunConfig) -> Self {
         Self {
             durability: config.durability,
+            min_insync_replicas: config.min_insync_replicas,
             committed: SmallMap::default(),
             views: SmallMap::default(),
             producer_batches: SmallMap::default(),
@@ -154,6 +157,7 @@ impl History {
     pub(crate) fn decided(&mut self, env: &mut Env, image: &MetadataImage) {
         self.note_eligible(env, image);
         self.note_unclean(env, image);
+        self.check_moved(env, image);
         self.image = image.clone();
         for tp in self.committed.keys().copied().collect::<Vec<_>>() {
             self.check_isr(env, tp);

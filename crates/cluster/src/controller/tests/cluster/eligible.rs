@@ -165,6 +165,53 @@ fn who_is_eligible_does_not_go_while_a_partition_waits_for_it() {
     );
 }
 
+/// Broker 1 has crashed and lost records, but its session has not expired yet.
+#[test]
+fn a_move_that_is_cancelled_before_a_crashed_leader_is_fenced_keeps_the_only_other_copy() {
+    for is_eligible in [true, false] {
+        let mut c = cluster("replicated");
+        c.admit(4, 1);
+        c.beat(4);
+        c.reassign("a", Some(&[3, 4]));
+        c.isr("a", &[1, 4]);
+        if is_eligible {
+            c.kill(4);
+        }
+        c.reassign("a", None);
+        c.kill(1);
+        c.admit(1, 2);
+        c.beat(1);
+        c.beat(4);
+        c.script.text.clear();
+        c.show();
+        assert!(c.script.text.contains("led by 4 "), "{}", c.script.text);
+        c.isr("a", &[4, 1, 2, 3]);
+        c.script.text.clear();
+        c.show();
+        assert!(c.script.text.trim_end().ends_with("of 3,1,2 isr 1,2,3"), "{}", c.script.text);
+    }
+}
+
+#[test]
+fn a_move_does_not_end_with_fewer_complete_replicas_than_have_to_be_in_sync() {
+    let mut c = cluster("durable");
+    c.admit(4, 1);
+    c.beat(4);
+    c.isr("a", &[1]);
+    c.reassign("a", Some(&[4, 2, 3]));
+    c.script.text.clear();
+    c.isr("a", &[1, 4]);
+    c.show();
+    c.isr("a", &[1, 4, 3]);
+    c.show();
+    c.check(
+        "isr NONE
+        a-0 led by 1 in 0/3 of 4,2,3,1 isr 1,4 adding 4 removing 1
+        isr NEW_LEADER_ELECTED
+        a-0 led by 4 in 1/4 of 4,2,3 isr 4,3",
+    );
+}
+
 #[test]
 fn a_move_that_has_waited_for_a_leader_is_done_once_there_is_one() {
     let mut c = moving();
