@@ -1,7 +1,6 @@
 //! The broker's configuration: `server.properties`, `KAFKA_*` environment variables and `--override`, merged under Kafka's names and
 //! converted to typed values. Types, defaults and validators are those of the registry in `ottla_cluster::config`.
 
-pub mod describe;
 pub mod effective;
 pub mod first_users;
 pub mod groups;

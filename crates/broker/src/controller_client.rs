@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::error_text;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{Committed, CoordinatorHandle, LeaderRequest, RequestError};
@@ -146,10 +147,11 @@ impl ControllerClient {
         self.decide(&self.coordinator.with_owner(request)).await
     }
 
-    /// Creates topics with default settings for clients that use them before they exist. The reasons for refusals are only logged.
-    pub async fn auto_create(&self, names: Vec<Str>) {
+    /// Creates topics for clients that use them before they exist, with the defaults in this broker's settings `fixed`. The reasons for
+    /// refusals are only logged.
+    pub async fn auto_create(&self, names: Vec<Str>, fixed: &ConfigMap) {
         let coordinator = self.coordinator.with_leader_wait(IMPLICIT_LEADER_WAIT_MAX);
-        let decided = coordinator.auto_create_topics(names.clone()).await;
+        let decided = coordinator.auto_create_topics(names.clone(), fixed).await;
         let results = match self.applied(decided).await {
             Ok(response) => response.topics,
             Err(code) => refused_all(names, code),
@@ -344,7 +346,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_topic_that_nobody_can_make_holds_its_client_up_for_a_moment() {
         let began = tokio::time::Instant::now();
-        lonely(Duration::from_secs(30)).auto_create(vec!["a".into()]).await;
+        lonely(Duration::from_secs(30)).auto_create(vec!["a".into()], &ConfigMap::new()).await;
         assert!(began.elapsed() <= IMPLICIT_LEADER_WAIT_MAX, "{:?}", began.elapsed());
     }
 

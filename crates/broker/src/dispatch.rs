@@ -385,6 +385,11 @@ fn handle_topics(raw: RawRequest<'_>) -> Result<Reply, String> {
         }
         ApiKey::InitProducerId => raw.respond_later(handlers::init_producer_id::handle),
         ApiKey::DeleteRecords => raw.respond_later(handlers::delete_records::handle),
+        ApiKey::AlterReplicaLogDirs => {
+            let client = ClientKey::of(raw.connection);
+            let handle = |state, request| handlers::alter_replica_log_dirs::handle(state, client, request);
+            raw.respond_later(handle).map(hold_next_requests)
+        }
         ApiKey::DescribeLogDirs => {
             let client = ClientKey::of(raw.connection);
             let handle = |state, request| handlers::describe_log_dirs::handle(state, client, request);

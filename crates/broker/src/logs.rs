@@ -56,6 +56,8 @@ pub struct Logs {
     pub outbox: Arc<Outbox>,
     /// Directory of each partition that has one or got one assigned. Guards nothing else.
     places: Mutex<HashMap<TopicPartition, usize>>,
+    /// The directories for replicas that are not here, in case they come: by topic and index. May be taken while `places` is held.
+    preferred: Mutex<HashMap<String, HashMap<i32, usize>>>,
     /// Sizes that were requested of logs while they were not open, kept until they are. Guards nothing else.
     closed_sizes: Mutex<HashMap<PartitionKey, u64>>,
     /// Directories with a second log of a partition in `places`, until it is known which one is valid. Guards nothing else.
@@ -158,6 +160,7 @@ impl Logs {
         });
         Ok(Self {
             places: Mutex::new(places),
+            preferred: Mutex::default(),
             closed_sizes: Mutex::default(),
             duplicates: Mutex::new(duplicates),
             absent: Vec::new(),

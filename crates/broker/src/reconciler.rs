@@ -109,6 +109,12 @@ impl Reconciler {
             replicas,
         };
         self.topics.put(Arc::new(served));
+        // A reassignment that is rolled back names the directory that the replica was in, but only after the replica has come back.
+        for key in gone.iter().map(|partition| partition.key()) {
+            if let Some(place) = self.logs.directory_of(key) {
+                self.logs.prefer(key, place);
+            }
+        }
         self.delete_replicas(&gone);
     }
 
@@ -194,6 +200,7 @@ impl Reconciler {
             if *topic.name == *OFFSETS_TOPIC {
                 self.groups.resign_all();
             }
+            self.logs.forget_preferences(&topic.name);
             gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
         }
         self.delete_replicas(&gone);

@@ -293,8 +293,8 @@ impl CoordinatorTask {
         let local_node = Arc::new(startup.local_node(&directory_state));
         let (queue, commands) = mpsc::channel(QUEUE_REQUESTS_MAX);
         let (heartbeats, beating) = mpsc::channel(QUEUE_REQUESTS_MAX);
-        let driver =
-            DriverHandle { queue, heartbeats, published, local_node, closed_connections: Arc::default() };
+        let (closed_connections, fixed) = (Arc::default(), Arc::new(startup.options.config.clone()));
+        let driver = DriverHandle { queue, heartbeats, published, local_node, closed_connections, fixed };
         let queue = Queue { heartbeats: beating, commands };
         let (server_slot, stop) = (ServerSlot::default(), CancellationToken::new());
         Ok((Self { driver, server_slot, queue, stop, joined: None, start_disk }, startup, directory_state))

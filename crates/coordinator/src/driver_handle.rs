@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ottla_cluster::config::ConfigMap;
 use ottla_protocol::ids::BrokerId;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -14,7 +15,7 @@ use crate::limits::CLOSED_CONNECTIONS_MAX;
 use crate::raft::local_node::LocalNode;
 
 /// Sends requests to the coordinator in this process only.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct DriverHandle {
     pub(crate) queue: mpsc::Sender<Command>,
     /// The queue for heartbeats, which has priority.
@@ -24,6 +25,15 @@ pub struct DriverHandle {
     pub(crate) local_node: Arc<LocalNode>,
     /// Ended control connections, which bypass the queue.
     pub(crate) closed_connections: Arc<ClosedConnections>,
+    /// The settings that this node was started with.
+    pub(crate) fixed: Arc<ConfigMap>,
+}
+
+/// The settings contain passwords.
+impl std::fmt::Debug for DriverHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DriverHandle").field("local_node", &self.local_node).finish_non_exhaustive()
+    }
 }
 
 /// Control connections of brokers that have ended. They bypass the queue: even when it is full, the driver has to learn quickly that a

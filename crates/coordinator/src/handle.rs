@@ -4,6 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cluster::config::ConfigMap;
+use ottla_cluster::controller::auto_create_request;
 use ottla_cluster::image::MetadataImage;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
@@ -272,13 +274,18 @@ impl CoordinatorHandle {
         self.identity.as_ref().map(|identity| identity.owner().into())
     }
 
-    /// Creates topics with default settings because a client requested their metadata. Existing topics are no error.
+    /// Creates topics because a client requested their metadata from a broker with the settings `fixed`. Existing topics are no error.
     ///
     /// # Errors
     /// When the decision could not be committed.
-    pub async fn auto_create_topics(&self, names: Vec<Str>) -> CommitResult<CreateTopicsResponse> {
-        let decided =
-            self.ask(&AutoCreateTopicsRequest { names, owner: self.owner(), ..Default::default() }).await?;
+    pub async fn auto_create_topics(
+        &self,
+        names: Vec<Str>,
+        fixed: &ConfigMap,
+    ) -> CommitResult<CreateTopicsResponse> {
+        let decided = self
+            .ask(&AutoCreateTopicsRequest { owner: self.owner(), ..auto_create_request(names, fixed) })
+            .await?;
         let topics = decided.response.topics.into_iter().map(|topic| CreatableTopicResult {
             name: topic.name,
             topic_id: topic.topic_id,

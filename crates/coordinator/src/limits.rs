@@ -162,3 +162,5 @@ pub const UNPROVEN_BYTES_MAX: usize = 512 * 1024;
 pub const LOGIN_MAX: Duration = Duration::from_secs(10);
 /// Delay of the response to a failed login of a node.
 pub const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
+/// Resources that one DescribeConfigs describes: the thread that does it also serves the quorum.
+pub const DESCRIBED_RESOURCES_MAX: usize = 200;

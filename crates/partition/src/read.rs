@@ -1,4 +1,4 @@
-//! Reading as the leader: fetches, offset lookups, leader epochs, and raising the log's start.
+//! Reading for clients: fetches, offset lookups, leader epochs, and raising the log's start.
 
 use std::sync::Arc;
 
@@ -9,7 +9,22 @@ use ottla_storage::log::{
 };
 
 use crate::error::PartitionError;
-use crate::partition::Partition;
+use crate::partition::{Inner, Partition};
+
+/// Which replica may answer a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// Only the leader, in this epoch; -1 matches any.
+    Leader(LeaderEpoch),
+    /// Followers too, by their own high watermark: for tools that compare replicas.
+    AnyReplica,
+}
+
+impl From<LeaderEpoch> for ReadFrom {
+    fn from(epoch: LeaderEpoch) -> Self {
+        Self::Leader(epoch)
+    }
+}
 
 /// The result of a read.
 #[derive(Debug)]
@@ -69,10 +84,11 @@ impl Partition {
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
-        asked_epoch: LeaderEpoch,
+        source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_until(from, limits, asked_epoch, now_ms, |high_watermark, _| high_watermark)
+        let source = source.into();
+        self.read_until(from, limits, source, now_ms, |high_watermark, _| high_watermark)
     }
 
     /// Like [`Partition::read`], but up to the log's end, including what is not committed yet.
@@ -83,10 +99,11 @@ impl Partition {
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
-        asked_epoch: LeaderEpoch,
+        source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_until(from, limits, asked_epoch, now_ms, |_, end| end)
+        let source = source.into();
+        self.read_until(from, limits, source, now_ms, |_, end| end)
     }
 
     /// `until` gets the high watermark and the log's end, and returns where to stop.
@@ -94,18 +111,18 @@ impl Partition {
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
-        asked_epoch: LeaderEpoch,
+        source: ReadFrom,
         now_ms: i64,
         until: impl Fn(Offset, Offset) -> Offset,
     ) -> Result<Read, PartitionError> {
-        let read = self.read_as_stored(from, limits, asked_epoch, now_ms, &until)?;
+        let read = self.read_as_stored(from, limits, source, now_ms, &until)?;
         if !read.slice.as_ref().is_some_and(LogSlice::begins_empty) {
             return Ok(read);
         }
         // Without the lock: there may be a hundred thousand batches without records in a row.
-        let next = |from| self.ask_log(asked_epoch, now_ms, |log| log.scan_range(from));
+        let next = |from| self.ask_log(source, now_ms, |log| log.scan_range(from));
         let Some(records) = first_records(from, next)? else { return Ok(read) };
-        let behind = self.read_as_stored(records, limits, asked_epoch, now_ms, &until)?;
+        let behind = self.read_as_stored(records, limits, source, now_ms, &until)?;
         // If the reader may see none of these records, the empty batches bring it to the end.
         Ok(if behind.slice.is_some() || behind.has_more { behind } else { read })
     }
@@ -114,12 +131,12 @@ impl Partition {
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
-        asked_epoch: LeaderEpoch,
+        source: ReadFrom,
         now_ms: i64,
         until: impl Fn(Offset, Offset) -> Offset,
     ) -> Result<Read, PartitionError> {
         let mut inner = self.lock();
-        Self::check_serving(&inner, asked_epoch)?;
+        Self::check_source(&inner, source)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
         let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just waits.
@@ -138,9 +155,14 @@ impl Partition {
     ///
     /// # Errors
     /// Not the leader, another epoch, a failed log.
-    pub fn bounds(self: &Arc<Self>, asked_epoch: LeaderEpoch, now_ms: i64) -> Result<Bounds, PartitionError> {
+    pub fn bounds(
+        self: &Arc<Self>,
+        source: impl Into<ReadFrom>,
+        now_ms: i64,
+    ) -> Result<Bounds, PartitionError> {
+        let source = source.into();
         let mut inner = self.lock();
-        let epoch = Self::check_serving(&inner, asked_epoch)?;
+        let epoch = Self::check_source(&inner, source)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
         let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         let is_settled = replica.is_high_watermark_settled();
@@ -162,25 +184,26 @@ impl Partition {
     pub fn find_by_time(
         self: &Arc<Self>,
         timestamp: Option<i64>,
-        asked_epoch: LeaderEpoch,
+        source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Option<TimestampOffset>, PartitionError> {
-        let high_watermark = self.bounds(asked_epoch, now_ms)?.high_watermark;
+        let source = source.into();
+        let high_watermark = self.bounds(source, now_ms)?.high_watermark;
         // These reads run without the lock: of every segment what its highest timestamp needs, once after a start, and whole
         // batches, which are decompressed.
         let highest = timestamp.unwrap_or(i64::MAX);
-        while let Some(segment) = self.ask_log(asked_epoch, now_ms, |log| log.untimed_segment(highest))? {
+        while let Some(segment) = self.ask_log(source, now_ms, |log| log.untimed_segment(highest))? {
             segment.read()?;
         }
         let find = |timestamp| {
             let next =
-                |from| self.ask_log(asked_epoch, now_ms, |log| log.scan_range_by_timestamp(timestamp, from));
+                |from| self.ask_log(source, now_ms, |log| log.scan_range_by_timestamp(timestamp, from));
             first_by_timestamp(timestamp, next)
         };
         let found = match timestamp {
             Some(timestamp) => find(timestamp)?,
             None => {
-                let highest = self.ask_log(asked_epoch, now_ms, Log::max_timestamp)?;
+                let highest = self.ask_log(source, now_ms, Log::max_timestamp)?;
                 max_by_timestamp(highest, high_watermark, find)?
             }
         };
@@ -198,14 +221,26 @@ impl Partition {
         }
     }
 
+    /// Checks that this replica may answer, and returns the current leader epoch.
+    fn check_source(inner: &Inner, source: ReadFrom) -> Result<LeaderEpoch, PartitionError> {
+        match source {
+            ReadFrom::Leader(asked) => Self::check_serving(inner, asked),
+            ReadFrom::AnyReplica => {
+                let led = inner.replica.leadership().map(|leadership| leadership.epoch);
+                let followed = || inner.replica.following().map(|following| following.epoch);
+                Ok(led.or_else(followed).unwrap_or(LeaderEpoch::NONE))
+            }
+        }
+    }
+
     fn ask_log<T>(
         &self,
-        asked_epoch: LeaderEpoch,
+        source: ReadFrom,
         now_ms: i64,
         ask: impl FnOnce(&Log) -> Result<T, LogError>,
     ) -> Result<T, PartitionError> {
         let mut inner = self.lock();
-        Self::check_serving(&inner, asked_epoch)?;
+        Self::check_source(&inner, source)?;
         Ok(ask(self.log(&mut inner, now_ms)?)?)
     }
 

@@ -1,7 +1,8 @@
 //! The process's log on standard error: human-readable by default (with colours on a terminal), JSON on request. `RUST_LOG` sets the level,
-//! for example `RUST_LOG=info,ottla_storage=debug`.
+//! for example `RUST_LOG=info,ottla_storage=debug`, and [`loggers`] change it at run time.
 
 mod lines;
+pub mod loggers;
 
 use std::io::{IsTerminal, Write as _};
 
@@ -13,7 +14,7 @@ use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Layer, fmt};
+use tracing_subscriber::{Layer, fmt, reload};
 
 use crate::config::LogFormat;
 
@@ -39,9 +40,11 @@ pub fn start(format: LogFormat) {
         }
         LogFormat::Json => lines.with_writer(|| JsonLines).json().flatten_event(true).boxed(),
     };
-    if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_err() {
+    let (reloadable, handle) = reload::Layer::new(filter.clone());
+    if tracing_subscriber::registry().with(layer.with_filter(reloadable)).try_init().is_err() {
         return;
     }
+    loggers::started(filter, handle);
     let writer = std::thread::Builder::new().name("ottla-log".to_owned());
     writer.spawn(lines::run).expect("a process can have a second thread");
     if let Some(wrong) = wrong {

@@ -427,7 +427,8 @@ fn topics_grow_change_shrink_and_go() {
     assert_eq!((&described[0]["beginning"], &described[0]["end"]), (&json!(0), &json!(3)));
     assert!(described[0]["size_bytes"].as_i64().is_some_and(|bytes| bytes > 0));
     let set = rows(&broker, &["config", "describe", "topic", "t"]);
-    assert_eq!(set.len(), 1, "{set:?}");
+    assert_eq!(set.len(), 2, "{set:?}");
+    assert_eq!(set[1]["key"], "min.insync.replicas", "as in Kafka, it is always set for all brokers");
     assert_eq!((&set[0]["key"], &set[0]["value"]), (&json!("cleanup.policy"), &json!("compact,delete")));
     said(&broker, &["config", "set", "broker", "all", "log.retention.ms=259200000"]);
     let of_all = rows(&broker, &["config", "describe", "broker", "all", "log.retention.ms"]);

@@ -11,6 +11,9 @@ use ottla_integration_tests::requests::{self, Topic};
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, wire};
 use ottla_protocol::generated::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
+use ottla_protocol::generated::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+};
 use ottla_protocol::generated::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::generated::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
@@ -69,6 +72,7 @@ const SERVED: &[(i16, i16, i16)] = &[
     (31, 1, 3),
     (32, 1, 4),
     (33, 0, 2),
+    (34, 1, 2),
     (35, 1, 5),
     (36, 0, 2),
     (37, 0, 3),
@@ -98,7 +102,7 @@ const T0: i64 = 1_700_000_000_000;
 
 /// A broker, a connection, and which versions of which API have been tried.
 struct Fixture {
-    _broker: Broker,
+    broker: Broker,
     connection: Connection,
     advertised: BTreeMap<i16, (i16, i16)>,
     tried: BTreeMap<i16, (i16, i16)>,
@@ -111,7 +115,7 @@ impl Fixture {
         let reply: ApiVersionsResponse = connection.ask(&ApiVersionsRequest::default(), 0);
         let advertised =
             reply.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
-        Fixture { _broker: broker, connection, advertised, tried: BTreeMap::new() }
+        Fixture { broker, connection, advertised, tried: BTreeMap::new() }
     }
 
     /// Sends `request(version)` in every advertised version that has a reply, and passes each reply to `check`.
@@ -427,6 +431,19 @@ fn cluster(fixture: &mut Fixture, topic: &Topic) {
         |version, reply: DescribeClusterResponse| {
             assert_eq!((reply.error_code, reply.brokers.len()), (0, 1), "{version}");
             assert!(!reply.cluster_id.is_empty(), "{version}");
+        },
+    );
+    let path = fixture.broker.directory().display().to_string();
+    fixture.each(
+        |_| {
+            let (name, partitions) = (topic.name.as_str().into(), vec![0, 1, 99]);
+            let topics = vec![AlterReplicaLogDirTopic { name, partitions, ..Default::default() }];
+            let dirs = vec![AlterReplicaLogDir { path: path.as_str().into(), topics, ..Default::default() }];
+            AlterReplicaLogDirsRequest { dirs, ..Default::default() }
+        },
+        |version, reply: AlterReplicaLogDirsResponse| {
+            let codes: Vec<_> = reply.results[0].partitions.iter().map(|it| it.error_code).collect();
+            assert_eq!(codes, [0, 0, ErrorCode::UnknownTopicOrPartition.code()], "{version}");
         },
     );
     fixture.each(

@@ -42,6 +42,7 @@ const TABLE: &[(ApiKey, &[Right])] = &[
         &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)],
     ),
     (ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)]),
+    (ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)]),
     (ApiKey::DescribeLogDirs, &[(Cluster, Describe)]),
     (ApiKey::SaslAuthenticate, &[]),
     (ApiKey::CreatePartitions, &[(Topic, Alter)]),

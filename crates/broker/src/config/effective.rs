@@ -151,13 +151,13 @@ fn text(layers: &Layers<'_>, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_cluster::config::describe::Describer;
     use ottla_cluster::config::{ConfigEntry, DescribeOptions, Durability};
     use ottla_cluster::image::MetadataDelta;
     use ottla_protocol::generated::records::metadata::ConfigRecord;
 
     use super::*;
     use crate::config::StaticSettings;
-    use crate::config::describe;
 
     fn config(overrides: &[&str]) -> BrokerConfig {
         let overrides: Vec<String> = overrides.iter().map(ToString::to_string).collect();
@@ -291,12 +291,15 @@ mod tests {
             (Resource::Brokers, "message.max.bytes", "1500"),
         ]);
         let options = DescribeOptions { synonyms: true, documentation: false };
+        let describer =
+            Describer { node: BrokerId(1), image: &image, fixed: &config.fixed, loggers: BTreeMap::new };
         let entries = |resource: &Resource, names| {
-            describe::entries(&config, &image, resource, names, options).unwrap()
+            let (kind, name) = resource.to_wire();
+            describer.entries(kind, &name, names, options).unwrap()
         };
         let all = "message.max.bytes=2000/2 message.max.bytes=1500/3 message.max.bytes=1000/4 message.max.bytes=1048588/5";
         assert_eq!(
-            shown(&entries(&topic_t(), None), "max.message.bytes"),
+            shown(&layers(&config, &image, &topic_t()).describe_topic(None, options), "max.message.bytes"),
             format!("3000/1 read_only=false max.message.bytes=3000/1 {all}")
         );
         let own = entries(&OWN, None);
@@ -306,9 +309,9 @@ mod tests {
         let one = entries(&OWN, Some(&names));
         assert_eq!(one.len(), 1);
         let cluster = entries(&Resource::Brokers, None);
-        assert_eq!(cluster.len(), 1);
-        assert_eq!(cluster[0].value.as_deref(), Some("1500"));
-        let other = describe::entries(&config, &image, &OTHER, None, options).unwrap_err();
-        assert_eq!(other.to_string(), "Unexpected broker id, expected 1 or empty string, but received 2");
+        let cluster: Vec<_> = cluster.iter().map(|entry| (&*entry.name, entry.value.as_deref())).collect();
+        assert_eq!(cluster, [("message.max.bytes", Some("1500")), ("min.insync.replicas", Some("1"))]);
+        let other = describer.entries(4, "2", None, options).unwrap_err();
+        assert_eq!(other.1, "Unexpected broker id, expected 1 or empty string, but received 2");
     }
 }

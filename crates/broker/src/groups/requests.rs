@@ -108,7 +108,7 @@ pub fn with_topic<T: Send + 'static>(
     let state = state.clone();
     HandlerResponse::Later(Box::pin(async move {
         // If it cannot be created, the handler does not find it, and responds with COORDINATOR_NOT_AVAILABLE.
-        state.controller.auto_create(vec![OFFSETS_TOPIC.into()]).await;
+        state.controller.auto_create(vec![OFFSETS_TOPIC.into()], &state.config.fixed).await;
         handle(&state).ready().await
     }))
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::image::MetadataImage;
-use ottla_partition::read::{Read, ReadLimits};
+use ottla_partition::read::{Read, ReadFrom, ReadLimits};
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
@@ -41,6 +41,10 @@ const STORAGE_ERROR_SINCE: i16 = 6;
 /// `IsolationLevel` of a consumer that reads committed transactions only.
 const READ_COMMITTED: i8 = 1;
 
+/// The replica id of tools that compare replicas, such as `kafka-replica-verification`. They need a consumer's rights, and followers
+/// answer them, too.
+pub const DEBUGGING_REPLICA_ID: i32 = -2;
+
 /// A response and the stored records that belong into it.
 pub struct Fetched {
     /// The message, with lengths where records are spliced in.
@@ -66,6 +70,8 @@ pub struct FetchWait {
     limits: Limits,
     /// The request's version: old clients do not know some codecs and errors.
     version: i16,
+    /// Whether the request has [`DEBUGGING_REPLICA_ID`].
+    is_debugging: bool,
     waiter: Arc<Waiter>,
     deadline: Option<Pin<Box<tokio::time::Sleep>>>,
     max_wait: Duration,
@@ -162,6 +168,7 @@ pub fn handle(
             read_committed: request.isolation_level == READ_COMMITTED,
         },
         version,
+        is_debugging: [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID),
         waiter: Waiter::new(),
         deadline: None,
         max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
@@ -279,11 +286,12 @@ impl FetchWait {
             let left = if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes) };
             let limits =
                 ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch: round.bytes == 0 };
+            let source = if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() };
             let part = match found {
-                Ok(partition) => partition.read(wanted.offset, limits, wanted.epoch, now_ms).map_err(|error| {
+                Ok(partition) => partition.read(wanted.offset, limits, source, now_ms).map_err(|error| {
                     tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
                     let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
-                    round.is_leader_uncertain |= is_beyond && !partition.is_led_alone();
+                    round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
                     self.refusal(partition, error.code())
                 }),
                 Err(code) => Err(*code),
@@ -332,7 +340,10 @@ impl FetchWait {
             self.waiter = Waiter::new();
         }
         for ((wanted, found), part) in self.wanted.iter().zip(&self.found).zip(&round.parts) {
-            if let (Ok(read), Ok(partition)) = (part, found) {
+            // A replica that does not lead would wake the waiter at once, again and again: tools wait until the deadline.
+            if let (Ok(read), Ok(partition)) = (part, found)
+                && !self.is_debugging
+            {
                 partition.watch(read.high_watermark.max(wanted.offset), &self.waiter);
             }
         }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use ottla_cluster::config::{Status, broker_key, concerns_listeners};
 use ottla_cluster::controller::{error_text, named_twice};
 use ottla_cluster::image::Resource;
+use ottla_process::logging::loggers;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
 use crate::budget::ClientKey;
@@ -19,9 +21,22 @@ use crate::state::State;
 /// `AlterableConfig::config_operation`: sets the value.
 const SET: i8 = 0;
 
+/// Changes this broker's log levels, and has the controller change everything else.
+pub async fn handle(
+    state: Arc<State>,
+    controller: ControllerClient,
+    client: ClientKey,
+    mut request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let of_loggers = loggers::alter(BrokerId(state.config.node_id), &mut request);
+    let mut response = forward(state, controller, client, request).await;
+    response.responses.extend(of_loggers);
+    response
+}
+
 /// Forwards the request to the controller, and responds when this broker has applied the decision. Changes to this broker's listeners are
 /// checked here first, in the client's turn: only this broker has access to its files and ports.
-pub async fn handle(
+async fn forward(
     state: Arc<State>,
     controller: ControllerClient,
     client: ClientKey,

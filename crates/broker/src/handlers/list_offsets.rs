@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_partition::Partition;
 use ottla_partition::append::PendingCommit;
+use ottla_partition::read::ReadFrom;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -13,6 +14,7 @@ use ottla_protocol::generated::list_offsets::{
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::Str;
 
+use crate::handlers::fetch::DEBUGGING_REPLICA_ID;
 use crate::state::{State, now_ms};
 
 /// The offset after the last visible record.
@@ -62,13 +64,14 @@ pub fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> List
     let image = state.image();
     let now_ms = now_ms();
     let twice = named_twice(request);
+    let is_debugging = request.replica_id == DEBUGGING_REPLICA_ID;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let partition = state.partition_by_name(&image, &topic.name, asked.partition_index);
             let tells_end = asked.timestamp >= LATEST || asked.timestamp == MAX_TIMESTAMP;
-            let partition = partition.and_then(|found| match tells_end {
+            let partition = partition.and_then(|found| match tells_end && !is_debugging {
                 true => state.controller.check_ends(&found).map(|()| found),
                 false => Ok(found),
             });
@@ -76,7 +79,7 @@ pub fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> List
                 _ if twice.contains(&(&topic.name, asked.partition_index)) => {
                     failed(ErrorCode::InvalidRequest)
                 }
-                Ok(partition) => look_up(&partition, asked, version, now_ms),
+                Ok(partition) => look_up(&partition, asked, is_debugging, version, now_ms),
                 Err(code) => failed(code),
             };
             answer.partition_index = asked.partition_index;
@@ -99,10 +102,12 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
 fn look_up(
     partition: &Arc<Partition>,
     asked: &ListOffsetsPartition,
+    is_debugging: bool,
     version: i16,
     now_ms: i64,
 ) -> ListOffsetsPartitionResponse {
-    let asked_epoch = LeaderEpoch(asked.current_leader_epoch);
+    let source =
+        if is_debugging { ReadFrom::AnyReplica } else { LeaderEpoch(asked.current_leader_epoch).into() };
     let oldest_version = match asked.timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -114,7 +119,7 @@ fn look_up(
     if version < oldest_version {
         return failed(ErrorCode::UnsupportedVersion);
     }
-    let bounds = match partition.bounds(asked_epoch, now_ms) {
+    let bounds = match partition.bounds(source, now_ms) {
         Ok(bounds) => bounds,
         Err(error) => return failed(error.code()),
     };
@@ -124,16 +129,22 @@ fn look_up(
         let is_known = version >= OFFSET_NOT_AVAILABLE_SINCE;
         failed(if is_known { ErrorCode::OffsetNotAvailable } else { ErrorCode::LeaderNotAvailable })
     };
+    let is_settled = bounds.is_settled || is_debugging;
     match asked.timestamp {
-        LATEST | MAX_TIMESTAMP if !bounds.is_settled => not_available(),
+        LATEST | MAX_TIMESTAMP if !is_settled => not_available(),
+        // As in Kafka, tools are told the end of this replica's log, committed or not.
+        LATEST if is_debugging => {
+            let end = partition.observe(|log, _| log.end_offset()).unwrap_or(bounds.high_watermark);
+            found(end.0, -1, bounds.epoch)
+        }
         LATEST => found(bounds.high_watermark.0, -1, bounds.epoch),
         EARLIEST | EARLIEST_LOCAL => found(bounds.log_start_offset.0, -1, bounds.start_epoch),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => found(-1, -1, LeaderEpoch::NONE),
         timestamp => {
             let by_time = (timestamp != MAX_TIMESTAMP).then_some(timestamp);
-            match partition.find_by_time(by_time, asked_epoch, now_ms) {
+            match partition.find_by_time(by_time, source, now_ms) {
                 Ok(Some(record)) => found(record.offset.0, record.timestamp, record.leader_epoch),
-                Ok(None) if !bounds.is_settled => not_available(),
+                Ok(None) if !is_settled => not_available(),
                 Ok(None) => found(-1, -1, LeaderEpoch::NONE),
                 Err(error) => failed(error.code()),
             }

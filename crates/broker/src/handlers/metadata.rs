@@ -67,7 +67,11 @@ async fn create_and_answer(
     version: i16,
     connection: Arc<ConnectionInfo>,
 ) -> MetadataResponse {
-    state.controller.on_behalf_of(ClientIdentity::of(&connection)).auto_create(missing).await;
+    state
+        .controller
+        .on_behalf_of(ClientIdentity::of(&connection))
+        .auto_create(missing, &state.config.fixed)
+        .await;
     describe(&state, &state.image(), &request, version, &connection)
 }
 

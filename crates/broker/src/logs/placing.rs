@@ -1,6 +1,7 @@
 //! Determines in which log directory a partition is, and chooses one for new partitions.
 
 use std::collections::HashMap;
+use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 
 use ottla_cluster::controller::LOST_DIRECTORY;
@@ -141,7 +142,24 @@ impl Logs {
         self.directory_of(key).is_some_and(|place| self.directories[place].directory.fenced().is_none())
     }
 
-    /// The directory for a partition: the one it has, otherwise the healthy one with the fewest partitions, if possible one with space.
+    fn preferred(&self) -> MutexGuard<'_, HashMap<String, HashMap<i32, usize>>> {
+        self.preferred.lock().expect("no code panics while it holds the preferences")
+    }
+
+    /// Chooses the directory for a replica that is not here, in case it comes before the process ends.
+    pub fn prefer(&self, key: &PartitionKey, place: usize) {
+        if self.directories.len() > 1 {
+            self.preferred().entry(key.topic.to_string()).or_default().insert(key.index, place);
+        }
+    }
+
+    /// Forgets the directories that were chosen for the replicas of a deleted topic.
+    pub fn forget_preferences(&self, topic: &str) {
+        self.preferred().remove(topic);
+    }
+
+    /// The directory for a partition: the one it has, otherwise a healthy one, if possible with space: the preferred one, or else that
+    /// with the fewest partitions.
     pub(super) fn place(&self, name: &TopicPartition) -> usize {
         self.place_in(name, None)
     }
@@ -152,11 +170,13 @@ impl Logs {
         if let Some(&place) = places.get(name) {
             return place;
         }
+        let preferred =
+            self.preferred().get_mut(&*name.topic).and_then(|topic| topic.remove(&name.partition));
         let healthy =
             (0..self.directories.len()).filter(|&i| self.directories[i].directory.fenced().is_none());
         let rank = |&i: &usize| {
             let place = &self.directories[i];
-            (place.directory.is_full(), place.partitions.load(Ordering::Relaxed))
+            (place.directory.is_full(), preferred != Some(i), place.partitions.load(Ordering::Relaxed))
         };
         let place = wanted.or_else(|| healthy.min_by_key(rank)).unwrap_or(0);
         self.directories[place].partitions.fetch_add(1, Ordering::Relaxed);

@@ -180,7 +180,7 @@ async fn brokers_and_resources_are_listed() {
         }
     };
     assert_eq!(listed(&[], 0).await, []);
-    assert_eq!(listed(&[], 1).await, [(4, "1".to_owned()), (2, "t".to_owned())]);
+    assert_eq!(listed(&[], 1).await, [(4, "1".to_owned()), (2, "t".to_owned()), (8, "1".to_owned())]);
     assert_eq!(listed(&[2], 1).await, [(2, "t".to_owned())]);
     broker.stop().await;
 }

@@ -152,6 +152,32 @@ async fn super_users_and_a_setting_open_what_no_entry_is_about() {
     broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn tools_that_compare_replicas_or_change_log_levels_need_their_rights() {
+    let broker = started(&[]).await;
+    broker.create("compared", 1, &[]).await;
+    let eve = log_in(&broker, "eve").await;
+    let partitions = vec![FetchPartition::default()];
+    let topics = vec![FetchTopic { topic: "compared".into(), partitions, ..Default::default() }];
+    let fetch = FetchRequest { replica_id: -2, topics, ..Default::default() };
+    let resources =
+        vec![AlterConfigsResource { resource_type: 8, resource_name: "1".into(), ..Default::default() }];
+    let alter = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let told = async || {
+        let fetched: FetchResponse = eve.call(&fetch, 12).await.unwrap();
+        let altered: IncrementalAlterConfigsResponse = eve.call(&alter, 1).await.unwrap();
+        [fetched.responses[0].partitions[0].error_code, altered.responses[0].error_code]
+    };
+    assert_eq!(
+        told().await,
+        [ErrorCode::TopicAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed].map(code)
+    );
+    allow(&broker, "eve", Operation::Read, ResourceType::Topic, "compared").await;
+    allow(&broker, "eve", Operation::AlterConfigs, ResourceType::Cluster, "kafka-cluster").await;
+    assert_eq!(told().await, [NONE, NONE]);
+    broker.stop().await;
+}
+
 /// What a follower is told that says it is this very broker, in a life of that epoch.
 async fn follow(client: &Client, broker: &TestBroker, replica_epoch: i64) -> i16 {
     let metadata: MetadataResponse = broker.client.call(&MetadataRequest::default(), 12).await.unwrap();

@@ -121,6 +121,8 @@ pub enum Source {
     StaticBroker,
     /// Set nowhere.
     Default,
+    /// The level of a logger.
+    BrokerLogger,
     /// Set on the group.
     Group,
 }
@@ -135,6 +137,7 @@ impl Source {
             Self::DynamicDefaultBroker => 3,
             Self::StaticBroker => 4,
             Self::Default => 5,
+            Self::BrokerLogger => 6,
             Self::Group => 8,
         }
     }
@@ -159,8 +162,10 @@ pub struct Key {
     pub status: Status,
     /// Whether its value is never shown.
     pub sensitive: bool,
-    /// Whether it may be set on brokers at run time although it has no effect, because Kafka's tools set it as part of other operations.
+    /// Whether it may be set on brokers at run time although it has no effect: it is a throttle, or sizes a thread pool of Kafka's.
     pub accepted: bool,
+    /// Whether it is a throttle, which Kafka's tools set as part of other operations.
+    pub is_throttle: bool,
     /// For a topic or group key: the broker keys that provide its default. The first one that is set counts.
     pub synonyms: &'static [Synonym],
 }
@@ -185,6 +190,7 @@ impl Key {
             status,
             sensitive: false,
             accepted: false,
+            is_throttle: false,
             synonyms: &[],
         }
     }
@@ -211,6 +217,12 @@ impl Key {
     pub(super) const fn accepted(mut self) -> Self {
         self.accepted = true;
         self
+    }
+
+    /// Marks the key as a throttle, which is accepted.
+    pub(super) const fn throttle(mut self) -> Self {
+        self.is_throttle = true;
+        self.accepted()
     }
 
     /// Whether a change of it has an effect.

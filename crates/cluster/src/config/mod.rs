@@ -8,6 +8,7 @@ mod resolve;
 mod topic;
 mod value;
 
+pub mod describe;
 pub mod docs;
 
 pub use crate::replica::Durability;

@@ -22,6 +22,10 @@ pub struct Layers<'a> {
     pub fixed: &'a ConfigMap,
 }
 
+/// With eligible leader replicas, Kafka always has a value of this key for all brokers, and tools show it as such. So where none is set,
+/// the node's own is described as that value.
+const MIN_INSYNC: &str = "min.insync.replicas";
+
 /// An empty layer.
 pub static EMPTY_CONFIG: ConfigMap = BTreeMap::new();
 
@@ -115,11 +119,11 @@ impl<'a> Layers<'a> {
     }
 
     /// The entries of DescribeConfigs for one broker: all keys and everything set for single listeners, or those of `names` that exist.
-    /// Keys that are only [`Key::accepted`] are listed while they are set: tools check whether they have been removed.
+    /// Throttles are only listed while they are set: tools check whether they have been removed.
     #[must_use]
     pub fn describe_broker(&self, names: Option<&[String]>, options: DescribeOptions) -> Vec<ConfigEntry> {
         let of_listener = |name: &String| self.entry_of_listener(name, options);
-        let is_there = |key: &&Key| !key.accepted || self.broker_values(key.name).next().is_some();
+        let is_there = |key: &&Key| !key.is_throttle || self.broker_values(key.name).next().is_some();
         match names {
             None => {
                 let all = broker_keys().into_iter().filter(is_there).map(|key| self.entry(key, options));
@@ -137,9 +141,12 @@ impl<'a> Layers<'a> {
     /// The entries of DescribeConfigs for the brokers' common defaults (the broker resource without a name): the keys that are set there.
     #[must_use]
     pub fn describe_cluster(&self, names: Option<&[String]>, options: DescribeOptions) -> Vec<ConfigEntry> {
-        let only_cluster = Layers { cluster: self.cluster, ..Layers::default() };
+        let mut cluster = self.cluster.clone();
+        cluster
+            .extend(self.for_all_brokers(MIN_INSYNC).map(|value| (MIN_INSYNC.to_owned(), value.to_owned())));
+        let only_cluster = Layers { cluster: &cluster, ..Layers::default() };
         let wanted = |name: &str| names.is_none_or(|names| names.iter().any(|wanted| wanted == name));
-        let set = self.cluster.keys().filter(|name| wanted(name));
+        let set = cluster.keys().filter(|name| wanted(name));
         let entry = |name: &String| match broker_key(name) {
             Some(key) => Some(only_cluster.entry(key, options)),
             None => only_cluster.entry_of_listener(name, options),
@@ -220,7 +227,7 @@ impl<'a> Layers<'a> {
         if options.synonyms {
             entry.synonyms.splice(0..0, set);
         }
-        let read_only = !key.is_honoured() || !key.scope.is_of_listeners();
+        let read_only = !(key.is_honoured() || key.accepted) || !key.scope.is_of_listeners();
         Some(ConfigEntry { name, value, source, read_only, ..entry })
     }
 
@@ -238,12 +245,21 @@ impl<'a> Layers<'a> {
     /// The values that are set for a broker key, the one with the highest precedence first.
     fn broker_values(&self, name: &str) -> impl Iterator<Item = (&'a str, Source)> {
         let layers = [
-            (self.broker, Source::DynamicBroker),
-            (self.cluster, Source::DynamicDefaultBroker),
-            (self.fixed, Source::StaticBroker),
+            (self.broker.get(name).map(String::as_str), Source::DynamicBroker),
+            (self.for_all_brokers(name), Source::DynamicDefaultBroker),
+            (self.fixed.get(name).map(String::as_str), Source::StaticBroker),
         ];
-        let found = layers.map(|(layer, source)| layer.get(name).map(|value| (value.as_str(), source)));
-        found.into_iter().flatten()
+        layers.into_iter().filter_map(|(value, source)| Some((value?, source)))
+    }
+
+    /// The value that is described as set for all brokers.
+    pub(crate) fn for_all_brokers(&self, name: &str) -> Option<&'a str> {
+        match self.cluster.get(name) {
+            None if name == MIN_INSYNC => {
+                self.fixed.get(name).map(String::as_str).or_else(|| broker_key(name)?.default)
+            }
+            set => set.map(String::as_str),
+        }
     }
 }
 

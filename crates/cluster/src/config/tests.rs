@@ -177,7 +177,11 @@ fn a_throttle_of_a_broker_is_told_while_it_is_set() {
 fn only_what_is_honoured_or_accepted_can_be_changed() {
     let read_only = |name| broker_key(name).unwrap().is_read_only();
     assert!(read_only("num.partitions"), "Kafka's scope");
-    assert!(read_only("num.io.threads"), "no effect");
+    assert!(read_only("metric.reporters"), "no effect");
+    for key in broker_keys().iter().filter(|key| key.name.contains("thread") && key.scope != Scope::ReadOnly)
+    {
+        assert!(!key.is_read_only(), "{}", key.name);
+    }
     assert!(!read_only("log.retention.ms"));
     assert!(!read_only("leader.replication.throttled.rate"));
     assert!(read_only("ssl.keystore.location"), "for single listeners alone");

@@ -14,8 +14,8 @@ use ottla_protocol::wire::Str;
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::config::{
-    ConfigMap, Key, Layers, SEALED, Scope, Status, TopicConfig, Type, broker_key, concerns_listeners,
-    group_key, listener_key, topic_key,
+    ConfigMap, EMPTY_CONFIG, Key, Layers, SEALED, Scope, Status, TopicConfig, Type, broker_key,
+    concerns_listeners, group_key, listener_key, topic_key,
 };
 use crate::image::{HAD_USERS, MetadataRecord, Resource};
 use crate::limits::CONFIG_VALUE_BYTES_MAX;
@@ -158,11 +158,15 @@ impl Controller<'_> {
     fn is_sent_back(&self, resource: &Resource, change: &Change<'_>) -> bool {
         let is_for_all = || broker_key(change.name).is_some_and(|key| key.scope == Scope::AllBrokers);
         let told = match resource {
-            Resource::Broker(_) if concerns_listeners(change.name) => self.image.config(resource),
-            Resource::Broker(_) if is_for_all() => self.image.config(&Resource::Brokers),
-            _ => return false,
+            Resource::Broker(_) if concerns_listeners(change.name) => {
+                self.image.config(resource).get(change.name).map(String::as_str)
+            }
+            Resource::Broker(_) if is_for_all() => {
+                self.topic_layers(&EMPTY_CONFIG).for_all_brokers(change.name)
+            }
+            _ => None,
         };
-        told.get(change.name).is_some_and(|told| match change.value {
+        told.is_some_and(|told| match change.value {
             Some(value) => value.trim() == told,
             None => told.starts_with(SEALED),
         })
@@ -273,7 +277,7 @@ fn once(twice: &BTreeSet<(i8, &str)>, resource: (i8, &str)) -> Result<(), Refusa
 }
 
 /// The key, if it may be set on the resource. Topic keys without effect are accepted, because programs set them when they create topics.
-/// Broker and group keys without effect are refused, except those that Kafka's tools rely on.
+/// Broker and group keys without effect are refused, except throttles and the sizes of thread pools.
 fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
     let unknown = |what: &str| (ErrorCode::InvalidConfig, format!("Unknown {what} config name: {name}"));
     let key = match resource {
@@ -292,7 +296,7 @@ fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
     }
     match key.status {
         Status::Honoured(_) => Ok(key),
-        Status::NotUsed(_) if key.accepted && key.name == name => Ok(key),
+        Status::NotUsed(_) if key.accepted && (key.name == name || key.scope.is_of_listeners()) => Ok(key),
         Status::Fixed(why) | Status::NotUsed(why) => {
             Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {why}")))
         }

@@ -6,11 +6,27 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsReque
 use ottla_protocol::wire::Str;
 
 use super::{Context, Controller, OFFSETS_TOPIC, Outcome};
+use crate::config::ConfigMap;
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
 
+/// The request of a broker that was started with the settings `fixed`. As in Kafka, those that are set there go before the controller's.
+#[must_use]
+pub fn auto_create_request(names: Vec<Str>, fixed: &ConfigMap) -> AutoCreateTopicsRequest {
+    let set = |name: &str| fixed.get(name).and_then(|value| value.trim().parse().ok()).unwrap_or(-1);
+    AutoCreateTopicsRequest {
+        names,
+        num_partitions: set("num.partitions"),
+        replication_factor: set("default.replication.factor"),
+        offsets_partitions: set("offsets.topic.num.partitions"),
+        offsets_replication_factor: set("offsets.topic.replication.factor"),
+        offsets_segment_bytes: set("offsets.topic.segment.bytes"),
+        ..AutoCreateTopicsRequest::default()
+    }
+}
+
 impl Controller<'_> {
-    /// Creates topics with the default number of partitions and replicas, `__consumer_offsets` with its own settings. An existing topic
-    /// is no error: two clients may have requested it at the same time.
+    /// Creates topics with the broker's or else the default number of partitions and replicas, `__consumer_offsets` with its own
+    /// settings. An existing topic is no error: two clients may have requested it at the same time.
     pub fn auto_create_topics(
         &mut self,
         request: &AutoCreateTopicsRequest,
@@ -21,11 +37,11 @@ impl Controller<'_> {
         distinct.dedup();
         // The others remain missing, and are requested again.
         let topics = distinct.into_iter().take(PARTITIONS_PER_REQUEST_MAX).map(|name| match name.as_str() {
-            OFFSETS_TOPIC => self.offsets_topic(),
+            OFFSETS_TOPIC => self.offsets_topic(request),
             _ => CreatableTopic {
                 name: name.clone(),
-                num_partitions: -1,
-                replication_factor: -1,
+                num_partitions: request.num_partitions,
+                replication_factor: i16::try_from(request.replication_factor).unwrap_or(i16::MAX),
                 ..CreatableTopic::default()
             },
         });

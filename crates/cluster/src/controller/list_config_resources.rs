@@ -5,17 +5,16 @@ use ottla_protocol::generated::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
+use crate::config::describe::BROKER_LOGGER;
 use crate::image::{MetadataImage, Resource};
 
 /// The first version with resource types; the version before lists only client metrics.
 const KINDS_SINCE: i16 = 1;
-/// `ConfigResource.Type` of a broker's log levels, which cannot be set here.
-const BROKER_LOGGER: i8 = 8;
 /// `ConfigResource.Type` of subscriptions to client metrics, which are not supported.
 const CLIENT_METRICS: i8 = 16;
 
-/// The configurable resources of the requested types, or of all: every topic, every broker that serves, and the groups that have values
-/// of their own. Any broker can answer from its image.
+/// The configurable resources of the requested types, or of all: every topic, every broker that serves and its loggers, and the groups
+/// that have values of their own. Any broker can answer from its image.
 #[must_use]
 pub fn list_config_resources(
     image: &MetadataImage,
@@ -36,10 +35,11 @@ pub fn list_config_resources(
         Resource::Group(_) => Some(resource.clone()),
         Resource::Topic(_) | Resource::Broker(_) | Resource::Brokers => None,
     });
-    let serving = image.brokers().filter(|broker| !broker.fenced);
-    let brokers = serving.map(|broker| Resource::Broker(broker.id));
+    let serving = || image.brokers().filter(|broker| !broker.fenced);
+    let loggers = serving().map(|broker| (BROKER_LOGGER, broker.id.to_string()));
+    let brokers = serving().map(|broker| Resource::Broker(broker.id));
     let topics = image.topics().map(|topic| Resource::Topic(topic.name.to_string()));
-    let all = groups.chain(brokers).chain(topics).map(|resource| resource.to_wire());
+    let all = groups.chain(brokers).chain(topics).map(|resource| resource.to_wire()).chain(loggers);
     let wanted = all.filter(|(kind, _)| asked.is_empty() || asked.contains(kind));
     let config_resources = wanted.map(|(resource_type, name)| ConfigResource {
         resource_name: name.into(),

@@ -42,6 +42,7 @@ use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
 use crate::limits::{ERROR_TEXT_BYTES_MAX, SETTINGS_BYTES_MAX};
 
 pub use alter_user_scram_credentials::describe_user_scram_credentials;
+pub use auto_create_topics::auto_create_request;
 pub use delete_topics::UNKNOWN_TOPIC_ID;
 pub use list_config_resources::list_config_resources;
 pub use list_partition_reassignments::list_partition_reassignments;

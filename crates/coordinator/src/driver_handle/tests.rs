@@ -27,6 +27,7 @@ async fn a_heartbeat_that_was_given_up_leaves_no_connection_behind() {
         published,
         local_node: local_node.clone(),
         closed_connections: Arc::default(),
+        fixed: Arc::default(),
     };
     let heartbeat = BrokerHeartbeatRequest { broker_id: 7, broker_epoch: 3, ..Default::default() };
     let waiting = driver.ask(heartbeat, Origin::Connection(5));

@@ -282,7 +282,9 @@ mod tests {
         let of_everybody = [ApiKey::SaslHandshake, ApiKey::ApiVersions, ApiKey::SaslAuthenticate];
         // New APIs are for nodes only, unless they are listed here.
         let of_administrators = [
+            ApiKey::DescribeConfigs,
             ApiKey::ElectLeaders,
+            ApiKey::IncrementalAlterConfigs,
             ApiKey::AlterPartitionReassignments,
             ApiKey::ListPartitionReassignments,
             ApiKey::DescribeQuorum,
@@ -293,7 +295,9 @@ mod tests {
             ApiKey::RemoveRaftVoter,
         ];
         assert_eq!(heard("eve"), of_everybody);
-        assert_eq!(heard("admin"), [&of_everybody[..], &of_administrators].concat());
+        let mut of_both = [&of_everybody[..], &of_administrators].concat();
+        of_both.sort();
+        assert_eq!(heard("admin"), of_both);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
@@ -19,7 +20,7 @@ use ottla_protocol::wire::{Message, Reader, Writer};
 use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, Service};
 
 use super::administration::{self, ask};
-use super::{ServerState, admission, feed, forward, raft};
+use super::{ServerState, admission, configs, feed, forward, raft};
 use crate::limits::FAILED_LOGIN_DELAY;
 
 /// The service for all controller listeners.
@@ -76,6 +77,8 @@ pub(super) const fn served(key: ApiKey) -> Option<(i16, i16)> {
         }
         ApiKey::AlterPartitionReassignments
         | ApiKey::ListPartitionReassignments
+        | ApiKey::DescribeConfigs
+        | ApiKey::IncrementalAlterConfigs
         | ApiKey::UnregisterBroker
         | ApiKey::UpdateFeatures
         | ApiKey::DescribeQuorum
@@ -123,6 +126,10 @@ impl Dispatch {
             ApiKey::DescribeCluster => {
                 let request = decode(r, version)?;
                 call.reply(&administration::describe_cluster(state, &request, connection.listener()))
+            }
+            ApiKey::DescribeConfigs => call.reply(&configs::describe(state, &decode(r, version)?)),
+            ApiKey::IncrementalAlterConfigs => {
+                call.later(configs::alter(state.clone(), ClientIdentity::of(connection), decode(r, version)?))
             }
             ApiKey::SaslHandshake => call.reply(&state.admission.handshake(connection, &decode(r, version)?)),
             ApiKey::SaslAuthenticate => {

@@ -3,6 +3,7 @@
 
 mod administration;
 mod admission;
+mod configs;
 mod dispatch;
 mod feed;
 mod forward;

@@ -11,14 +11,39 @@ use bytes::Bytes;
 /// Creates topics with default settings because a client requested their metadata. Existing topics are not an error.
 ///
 /// request 1007, versions 0, flexible 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AutoCreateTopicsRequest {
     /// (versions 0+)
     pub names: Vec<Str>,
     /// Owner of the topics, as in `TopicRecord`. (versions 0+, tag 0, nullable in 0+)
     pub owner: Option<Str>,
+    /// The broker's `num.partitions`; -1 if it is not set there. (versions 0+, tag 1)
+    pub num_partitions: i32,
+    /// Likewise its `default.replication.factor`. (versions 0+, tag 2)
+    pub replication_factor: i32,
+    /// Likewise its `offsets.topic.num.partitions`. (versions 0+, tag 3)
+    pub offsets_partitions: i32,
+    /// Likewise its `offsets.topic.replication.factor`. (versions 0+, tag 4)
+    pub offsets_replication_factor: i32,
+    /// Likewise its `offsets.topic.segment.bytes`. (versions 0+, tag 5)
+    pub offsets_segment_bytes: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for AutoCreateTopicsRequest {
+    fn default() -> Self {
+        Self {
+            names: Vec::new(),
+            owner: None,
+            num_partitions: -1,
+            replication_factor: -1,
+            offsets_partitions: -1,
+            offsets_replication_factor: -1,
+            offsets_segment_bytes: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl AutoCreateTopicsRequest {
@@ -30,6 +55,11 @@ impl AutoCreateTopicsRequest {
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.owner = r.nullable_str(),
+                1 => out.num_partitions = r.i32(),
+                2 => out.replication_factor = r.i32(),
+                3 => out.offsets_partitions = r.i32(),
+                4 => out.offsets_replication_factor = r.i32(),
+                5 => out.offsets_segment_bytes = r.i32(),
                 _ => return false,
             }
             true
@@ -46,6 +76,31 @@ impl AutoCreateTopicsRequest {
             if self.owner.is_some() {
                 w.tag(0, |w| {
                     w.nullable_str(&self.owner);
+                });
+            }
+            if self.num_partitions != -1 {
+                w.tag(1, |w| {
+                    w.i32(self.num_partitions);
+                });
+            }
+            if self.replication_factor != -1 {
+                w.tag(2, |w| {
+                    w.i32(self.replication_factor);
+                });
+            }
+            if self.offsets_partitions != -1 {
+                w.tag(3, |w| {
+                    w.i32(self.offsets_partitions);
+                });
+            }
+            if self.offsets_replication_factor != -1 {
+                w.tag(4, |w| {
+                    w.i32(self.offsets_replication_factor);
+                });
+            }
+            if self.offsets_segment_bytes != -1 {
+                w.tag(5, |w| {
+                    w.i32(self.offsets_segment_bytes);
                 });
             }
         });

@@ -12,6 +12,7 @@ pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_partition_reassignments;
+pub mod alter_replica_log_dirs;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod assign_replicas_to_dirs;
@@ -148,6 +149,8 @@ pub enum ApiKey {
     DescribeConfigs = 32,
     /// Replaces the whole configuration of resources. IncrementalAlterConfigs changes single keys instead.
     AlterConfigs = 33,
+    /// Names the log directories in which a broker is to keep its replicas.
+    AlterReplicaLogDirs = 34,
     /// Describes log directories, with the sizes of the partitions in them.
     DescribeLogDirs = 35,
     /// Exchanges one pair of SASL messages.
@@ -271,6 +274,7 @@ impl ApiKey {
         Self::DeleteAcls,
         Self::DescribeConfigs,
         Self::AlterConfigs,
+        Self::AlterReplicaLogDirs,
         Self::DescribeLogDirs,
         Self::SaslAuthenticate,
         Self::CreatePartitions,
@@ -351,6 +355,7 @@ impl ApiKey {
             31 => Self::DeleteAcls,
             32 => Self::DescribeConfigs,
             33 => Self::AlterConfigs,
+            34 => Self::AlterReplicaLogDirs,
             35 => Self::DescribeLogDirs,
             36 => Self::SaslAuthenticate,
             37 => Self::CreatePartitions,
@@ -439,6 +444,7 @@ impl ApiKey {
             Self::DeleteAcls => "DeleteAcls",
             Self::DescribeConfigs => "DescribeConfigs",
             Self::AlterConfigs => "AlterConfigs",
+            Self::AlterReplicaLogDirs => "AlterReplicaLogDirs",
             Self::DescribeLogDirs => "DescribeLogDirs",
             Self::SaslAuthenticate => "SaslAuthenticate",
             Self::CreatePartitions => "CreatePartitions",
@@ -520,6 +526,7 @@ impl ApiKey {
             Self::DeleteAcls => Some((1, 3)),
             Self::DescribeConfigs => Some((1, 4)),
             Self::AlterConfigs => Some((0, 2)),
+            Self::AlterReplicaLogDirs => Some((1, 2)),
             Self::DescribeLogDirs => Some((1, 5)),
             Self::SaslAuthenticate => Some((0, 2)),
             Self::CreatePartitions => Some((0, 3)),
@@ -601,6 +608,7 @@ impl ApiKey {
             Self::DeleteAcls => Some((1, 3)),
             Self::DescribeConfigs => Some((1, 4)),
             Self::AlterConfigs => Some((0, 2)),
+            Self::AlterReplicaLogDirs => Some((1, 2)),
             Self::DescribeLogDirs => Some((1, 5)),
             Self::SaslAuthenticate => Some((0, 2)),
             Self::CreatePartitions => Some((0, 3)),
@@ -682,6 +690,7 @@ impl ApiKey {
             Self::DeleteAcls => (1, 3),
             Self::DescribeConfigs => (1, 4),
             Self::AlterConfigs => (0, 2),
+            Self::AlterReplicaLogDirs => (1, 2),
             Self::DescribeLogDirs => (1, 5),
             Self::SaslAuthenticate => (0, 2),
             Self::CreatePartitions => (0, 3),
@@ -763,6 +772,7 @@ impl ApiKey {
             Self::DeleteAcls => Some(2),
             Self::DescribeConfigs => Some(4),
             Self::AlterConfigs => Some(2),
+            Self::AlterReplicaLogDirs => Some(2),
             Self::DescribeLogDirs => Some(2),
             Self::SaslAuthenticate => Some(2),
             Self::CreatePartitions => Some(2),

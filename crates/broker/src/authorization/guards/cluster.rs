@@ -9,6 +9,9 @@ use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVote
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use ottla_protocol::generated::alter_replica_log_dirs::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+};
 use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
@@ -39,7 +42,8 @@ use ottla_protocol::generated::update_features::{UpdateFeaturesRequest, UpdateFe
 use ottla_protocol::wire::Str;
 
 use crate::authorization::Access;
-use crate::authorization::guard::{Guarded, Verdict, code, text};
+use crate::authorization::guard::{Guarded, Verdict, code, refusal, text};
+use crate::handlers::alter_replica_log_dirs;
 
 const CLUSTER: ResourceType = ResourceType::Cluster;
 
@@ -76,6 +80,17 @@ whole! {
     RemoveRaftVoterRequest => RemoveRaftVoterResponse { error_message },
     UnregisterBrokerRequest => UnregisterBrokerResponse { error_message },
     UpdateFeaturesRequest => UpdateFeaturesResponse { error_message },
+}
+
+impl Guarded for AlterReplicaLogDirsRequest {
+    type Response = AlterReplicaLogDirsResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<AlterReplicaLogDirsResponse> {
+        if access.may_cluster() {
+            return Verdict::Allowed;
+        }
+        Verdict::Refused(alter_replica_log_dirs::respond(self, |_, _, _| refusal(CLUSTER).0))
+    }
 }
 
 impl Guarded for DescribeClusterRequest {

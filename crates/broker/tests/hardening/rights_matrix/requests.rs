@@ -289,6 +289,17 @@ async fn cluster(matrix: &mut Matrix<'_>) {
             ..Default::default()
         })
         .await;
+    matrix
+        .each(never, |_, target| {
+            use alter_replica_log_dirs::{
+                AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+            };
+            let (name, partitions) = (target.name.clone(), vec![0]);
+            let topics = vec![AlterReplicaLogDirTopic { name, partitions, ..Default::default() }];
+            let dirs = vec![AlterReplicaLogDir { path: "/data".into(), topics, ..Default::default() }];
+            AlterReplicaLogDirsRequest { dirs, ..Default::default() }
+        })
+        .await;
     matrix.each(|version| version < 3, |_, _| describe_log_dirs::DescribeLogDirsRequest::default()).await;
     matrix.each(never, |_, _| describe_quorum::DescribeQuorumRequest::default()).await;
     matrix

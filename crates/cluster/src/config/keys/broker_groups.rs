@@ -166,7 +166,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "Number of partitions with which `__consumer_offsets` is created. Only takes effect on coordinators.",
+            "Number of partitions with which `__consumer_offsets` is created. The value of the broker that first needs the topic counts if it is set there; otherwise that of the coordinators.",
         ),
     ),
     Key::new(
@@ -176,7 +176,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "Number of replicas of `__consumer_offsets`. While there are fewer brokers, it has one on each of them. Only takes effect on coordinators.",
+            "Number of replicas of `__consumer_offsets`. While there are fewer brokers, it has one on each of them. The coordinators add replicas up to their own value; a higher one of the broker that first needs the topic counts when it is created.",
         ),
     ),
     Key::new(
@@ -186,7 +186,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "`segment.bytes` with which `__consumer_offsets` is created. Values below 1 MiB count as 1 MiB. Only takes effect on coordinators.",
+            "`segment.bytes` with which `__consumer_offsets` is created. Values below 1 MiB count as 1 MiB. The value of the broker that first needs the topic counts if it is set there; otherwise that of the coordinators.",
         ),
     ),
     Key::new("share.coordinator.append.linger.ms", Int, Some("-1"), ReadOnly, Any, SHARE),

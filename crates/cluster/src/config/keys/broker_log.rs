@@ -59,7 +59,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "Number of replicas of a new topic if the request does not specify it. Only takes effect on coordinators.",
+            "Number of replicas of a new topic if the request does not specify it. For a topic that is created on first use, the value of the broker counts if it is set there; otherwise that of the coordinators.",
         ),
     ),
     Key::new(
@@ -163,7 +163,8 @@ pub(super) const BROKER_LOG: &[Key] = &[
         ClusterWide,
         AtLeast(0),
         NotUsed("one thread compacts all logs; more would compete for the same disks"),
-    ),
+    )
+    .accepted(),
     Key::new(
         "log.cleanup.policy",
         List,
@@ -379,7 +380,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "Number of partitions of a new topic if the request does not specify it. Only takes effect on coordinators.",
+            "Number of partitions of a new topic if the request does not specify it. For a topic that is created on first use, the value of the broker counts if it is set there; otherwise that of the coordinators.",
         ),
     ),
     Key::new(

@@ -19,7 +19,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         Honoured("The addresses that clients use to connect to this broker, as NAME://host:port. If unset, those of listeners."),
     ),
     Key::new("alter.config.policy.class.name", Class, NONE, ReadOnly, Any, JAVA),
-    Key::new("background.threads", Int, Some("10"), ClusterWide, AtLeast(1), NO_THREADS),
+    Key::new("background.threads", Int, Some("10"), ClusterWide, AtLeast(1), NO_THREADS).accepted(),
     Key::new("config.providers", List, Some(""), ReadOnly, Any, Honoured("Names of the providers that replace placeholders such as ${file:PATH:KEY} in settings at the start. Each needs config.providers.NAME.class, which is FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider in org.apache.kafka.common.config.provider.")),
     Key::new(
         "connections.max.idle.ms",
@@ -114,8 +114,8 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     Key::new("metrics.sample.window.ms", Long, Some("30000"), ReadOnly, Any, METRICS),
     Key::new("node.id", Int, Some("1"), ReadOnly, AtLeast(0), Honoured("The id of this node, which no other broker or coordinator of the cluster may have."))
         .differs_from_kafka(NONE),
-    Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS),
-    Key::new("num.network.threads", Int, Some("3"), ClusterWide, AtLeast(1), NO_THREADS),
+    Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS).accepted(),
+    Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS).accepted(),
     Key::new("ottla.connection.creation.rate.per.ip.max", Int, Some("2147483647"), ClusterWide, AtLeast(0), Honoured("Maximum number of new connections per second from one address. Further ones are closed. If the configuration file has another listener for clients (controller listeners do not count), the inter-broker listener is exempt.")),
     Key::new(
         "ottla.durability",

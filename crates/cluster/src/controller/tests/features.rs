@@ -182,9 +182,9 @@ fn what_can_be_configured_is_listed() {
         (ErrorCode::from_code(response.error_code).unwrap(), listed.join(" "))
     };
     let ok = |text: &str| (ErrorCode::None, text.to_owned());
-    assert_eq!(list(&mut s, &[], 1), ok("32:g 4:1 4:2 2:a 2:b"));
+    assert_eq!(list(&mut s, &[], 1), ok("32:g 4:1 4:2 2:a 2:b 8:1 8:2"));
     assert_eq!(list(&mut s, &[2, 32], 1), ok("32:g 2:a 2:b"));
-    assert_eq!(list(&mut s, &[8, 16], 1), ok(""), "known types without any resources");
+    assert_eq!(list(&mut s, &[8, 16], 1), ok("8:1 8:2"), "there are no client metrics");
     assert_eq!(list(&mut s, &[2, 3], 1), (ErrorCode::UnsupportedVersion, String::new()));
     assert_eq!(list(&mut s, &[], 0), ok(""), "version 0 asks for client metrics");
 }

@@ -4,9 +4,9 @@ use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::records::FeatureLevelRecord;
 
 use super::{Script, topic};
-use crate::controller::{OFFSETS_TOPIC, OffsetsTopicSettings};
+use crate::controller::{OFFSETS_TOPIC, OffsetsTopicSettings, auto_create_request};
 use crate::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
-use crate::image::MetadataRecord;
+use crate::image::{MetadataRecord, Resource};
 
 impl Script {
     fn auto_create(&mut self, name: &str) {
@@ -40,6 +40,24 @@ fn the_offsets_topic_is_made_with_settings_of_its_own() {
         let mut s = Script::with_brokers(4, &[("offsets.topic.num.partitions", "1"), (setting, "2")]);
         s.auto_create(OFFSETS_TOPIC);
         assert_eq!(s.image().topic_by_name(OFFSETS_TOPIC).unwrap().partitions[0].replicas.len(), replicas);
+    }
+}
+
+#[test]
+fn the_settings_of_the_broker_that_asks_go_before_the_controllers() {
+    for (factor, expected) in [("4", 4), ("1", 3)] {
+        let mut s = Script::with_brokers(5, &[("offsets.topic.segment.bytes", "2000000")]);
+        let fixed = [
+            ("offsets.topic.num.partitions", "2"),
+            ("offsets.topic.replication.factor", factor),
+            ("offsets.topic.segment.bytes", "3000000"),
+        ];
+        let fixed = fixed.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let request = auto_create_request(vec![OFFSETS_TOPIC.into()], &fixed);
+        s.decide(|controller, context| controller.auto_create_topics(&request, context));
+        let partitions = &s.image().topic_by_name(OFFSETS_TOPIC).unwrap().partitions;
+        assert_eq!((partitions.len(), partitions[0].replicas.len()), (2, expected));
+        assert_eq!(s.image().config(&Resource::Topic(OFFSETS_TOPIC.to_owned()))["segment.bytes"], "3000000");
     }
 }
 

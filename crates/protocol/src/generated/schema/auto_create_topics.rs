@@ -17,6 +17,26 @@ pub(super) static AUTO_CREATE_TOPICS_REQUEST: Schema = Schema {
             .tag(0, 0, i16::MAX)
             .default("null")
             .about("Owner of the topics, as in `TopicRecord`."),
+        FieldSchema::new("NumPartitions", Type::Int32, 0, i16::MAX)
+            .tag(1, 0, i16::MAX)
+            .default("-1")
+            .about("The broker's `num.partitions`; -1 if it is not set there."),
+        FieldSchema::new("ReplicationFactor", Type::Int32, 0, i16::MAX)
+            .tag(2, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `default.replication.factor`."),
+        FieldSchema::new("OffsetsPartitions", Type::Int32, 0, i16::MAX)
+            .tag(3, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `offsets.topic.num.partitions`."),
+        FieldSchema::new("OffsetsReplicationFactor", Type::Int32, 0, i16::MAX)
+            .tag(4, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `offsets.topic.replication.factor`."),
+        FieldSchema::new("OffsetsSegmentBytes", Type::Int32, 0, i16::MAX)
+            .tag(5, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `offsets.topic.segment.bytes`."),
     ],
     recode: recode::<crate::generated::auto_create_topics::AutoCreateTopicsRequest>,
     decode: decode::<crate::generated::auto_create_topics::AutoCreateTopicsRequest>,

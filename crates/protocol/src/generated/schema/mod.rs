@@ -11,6 +11,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition;
 mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod assign_replicas_to_dirs;
@@ -103,6 +104,8 @@ pub static ALL: &[&Schema] = &[
     &alter_partition::ALTER_PARTITION_RESPONSE,
     &alter_partition_reassignments::ALTER_PARTITION_REASSIGNMENTS_REQUEST,
     &alter_partition_reassignments::ALTER_PARTITION_REASSIGNMENTS_RESPONSE,
+    &alter_replica_log_dirs::ALTER_REPLICA_LOG_DIRS_REQUEST,
+    &alter_replica_log_dirs::ALTER_REPLICA_LOG_DIRS_RESPONSE,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_REQUEST,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_RESPONSE,
     &api_versions::API_VERSIONS_REQUEST,
