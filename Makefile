@@ -81,7 +81,7 @@ cluster: tools ## run three coordinators and three brokers as processes, clients
 cluster-stop: ## stop those processes in order; their data are kept in ./ottla-cluster
 	scripts/cluster stop
 
-cluster-up: tools ## run three coordinators and three brokers as containers, clients at 127.0.0.1:19092, 29092, 39092; SECURE=1 adds TLS, logins and access control
+cluster-up: tools ## run three coordinators and three brokers as containers, clients at 127.0.0.1:19092, 29092, 39092; SECURE=1 adds TLS, logins and access control until SECURE=0
 	SECURE=$(SECURE) scripts/cluster-up
 
 certificates: ## create an authority, and a certificate for each node of deploy/secure.yaml, in deploy/certificates

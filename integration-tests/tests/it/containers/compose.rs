@@ -33,6 +33,7 @@ impl Project {
         let ports = self.ports.iter().zip(1..).map(|(port, i)| (format!("OTTLA_PORT_{i}"), port.to_string()));
         let mut command = Command::new(clients::root().join("scripts/cluster-up"));
         command.args(arguments).env("COMPOSE_PROJECT_NAME", &self.name).envs(ports).stdin(Stdio::null());
+        command.env_remove("SECURE").env_remove("OTTLA_ADMIN_PASSWORD");
         if let Some(password) = self.password {
             command.envs([("SECURE", "1"), ("OTTLA_ADMIN_PASSWORD", password)]);
         }
@@ -81,8 +82,13 @@ fn the_secure_cluster_serves_who_logs_in_and_nobody_else() {
     if !engine::is_there() {
         return;
     }
-    let project = Project::new("secure", Some("kept by nobody="));
+    let mut project = Project::new("secure", Some("kept by nobody="));
     assert!(project.run(&[]), "the cluster comes up");
+    project.password = None;
+    assert!(
+        project.run(&["down"]) && project.run(&[]),
+        "it comes up again, without a word about its security"
+    );
     let (outside, ca) = (project.outside().join(","), clients::root().join("deploy/certificates/ca.pem"));
     let mut tries = JavaTries::default();
     for (password, expected) in [("kept by nobody=", "ok"), ("guessed", "Authentication failed")] {
@@ -98,6 +104,10 @@ fn the_secure_cluster_serves_who_logs_in_and_nobody_else() {
         tries.add("secured", &settings, expected);
     }
     tries.run();
+    let mark = format!("{}_secure", project.name);
+    engine::docker(&["volume", "inspect", &mark]);
+    drop(project);
+    assert!(engine::try_docker(&["volume", "inspect", &mark]).is_err(), "a deleted cluster is forgotten");
 }
 
 #[test]
