@@ -1,6 +1,25 @@
-//! Parses `sasl.jaas.config`: one entry of Java's login configuration, of which only the users and passwords matter.
+//! Parses Java's login configuration, of which only the users and passwords matter: one entry in `sasl.jaas.config`, or a file with
+//! sections of entries.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// One `MODULE FLAG KEY="VALUE" ... ;` of a file.
+pub struct Entry {
+    /// The Java class.
+    pub module: String,
+    /// Contains passwords.
+    pub options: BTreeMap<String, String>,
+}
+
+/// What is wrong in a file. It never quotes the text, which contains passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SyntaxError {
+    /// From 1.
+    pub line: usize,
+    /// What is wrong there.
+    pub reason: &'static str,
+}
 
 /// The options in `MODULE FLAG KEY="VALUE" ... ;`. The names of module and flag are ignored, since the setting's key names the mechanism.
 ///
@@ -16,6 +35,106 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
         _ => Err("an option is not of the form key=\"value\""),
     };
     pairs.chunks(3).map(pair).collect()
+}
+
+/// The entry from which [`options`] reads these options.
+pub fn entry(module: &str, options: &BTreeMap<String, String>) -> String {
+    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+    let mut entry = format!("{module} required");
+    for (key, value) in options {
+        write!(entry, " \"{}\"=\"{}\"", quoted(key), quoted(value)).expect("a string takes any text");
+    }
+    entry + ";"
+}
+
+/// The entries of each `NAME { ... };` in a file, by name.
+///
+/// # Errors
+/// The first place that Java would not accept either.
+pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<Entry>>, SyntaxError> {
+    let mut sections = BTreeMap::new();
+    let mut open: Option<(String, Vec<Entry>)> = None;
+    let mut last_line = 1;
+    for Statement { text, end, line } in statements(text)? {
+        let wrong = |reason| SyntaxError { line, reason };
+        last_line = line;
+        match (end, &mut open, text.trim()) {
+            (';', None, "") => {}
+            ('{', None, name) if !name.is_empty() && !name.contains(char::is_whitespace) => {
+                open = Some((name.trim_matches('"').to_owned(), Vec::new()));
+            }
+            (_, None, _) => return Err(wrong("a section does not begin with its name and {")),
+            (';', Some((_, entries)), entry) => {
+                let mut words = entry.split_whitespace();
+                let (module, flag) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+                if !["required", "requisite", "sufficient", "optional"].contains(&&*flag.to_lowercase()) {
+                    return Err(wrong("an entry does not begin with a login module and `required`"));
+                }
+                let options = options(&format!("{entry};")).map_err(wrong)?;
+                entries.push(Entry { module: module.to_owned(), options });
+            }
+            ('}', Some(_), "") => {
+                let (name, entries) = open.take().expect("it was just matched");
+                if sections.insert(name, entries).is_some() {
+                    return Err(wrong("the section that ends here has the name of an earlier one"));
+                }
+            }
+            ('}', Some(_), _) => return Err(wrong("an entry does not end with a semicolon")),
+            (_, Some(_), _) => return Err(wrong("the section before this line does not end with };")),
+        }
+    }
+    match open {
+        Some(_) => Err(SyntaxError { line: last_line, reason: "the last section does not end with };" }),
+        None => Ok(sections),
+    }
+}
+
+/// The text before a `{`, `}` or `;`, without comments.
+struct Statement {
+    text: String,
+    end: char,
+    /// The line of `end`.
+    line: usize,
+}
+
+fn statements(file: &str) -> Result<Vec<Statement>, SyntaxError> {
+    let (mut statements, mut text) = (Vec::new(), String::new());
+    let (mut rest, mut line) = (file, 1);
+    while let Some(sign) = rest.chars().next() {
+        let wrong = |reason| SyntaxError { line, reason };
+        let (length, is_kept) = if rest.starts_with("//") || sign == '#' {
+            (rest.find(['\r', '\n']).unwrap_or(rest.len()), false)
+        } else if let Some(comment) = rest.strip_prefix("/*") {
+            (comment.find("*/").ok_or(wrong("a comment does not end with */"))? + "/**/".len(), false)
+        } else if matches!(sign, '"' | '\'') {
+            (quoted_length(rest, sign).ok_or(wrong("a quote is not closed"))?, true)
+        } else if matches!(sign, '{' | '}' | ';') {
+            statements.push(Statement { text: std::mem::take(&mut text), end: sign, line });
+            (1, false)
+        } else {
+            (sign.len_utf8(), true)
+        };
+        let (taken, after) = rest.split_at(length);
+        text.push_str(if is_kept { taken } else { " " });
+        line += taken.matches('\n').count();
+        rest = after;
+    }
+    match text.trim() {
+        "" => Ok(statements),
+        _ => Err(SyntaxError { line, reason: "the file ends in the middle of a section" }),
+    }
+}
+
+/// The length of the quoted word at the start of `text`, with both quotes; `None` if its line ends before it.
+fn quoted_length(text: &str, quote: char) -> Option<usize> {
+    let mut signs = text.char_indices().skip(1).take_while(|(_, sign)| *sign != '\n');
+    loop {
+        match signs.next()? {
+            (_, '\\') => drop(signs.next()?),
+            (index, sign) if sign == quote => return Some(index + 1),
+            _ => {}
+        }
+    }
 }
 
 enum Token {
@@ -76,6 +195,43 @@ mod tests {
         let pairs: Vec<_> = options.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let expected = [("empty", ""), ("note", "it's"), ("password", "a\"b='c"), ("username", "alice")];
         assert_eq!(pairs, expected);
+    }
+
+    #[test]
+    fn a_written_entry_has_the_same_options() {
+        let pairs = [("user_a b", "x\\\"; y='"), ("password", ""), ("user_=", "\\")];
+        let written = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        assert_eq!(options(&entry("Module", &written)), Ok(written));
+    }
+
+    #[test]
+    fn a_file_has_sections_modules_and_comments() {
+        let text = "/* users; {all} */ One{a.Plain required // user_old=\"it's gone\"\r\n\
+            user_ann=\"http://x/*{;}#\" /* user_ben=\"b\"\r\n */\r\n # user_cy=\"c\"\r\n; a.Scram OPTIONAL;};\r\n\
+            in.Two {\n};\n\n";
+        let sections = sections(text).unwrap();
+        assert_eq!(sections.keys().collect::<Vec<_>>(), ["One", "in.Two"]);
+        let [plain, scram] = &sections["One"][..] else { panic!("two entries") };
+        assert_eq!((&*plain.module, &*scram.module), ("a.Plain", "a.Scram"));
+        assert_eq!(plain.options, [("user_ann".to_owned(), "http://x/*{;}#".to_owned())].into());
+    }
+
+    #[test]
+    fn what_is_wrong_in_a_file_is_told_with_its_line() {
+        for (text, line, part) in [
+            ("A {\nM required a=\"b\"\n};", 3, "semicolon"),
+            ("A {\nM required a=\"b;\nc=\"d\";};", 2, "quote"),
+            ("A {\nM required a=\"b\";\nuser_c=\"d\";};", 3, "login module"),
+            ("A { M required; };\nA { M required; };", 2, "earlier one"),
+            ("A { M required;\nB { M required; };", 2, "does not end with };"),
+            ("A { M required;", 1, "does not end with };"),
+            ("M required a=b;", 1, "its name"),
+            ("\n/* A { M required; };", 2, "comment"),
+            ("A { M required; }; B", 1, "middle"),
+        ] {
+            let error = sections(text).err().unwrap();
+            assert!(error.line == line && error.reason.contains(part), "{text}: {error:?}");
+        }
     }
 
     #[test]
