@@ -1,11 +1,22 @@
-# An image with only the broker: `make images` builds the static binary and puts it beside this file.
+# An image with only the broker, which also runs as a coordinator: `make images` builds the static binary and puts it beside this file.
 FROM scratch
 COPY --chown=65532:65532 data /var/lib/ottla
+# Data directories of Kafka's common images: a new volume that their compose files mount there gets this owner.
+COPY --chown=65532:65532 data /tmp
+COPY --chown=65532:65532 data /tmp/kafka-logs
+COPY --chown=65532:65532 data /tmp/kraft-combined-logs
+COPY --chown=65532:65532 data /var/lib/kafka
+COPY --chown=65532:65532 data /var/lib/kafka/data
+COPY --chown=65532:65532 data /bitnami
+COPY --chown=65532:65532 data /bitnami/kafka
+COPY --chown=65532:65532 data /bitnami/kafka/data
+COPY --chown=65532:65532 data /kafka
 COPY ottla-broker /ottla-broker
 USER 65532:65532
 # A mounted server.properties overrides OTTLA_DEFAULT_*, but not KAFKA_*: the health check does not read that file, and
 # uses this address.
-ENV OTTLA_DEFAULT_LOG_DIR=/var/lib/ottla \
+ENV OTTLA_IMAGE_ROOT=/ \
+    OTTLA_DEFAULT_LOG_DIR=/var/lib/ottla \
     OTTLA_DEFAULT_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     KAFKA_OTTLA_HTTP_LISTENER=0.0.0.0:9095
 VOLUME /var/lib/ottla

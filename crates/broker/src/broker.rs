@@ -43,6 +43,7 @@ use crate::topics::Topics;
 use crate::work_queues::WorkQueues;
 use crate::{
     BrokerConfig, Shell, authorization, disk_monitor, first_users, maintenance, metrics, reachable, recovery,
+    wanted_topics,
 };
 
 /// A running broker.
@@ -121,6 +122,7 @@ impl Broker {
         tasks.push(spawn_feed(&shell, feed));
         metrics::sources::connect(&shell, &state, &server, &handle);
         let heartbeats = serve(&lifecycle, heartbeats, &handle, &state).await?;
+        tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
         Ok(Broker {
             state,
             replication,

@@ -1,6 +1,7 @@
 //! The broker's configuration: `server.properties`, `KAFKA_*` environment variables and `--override`, merged under Kafka's names and
 //! converted to typed values. Types, defaults and validators are those of the registry in `ottla_cluster::config`.
 
+pub mod create_topics;
 pub mod effective;
 pub mod first_users;
 pub mod groups;
@@ -26,6 +27,7 @@ use ottla_process::config::{
     authorizer, http_listener, listeners, log_dirs, log_format, metadata_log_dir, node_id, nodes, quorum,
     sasl, tls,
 };
+use ottla_protocol::generated::create_topics::CreatableTopic;
 use ottla_transport::server::ListenerLimits;
 use replication::ReplicationConfig;
 
@@ -63,6 +65,8 @@ pub struct BrokerConfig {
     pub authorizer: Option<Authorizer>,
     /// `ottla.first.users`
     pub first_users: Vec<FirstUser>,
+    /// `ottla.create.topics`
+    pub create_topics: Vec<CreatableTopic>,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
     /// `broker.session.timeout.ms` on this broker. The controller's value decides.
@@ -167,6 +171,7 @@ impl BrokerConfig {
             rack: r.text("broker.rack"),
             authorizer: authorizer::read(&r)?,
             first_users: first_users::read(&r)?,
+            create_topics: create_topics::read(&r)?,
             sasl: sasl::read(&r, &listeners.clients, &listeners.inter_broker)?,
             tls: tls::read(&r, &listeners)?,
             nodes: nodes::read(&r, &listeners)?,
@@ -219,8 +224,12 @@ impl BrokerConfig {
 fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
     let roles = quorum::roles(r, Roles { broker: true, controller: true })?;
     if !roles.broker {
-        let advice = "run ottla-coordinator on a node that only has the role controller";
-        return Err(r.bad("process.roles", "ottla-broker requires the role broker", advice));
+        let advice = "run this on a node with the role broker";
+        return Err(r.bad(
+            "process.roles",
+            "a node that only has the role controller has no partitions",
+            advice,
+        ));
     }
     Ok(roles)
 }

@@ -188,6 +188,11 @@ pub async fn join(
     };
     bound.reject_clients()?;
     let cluster_id = cluster_id(config, &handle, &shell.health).await?;
+    if let Some(other) = config.quorum.other_cluster(&cluster_id) {
+        // A node with data, or with a coordinator, is a member by now.
+        anyhow::ensure!(dirs.cluster_id.is_some() || coordinator.is_some(), other);
+        tracing::warn!("{other}");
+    }
     let OpenDirectories { directories, found, metadata, absent } = dirs.open(config.node_id, &cluster_id)?;
     let directory_ids: Vec<Uuid> = directories.iter().map(|d| d.meta().directory_id).collect();
     let previous_epoch = directories.iter().map(LogDirectory::clean_broker_epoch).min().flatten();
@@ -252,6 +257,7 @@ fn coordinator(
         listeners,
         quorum: settings::quorum(&config.quorum),
         auto_join: config.quorum.auto_join,
+        new_cluster_id: config.quorum.cluster_id.clone(),
         credentials: settings::credentials(&config.nodes, &config.tls)?,
         nodes: config.nodes.clone(),
         synced: Arc::new(move |took| syncs.fdatasync.observe(took)),

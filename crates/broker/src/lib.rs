@@ -44,6 +44,7 @@ mod scrubber;
 mod secrets;
 pub mod state;
 pub mod topics;
+mod wanted_topics;
 pub mod work_queues;
 
 pub use config::BrokerConfig;

@@ -11,7 +11,7 @@ const ABOUT: &str = "A commit log that speaks the Apache Kafka protocol.";
 const LONG_ABOUT: &str = "A commit log that speaks the Apache Kafka protocol: Kafka clients can use it without changes.
 
 Without arguments, it stores its data in ./ottla-data and listens on 127.0.0.1:9092. Data directories need not be formatted \
-before the first start.";
+before the first start. With process.roles=controller it runs as ottla-coordinator does.";
 
 const AFTER_HELP: &str = "Settings have Kafka's names. Later sources take precedence:
   1. the configuration file (server.properties)

@@ -11,7 +11,9 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use ottla_coordinator::process::CoordinatorConfig;
 use ottla_coordinator::recover_quorum;
+use ottla_process::config::{Reader, Roles, quorum};
 use ottla_process::options::ConfigArgs;
 use ottla_process::runner::{self, RUNTIME_STOP_MAX, outcome};
 use ottla_process::{http, logging};
@@ -33,6 +35,12 @@ const TURNS_PER_LOOK: u32 = 2;
 const PROGRAM: &str = "ottla-broker";
 /// Most threads for blocking work (flushes, cold reads). An idle one ends after ten seconds.
 const BLOCKING_THREADS_MAX: usize = 64;
+
+/// What `process.roles` makes of this process. As with Kafka, one program and one image serve all roles.
+enum Node {
+    Broker(Box<BrokerConfig>),
+    Coordinator(Box<CoordinatorConfig>),
+}
 
 /// Runs the process to its end.
 pub fn main() -> ExitCode {
@@ -66,7 +74,19 @@ fn configured(sources: &ConfigArgs) -> anyhow::Result<BrokerConfig> {
 }
 
 fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
-    let config = configured(sources)?;
+    let node = runner::configuration(sources, |settings| {
+        let both = Roles { broker: true, controller: true };
+        Ok(match quorum::roles(&Reader::new(&settings)?, both)?.broker {
+            true => Node::Broker(Box::new(BrokerConfig::from_settings(settings)?)),
+            false => Node::Coordinator(Box::new(CoordinatorConfig::from_settings(settings)?)),
+        })
+    })?;
+    let config = match node {
+        Node::Broker(config) => *config,
+        Node::Coordinator(config) => {
+            return ottla_coordinator::process::serve(*config, sources.file(), started);
+        }
+    };
     logging::start(config.log_format);
     runner::watch_panics();
     announce(&config, sources.file());

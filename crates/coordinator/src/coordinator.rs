@@ -46,6 +46,8 @@ pub struct CoordinatorOptions {
     /// `cluster.id` of `meta.properties` in one of the directories. `None` when there is no such file yet: then the cluster's id comes
     /// from the quorum ([`CoordinatorHandle::cluster_id`]), or a new cluster gets a random one.
     pub cluster_id: Option<String>,
+    /// `ottla.cluster.id`: the id of a new cluster, instead of a random one.
+    pub new_cluster_id: Option<String>,
     /// `node.id`.
     pub node_id: i32,
     /// `directory.id` of the directory's `meta.properties`, or a new one when there is no such file yet. It identifies the node in the
@@ -136,6 +138,7 @@ impl CoordinatorOptions {
             dir,
             other_dirs: Vec::new(),
             cluster_id,
+            new_cluster_id: None,
             node_id,
             directory_id,
             config: ConfigMap::new(),

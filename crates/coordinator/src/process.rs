@@ -75,7 +75,13 @@ pub fn main() -> ExitCode {
     let started = Instant::now();
     let options = Options::parse();
     match &options.command {
-        None => runner::exit_code(PROGRAM, serve(&options.sources, started)),
+        None => {
+            let config = runner::configuration(&options.sources, CoordinatorConfig::from_settings);
+            runner::exit_code(
+                PROGRAM,
+                config.and_then(|config| serve(config, options.sources.file(), started)),
+            )
+        }
         Some(Command::Health(health)) => {
             health::ask(&health.args, || runner::gather(&options.sources.with(health)))
         }
@@ -87,11 +93,14 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
-    let config = runner::configuration(sources, CoordinatorConfig::from_settings)?;
+/// Makes this process a coordinator until it is stopped. `file` is where the settings came from.
+///
+/// # Errors
+/// It cannot start, or has failed.
+pub fn serve(config: CoordinatorConfig, file: Option<&Path>, started: Instant) -> anyhow::Result<()> {
     logging::start(config.log_format);
     runner::watch_panics();
-    announce(&config, sources.file());
+    announce(&config, file);
     runner::raise_descriptor_limit();
     let runtime = runner::control_runtime()?;
     let done = runtime.block_on(run(config, started));
@@ -187,6 +196,7 @@ fn start(
         listeners,
         quorum: settings::quorum(&config.quorum),
         auto_join: config.quorum.auto_join,
+        new_cluster_id: config.quorum.cluster_id.clone(),
         credentials: settings::credentials(&config.nodes, &config.tls)?,
         nodes: config.nodes.clone(),
         synced: Arc::new(move |took| syncs.fdatasync.observe(took)),
@@ -223,6 +233,9 @@ async fn live(
         cluster_id = handle.cluster_id() => cluster_id?,
         reason = shutdown.requested() => return outcome(reason),
     };
+    if let Some(other) = config.quorum.other_cluster(&cluster_id) {
+        tracing::warn!("{other}");
+    }
     let _directory = own(config, locked, &cluster_id)?;
     let mut feed = handle.feed(0);
     loop {

@@ -130,9 +130,9 @@ impl Startup {
         local_node
     }
 
-    /// The id of a cluster that this node founds: the known one, or a random one.
+    /// The id of a cluster that this node founds: the known one, the configured one, or a random one.
     pub(crate) fn new_cluster_id(&mut self) -> String {
-        let known = self.options.cluster_id.clone();
+        let known = self.options.cluster_id.clone().or_else(|| self.options.new_cluster_id.clone());
         known.unwrap_or_else(|| draw_id(&mut self.options.entropy).to_string())
     }
 

@@ -5,6 +5,7 @@ pub mod authorizer;
 pub mod env;
 pub mod error;
 pub mod host_name;
+mod images;
 pub mod listeners;
 pub mod nodes;
 pub mod notices;

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::config::quorum;
+
 /// The sources of settings that the command line names.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ConfigArgs {
@@ -16,6 +18,9 @@ pub struct ConfigArgs {
     /// Sets a configuration key; may be repeated, and the last value of a key counts
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
+    /// The coordinators that found a new cluster, as for kafka-storage format (sets controller.quorum.voters; directory ids are ignored)
+    #[arg(long, value_name = "ID@HOST:PORT[:DIRECTORY],...", value_parser = quorum::initial_voters)]
+    pub initial_controllers: Option<String>,
     /// Writes the log as one JSON object per line (the same as --override ottla.log.format=json)
     #[arg(long, global = true)]
     pub log_json: bool,

@@ -68,6 +68,9 @@ fn in_one_line(error: &anyhow::Error) -> String {
 /// See [`StaticSettings::gather`].
 pub fn gather(sources: &ConfigArgs) -> anyhow::Result<StaticSettings> {
     let mut overrides = sources.overrides.clone();
+    if let Some(voters) = &sources.initial_controllers {
+        overrides.push(format!("controller.quorum.voters={voters}"));
+    }
     if sources.log_json {
         overrides.push("ottla.log.format=json".to_owned());
     }

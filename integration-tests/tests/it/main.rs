@@ -19,6 +19,7 @@ mod hostile_clients;
 mod hostile_frames;
 mod hostile_handshakes;
 mod hostile_records;
+mod images;
 mod kafka_tools;
 mod listeners;
 mod logins;

@@ -203,7 +203,7 @@ fn a_listener_is_of_a_role_that_the_node_has() {
     assert!(text.contains("without the role controller does not serve CONTROLLER"), "{text}");
     let text = error(&["controller.quorum.voters=1@a:1,2@b:1,3@c:1"]);
     assert!(text.contains("add CONTROLLER://host:port to it"), "{text}");
-    assert!(error(&["process.roles=controller"]).contains("run ottla-coordinator"));
+    assert!(error(&["process.roles=controller"]).contains("has no partitions"));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 
 use std::ffi::OsString;
 
+use super::images::is_translated;
+
 /// Prefix of settings for Bitnami's image.
 const BITNAMI: &str = "KAFKA_CFG_";
 
@@ -33,7 +35,7 @@ pub(super) fn bitnami_setting(variable: &(OsString, OsString)) -> Option<(String
     let key = |rest: &str| {
         spelled(rest).replace("sasl.ssl", "sasl_ssl").replace("sasl.plaintext", "sasl_plaintext")
     };
-    read(variable, |name| name.strip_prefix(BITNAMI).map(key))
+    read(variable, |name| name.strip_prefix(BITNAMI).filter(|_| !is_translated(name)).map(key))
 }
 
 /// (variable, key, value) if the variable is a default.
@@ -55,6 +57,7 @@ pub fn key_of(name: &str) -> Option<String> {
     if rest.is_empty()
         || name.starts_with(BITNAMI)
         || NOT_SETTINGS.contains(&name)
+        || is_translated(name)
         || NOT_SETTINGS_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     {
         return None;

@@ -49,6 +49,16 @@ pub enum ConfigError {
         /// The system's error.
         error: std::io::Error,
     },
+    /// A variable or a mounted file of another Kafka image that cannot be followed.
+    #[error("{name}: {reason}; {advice}")]
+    Convention {
+        /// The variable or the file.
+        name: String,
+        /// What is wrong, without any value that may be a password.
+        reason: String,
+        /// What to do.
+        advice: String,
+    },
     /// An `--override` without `=`, or without a key.
     #[error("--override {text}: expected key=value, for example --override log.dirs=/var/lib/ottla")]
     Override {

@@ -74,6 +74,13 @@ pub enum Notice {
         /// Where it was given.
         origin: String,
     },
+    /// A variable of another image that promises a protection, which no listener has.
+    Idle {
+        /// The variable.
+        key: String,
+        /// The listener that is missing.
+        missing: String,
+    },
     /// Known keys without effect, on one line.
     NotUsed {
         /// The keys.
@@ -91,6 +98,7 @@ impl Notice {
             | Notice::Understood { key, .. }
             | Notice::Literal { key, .. }
             | Notice::LiteralPath { key, .. }
+            | Notice::Idle { key, .. }
             | Notice::Unprotected { key, .. } => Some(key),
             Notice::NotUsed { .. } => None,
         }
@@ -132,6 +140,9 @@ impl Notice {
             ),
             Notice::Unprotected { key, origin } => {
                 tracing::warn!(key, origin, "this setting protects nothing: it is unknown or not supported");
+            }
+            Notice::Idle { key, missing } => {
+                tracing::warn!("{key} protects nothing: this node has no listener {missing}");
             }
             Notice::NotUsed { keys } => {
                 let keys = keys.join(", ");

@@ -9,6 +9,7 @@ use super::reader::Reader;
 const ROLES: &str = "process.roles";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const CLUSTER_ID: &str = "ottla.cluster.id";
 const ZOOKEEPER: &str = "zookeeper.connect";
 
 /// Most voters that a quorum may have.
@@ -52,6 +53,8 @@ pub struct QuorumConfig {
     pub bootstrap_servers: Vec<String>,
     /// `controller.quorum.auto.join.enable`: whether a coordinator without a vote becomes a voter automatically.
     pub auto_join: bool,
+    /// `ottla.cluster.id`: the id of a cluster that this node founds.
+    pub cluster_id: Option<String>,
 }
 
 impl QuorumConfig {
@@ -65,6 +68,15 @@ impl QuorumConfig {
             }
         }
         addresses
+    }
+
+    /// What to tell the operator if the node is in the cluster `found`, but its settings name another.
+    #[must_use]
+    pub fn other_cluster(&self, found: &str) -> Option<String> {
+        let named = self.cluster_id.as_ref().filter(|named| *named != found)?;
+        Some(format!(
+            "{CLUSTER_ID} (CLUSTER_ID) is {named}, but the cluster has the id {found}, which never changes: correct it or leave it out"
+        ))
     }
 }
 
@@ -128,7 +140,37 @@ pub fn read(r: &Reader<'_>, node_id: i32, roles: Roles) -> Result<QuorumConfig, 
         let advice = format!("say where they are with {BOOTSTRAP}=host:port,..., or leave {ROLES} out");
         return Err(r.bad(ROLES, reason, advice));
     }
-    Ok(QuorumConfig { voters, bootstrap_servers, auto_join: r.boolean("controller.quorum.auto.join.enable") })
+    let auto_join = r.boolean("controller.quorum.auto.join.enable");
+    Ok(QuorumConfig { voters, bootstrap_servers, auto_join, cluster_id: cluster_id(r)? })
+}
+
+/// As in Kafka, the id need not be a UUID. But `meta.properties` has to hold it without escapes.
+fn cluster_id(r: &Reader<'_>) -> Result<Option<String>, ConfigError> {
+    let id = r.text(CLUSTER_ID).filter(|id| !id.is_empty());
+    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_.+/=".contains(sign);
+    if id.as_ref().is_some_and(|id| id.len() > 255 || !id.chars().all(is_plain)) {
+        let advice =
+            "write at most 255 letters, digits and -_.+/= without quotes, or leave it out for a random id";
+        return Err(r.bad(CLUSTER_ID, "this is not a cluster id", advice));
+    }
+    Ok(id)
+}
+
+/// Converts the initial controllers of `kafka-storage format` to a value of `controller.quorum.voters`. Their directory ids are dropped:
+/// founders learn them from each other.
+///
+/// # Errors
+/// What is wrong with the first invalid one.
+pub fn initial_voters(controllers: &str) -> Result<String, String> {
+    let voter = |item: &str| {
+        let (id, address) = item.split_once('@').ok_or_else(|| format!("{item} has no @"))?;
+        let without_directory = address.rsplit_once(':').and_then(|(rest, _)| host_and_port(rest).ok());
+        let (host, port) = without_directory.map_or_else(|| host_and_port(address), Ok)?;
+        let id = id.parse().map_err(|_| format!("{id} in {item} is not a node.id"))?;
+        Ok(format!("{id}@{}", Voter { id, host, port }))
+    };
+    let voters: Result<Vec<String>, String> = controllers.split(',').map(str::trim).map(voter).collect();
+    Ok(voters?.join(","))
 }
 
 /// Refuses settings for ZooKeeper without those of a quorum: each of the brokers would found a cluster of its own.
@@ -272,9 +314,19 @@ mod tests {
     }
 
     #[test]
+    fn initial_controllers_are_voters_without_their_directories() {
+        let voters =
+            initial_voters("1@a:91:JEXY6aqzQY-32P5TStzaFg, 2@[::1]:92:MvDxzVmcRsaTz33bUuRU6A,3@[::2]:93");
+        assert_eq!(voters.unwrap(), "1@a:91,2@[::1]:92,3@[::2]:93");
+        assert_eq!(initial_voters("a:91:JEXY").unwrap_err(), "a:91:JEXY has no @");
+        assert!(initial_voters("1@a:JEXY").unwrap_err().contains("is not a port"));
+    }
+
+    #[test]
     fn what_cannot_be_is_refused_with_its_reason() {
         let cases: &[(&[&str], &str)] = &[
             (&["process.roles=zookeeper"], "zookeeper"),
+            (&["ottla.cluster.id=\"two words\""], "this is not a cluster id"),
             (&["zookeeper.connect=zk:2181"], "for several set controller.quorum.voters"),
             (&["process.roles=broker,broker"], "broker"),
             (&["process.roles=broker"], "needs coordinators"),

@@ -123,7 +123,7 @@ fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<SaslMechanism>, Conf
     Ok(mechanisms)
 }
 
-fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
+pub(super) fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
     scoped(listener, &format!("{}.{JAAS}", mechanism.name().to_lowercase()))
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_protocol::settings::properties;
 
 use super::error::ConfigError;
+use super::images::Image;
 use super::notices::{self, Notice};
 use super::{env, providers, typed};
 
@@ -95,8 +96,9 @@ impl StaticSettings {
         let mut variables: Vec<_> = environment.into_iter().collect();
         variables.sort(); // two names for one key: the same one wins on every start
         settings.add_variables(variables.iter().filter_map(env::default));
-        if let Some(path) = file {
-            settings.add_file(path)?;
+        let image = Image::new(&variables);
+        if let Some(path) = file.map(Path::to_owned).or_else(|| image.mounted_settings()) {
+            settings.add_file(&path)?;
         }
         settings.add_variables(variables.iter().filter_map(env::bitnami_setting));
         settings.add_variables(variables.iter().filter_map(env::setting));
@@ -108,6 +110,7 @@ impl StaticSettings {
             settings.set(key, value, Source::Override);
         }
         settings.interpret(&variables)?;
+        image.translate(&mut settings, &variables)?;
         Ok(settings)
     }
 

@@ -116,7 +116,9 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         .differs_from_kafka(NONE),
     Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS).accepted(),
     Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS).accepted(),
+    Key::new("ottla.cluster.id", Text, NONE, ReadOnly, Any, Honoured("The id that a new cluster gets; if unset, a random one. A cluster keeps its id. A new broker does not join a cluster with another one.")),
     Key::new("ottla.connection.creation.rate.per.ip.max", Int, Some("2147483647"), ClusterWide, AtLeast(0), Honoured("Maximum number of new connections per second from one address. Further ones are closed. If the configuration file has another listener for clients (controller listeners do not count), the inter-broker listener is exempt.")),
+    Key::new("ottla.create.topics", Text, NONE, ReadOnly, Any, Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A topic with more replicas than there are brokers is created when enough have joined.")),
     Key::new(
         "ottla.durability",
         Text,
