@@ -7,8 +7,12 @@ use ottla_protocol::records::{
     TimestampType, compute_crc,
 };
 
-const LIMIT: DecompressLimit =
-    DecompressLimit { bytes_max: 1 << 20, ratio_max: 1 << 20, ratio_free_bytes: 1 << 20 };
+const LIMIT: DecompressLimit = DecompressLimit {
+    bytes_max: 1 << 20,
+    ratio_max: 1 << 20,
+    ratio_free_bytes: 1 << 20,
+    ..DecompressLimit::NONE
+};
 
 /// Reads arbitrary bytes as batches; then, with a right length and checksum, as what a producer sends. The first byte
 /// chooses the topic's settings.

@@ -114,7 +114,7 @@ fn bombs_are_refused() {
     for codec in 1..=4 {
         let payload = zeros(codec, 64 << 20);
         refused_cheaply(&batch(codec, 1, &payload), limit, "one huge record");
-        let by_ratio = DecompressLimit { bytes_max: u64::MAX, ratio_max: 10, ratio_free_bytes: 1 << 16 };
+        let by_ratio = DecompressLimit { ratio_max: 10, ratio_free_bytes: 1 << 16, ..DecompressLimit::NONE };
         refused_cheaply(&batch(codec, 1, &payload), by_ratio, "one huge record by ratio");
     }
     refused_cheaply(&batch(4, 1, &zeros(4, 1 << 30)), DecompressLimit::default(), "a GiB in zstd");

@@ -1,6 +1,6 @@
 //! A batch in memory: its records, the search for a timestamp, and the walk over consecutive batches.
 
-use super::compression::{Decoder, DecompressLimit};
+use super::compression::{Decoder, DecompressLimit, Framing};
 use super::header::{
     BatchError, BatchHeader, CompressionType, HEADER_BYTES, TimestampType, check_crc, compute_crc,
 };
@@ -100,17 +100,20 @@ impl<'a> Batch<'a> {
     }
 
     /// Walks over the records in order, without loading their contents, until `visit` returns false. If it never does, the records
-    /// must end where the batch ends.
+    /// must end where the batch ends, and the returned framing is that of the whole payload.
     pub(super) fn walk(
         &self,
         limit: DecompressLimit,
         visit: impl FnMut(u32, Sketch) -> bool,
-    ) -> Result<(), BatchError> {
+    ) -> Result<Framing, BatchError> {
         let count = self.header.records_count;
         match self.header.attributes.compression()? {
-            CompressionType::None => walk_source(&mut SliceSource::new(self.payload), count, visit),
+            CompressionType::None => {
+                walk_source(&mut SliceSource::new(self.payload), count, visit).map(|()| Framing::Usual)
+            }
             codec => {
-                walk_source(&mut StreamSource::new(Decoder::new(codec, self.payload, limit)?), count, visit)
+                let mut source = StreamSource::new(Decoder::new(codec, self.payload, limit)?);
+                walk_source(&mut source, count, visit).map(|()| source.framing())
             }
         }
     }

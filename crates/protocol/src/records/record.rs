@@ -181,6 +181,9 @@ fn walk_over<S: Source>(source: &mut S) -> Result<Sketch, Fault> {
 pub(super) fn record_length<S: Source>(source: &mut S) -> Result<usize, Fault> {
     let length = source.varint()?;
     let length = usize::try_from(length).map_err(|_| Fault::Reason("length is negative"))?;
+    if length > source.record_bytes_max() {
+        return Err(Fault::Reason("decompressed, it is larger than max.decompressed.message.bytes"));
+    }
     source.expect(length)?;
     Ok(length)
 }
@@ -266,7 +269,7 @@ fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     }
 }
 
-fn put_varint(out: &mut Vec<u8>, value: i64) {
+pub(super) fn put_varint(out: &mut Vec<u8>, value: i64) {
     let mut bits = zigzag(value);
     while bits >= 0x80 {
         out.push(bits as u8 | 0x80);
@@ -275,7 +278,7 @@ fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(bits as u8);
 }
 
-fn varint_bytes(value: i64) -> usize {
+pub(super) fn varint_bytes(value: i64) -> usize {
     let bits = 64 - zigzag(value).leading_zeros() as usize;
     bits.div_ceil(7).max(1)
 }

@@ -1,10 +1,10 @@
 //! The sources of bytes for a walk over records: a slice, or a stream that is decompressed during the walk.
 
-use super::compression::Decoder;
+use super::compression::{Decoder, Framing};
 use super::header::BatchError;
 
 /// Decompressed bytes in memory at a time, unless a record is larger.
-const WINDOW_BYTES: usize = 32 << 10;
+pub(super) const WINDOW_BYTES: usize = 32 << 10;
 
 /// An error without the index of the record, which the caller adds.
 #[derive(Debug)]
@@ -30,8 +30,13 @@ pub(super) trait Source {
     fn byte(&mut self) -> Result<u8, Fault>;
     /// Skips `count` bytes.
     fn skip(&mut self, count: usize) -> Result<(), Fault>;
-    /// The next bytes, as far as they are in memory.
+    /// The next bytes, as far as they are in memory, and no more than a record may have.
     fn at_hand(&self) -> &[u8];
+    /// The most bytes that a record may have.
+    #[inline]
+    fn record_bytes_max(&self) -> usize {
+        usize::MAX
+    }
     /// Fails if fewer than `count` bytes can follow.
     fn expect(&self, count: usize) -> Result<(), Fault>;
     /// Number of bytes read so far.
@@ -151,6 +156,11 @@ impl<'a> StreamSource<'a> {
         Self { decoder, buffer: vec![0; WINDOW_BYTES], start: 0, end: 0, position: 0 }
     }
 
+    /// The framing of what has been read.
+    pub fn framing(&self) -> Framing {
+        self.decoder.framing()
+    }
+
     /// The next `count` bytes in one piece. The buffer grows as bytes arrive, not by announced lengths.
     pub fn take(&mut self, count: usize) -> Result<&[u8], Fault> {
         self.expect(count)?;
@@ -217,7 +227,11 @@ impl Source for StreamSource<'_> {
     }
 
     fn at_hand(&self) -> &[u8] {
-        &self.buffer[self.start..self.end]
+        &self.buffer[self.start..][..(self.end - self.start).min(self.record_bytes_max())]
+    }
+
+    fn record_bytes_max(&self) -> usize {
+        self.decoder.record_bytes_max
     }
 
     fn expect(&self, count: usize) -> Result<(), Fault> {

@@ -1,5 +1,5 @@
 //! Validates what a producer sends for one partition, before any lock is taken, and rewrites it if the topic requires that. The
-//! rules are those of Kafka 4.3's broker; the kinds of error are its error codes.
+//! rules are those of Kafka 4.4's broker, except that nothing is stored that a client would misread; the kinds of error are its error codes.
 
 use std::ops::RangeInclusive;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::batch::Batch;
-use super::compression::{Compression, DecompressLimit, has_linked_lz4_blocks};
+use super::compression::{Compression, DecompressLimit, Framing};
 use super::header::{BatchError, BatchHeader, CompressionType, HEADER_BYTES, NO_TIMESTAMP, TimestampType};
 use super::record::Sketch;
 use super::rewrite::{self, RewriteError};
@@ -128,7 +128,7 @@ impl From<BatchError> for ValidateError {
 /// records that match its header. Then rewrites it if the topic's settings require that. For an uncompressed batch that is not
 /// changed, this is one pass for the checksum and one over the records' lengths, without allocations.
 ///
-/// The kind determines which error the client gets.
+/// # Errors
 /// The kind says which error the client gets.
 pub fn validate(bytes: &Bytes, options: &ValidateOptions) -> Result<Validated, ValidateError> {
     SentBatch::read(bytes, options)?.validate(options)
@@ -170,11 +170,15 @@ impl SentBatch {
     pub fn validate(self, options: &ValidateOptions) -> Result<Validated, ValidateError> {
         let Self { header, payload, codec } = self;
         header.verify_crc(&payload)?;
-        if codec == CompressionType::Lz4 && has_linked_lz4_blocks(&payload) {
-            return Err(ValidateError::invalid("LZ4 frame has blocks that depend on earlier ones"));
-        }
-        let highest = check_records(&Batch::from_parts(header.clone(), &payload), options)?;
-        finish(header, payload, codec, highest, options)
+        let other_codec = options.compression.filter(|target| target.codec() != codec);
+        let checked =
+            check_records(&Batch::from_parts(header.clone(), &payload), other_codec.is_some(), options)?;
+        let target = match checked.framing {
+            Framing::Usual => other_codec,
+            Framing::Unusual => Some(options.compression.unwrap_or(codec.into())),
+            Framing::Unreadable(why) => return Err(ValidateError::invalid(why)),
+        };
+        finish(header, payload, target, &checked, options)
     }
 }
 
@@ -253,17 +257,33 @@ fn check_header(header: &BatchHeader, options: &ValidateOptions) -> Result<Compr
     Ok(codec)
 }
 
-/// Checks the records. Returns the highest timestamp; -1 if no record has one.
-fn check_records(batch: &Batch<'_>, options: &ValidateOptions) -> Result<i64, ValidateError> {
-    let mut highest = NO_TIMESTAMP;
+/// What the walk over valid records has found.
+struct CheckedRecords {
+    /// The highest timestamp; -1 if no record has one.
+    highest: i64,
+    /// Whether their offset deltas have to be replaced.
+    are_misnumbered: bool,
+    framing: Framing,
+}
+
+/// Checks the records. As in Kafka, their offset deltas do not matter if the topic `changes_codec`.
+fn check_records(
+    batch: &Batch<'_>,
+    changes_codec: bool,
+    options: &ValidateOptions,
+) -> Result<CheckedRecords, ValidateError> {
+    let (mut highest, mut are_misnumbered) = (NO_TIMESTAMP, false);
     let mut faults = RecordFaults::default();
     let accepted = accepted_timestamps(options);
     let base = batch.header().base_timestamp;
-    batch.walk(options.decompress_limit, |index, sketch| {
+    let framing = batch.walk(options.decompress_limit, |index, sketch| {
         let Sketch { timestamp_delta, offset_delta, has_key } = sketch;
         let index = index as i32;
         if offset_delta != index {
-            faults.add(index, || format!("offset delta is {offset_delta}, it must be {index}"));
+            are_misnumbered = true;
+            if !changes_codec {
+                faults.add(index, || format!("offset delta is {offset_delta}, it must be {index}"));
+            }
         }
         if options.key_required && !has_key {
             faults.add(index, || "a compacted topic takes no record without a key".to_owned());
@@ -277,7 +297,7 @@ fn check_records(batch: &Batch<'_>, options: &ValidateOptions) -> Result<i64, Va
         true
     })?;
     faults.into_result()?;
-    Ok(highest)
+    Ok(CheckedRecords { highest, are_misnumbered, framing })
 }
 
 /// Records without a timestamp (-1) are always accepted. With LogAppendTime, clients' timestamps do not matter.
@@ -335,30 +355,33 @@ impl RecordFaults {
     }
 }
 
-/// Applies the topic's timestamp type and codec.
+/// Applies the topic's timestamp type, and compresses the records again if there is a `target`.
 fn finish(
     mut header: BatchHeader,
     mut payload: Bytes,
-    codec: CompressionType,
-    highest: i64,
+    target: Option<Compression>,
+    checked: &CheckedRecords,
     options: &ValidateOptions,
 ) -> Result<Validated, ValidateError> {
     let highest = match options.timestamp_type {
-        TimestampType::CreateTime => highest,
+        TimestampType::CreateTime => checked.highest,
         TimestampType::LogAppendTime => options.now_ms,
     };
-    if let Some(target) = options.compression.filter(|target| target.codec() != codec) {
+    if let Some(target) = target {
         header.attributes = header.attributes.with_timestamp_type(options.timestamp_type);
         header.max_timestamp = highest;
         let limit = options.decompress_limit;
-        (header, payload) = rewrite::recompress(&header, &payload, target, limit, options.message_bytes_max)
-            .map_err(|error| match error {
-                RewriteError::Batch(error) => error.into(),
-                RewriteError::TooLarge(_) => too_large_rewritten(target, options),
-                RewriteError::Compress(_) => {
-                    ValidateError::new(ValidateErrorKind::UnsupportedCompressionType, error.to_string())
-                }
-            })?;
+        let copy = if checked.are_misnumbered { rewrite::copy_renumbered } else { rewrite::copy_all };
+        (header, payload) =
+            rewrite::rewrite(&header, &payload, target, limit, options.message_bytes_max, copy).map_err(
+                |error| match error {
+                    RewriteError::Batch(error) => error.into(),
+                    RewriteError::TooLarge(_) => too_large_rewritten(target, options),
+                    RewriteError::Compress(_) => {
+                        ValidateError::new(ValidateErrorKind::UnsupportedCompressionType, error.to_string())
+                    }
+                },
+            )?;
     } else {
         rewrite::set_timestamps(&mut header, &payload, options.timestamp_type, highest);
     }

@@ -2,6 +2,7 @@
 
 mod corpus;
 mod fixtures;
+mod framing;
 mod lookup;
 mod produced;
 mod rewritten;

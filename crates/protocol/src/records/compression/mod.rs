@@ -2,22 +2,23 @@
 //!
 //! The reader accepts what Kafka's clients write: gzip with one or more members, snappy in xerial's framing (Java) or as one raw
 //! block (librdkafka), LZ4 frames with independent or linked blocks, zstd frames. It streams, and fails when its limit is exceeded.
+//! Logs may hold streams that some clients cannot read, so it takes those, too, and only notes their [`Framing`].
 //! The writer produces what every client can read: one gzip member, xerial-framed snappy, one LZ4 frame with independent blocks of
 //! 64 KiB, one zstd frame.
 
+mod gzip;
+mod lz4;
 mod snappy;
 
 use std::io::{self, Read, Write};
 
-use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
-use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::header::{BatchError, CompressionType};
+use gzip::GzipReader;
+use lz4::Lz4Reader;
 use snappy::{SnappyReader, SnappyWriter};
-
-/// Magic number of an LZ4 frame, in the byte order of the stream. As in Kafka, legacy and skippable frames are refused.
-const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
 /// Frames that need a larger window (log 2 of bytes) are refused. This is zstd's own default, which its highest level needs.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
@@ -75,11 +76,18 @@ pub struct DecompressLimit {
     pub ratio_max: u64,
     /// Size up to which the ratio does not apply.
     pub ratio_free_bytes: u64,
+    /// Limit of each record, without its length: `max.decompressed.message.bytes`.
+    pub record_bytes_max: usize,
 }
 
 impl DecompressLimit {
     /// No limit, for data that this program has compressed itself.
-    pub const NONE: Self = Self { bytes_max: u64::MAX, ratio_max: u64::MAX, ratio_free_bytes: u64::MAX };
+    pub const NONE: Self = Self {
+        bytes_max: u64::MAX,
+        ratio_max: u64::MAX,
+        ratio_free_bytes: u64::MAX,
+        record_bytes_max: usize::MAX,
+    };
 
     /// For batches in a log: 128 MiB, whatever the ratio. That was checked when they arrived, perhaps in another codec and with
     /// more records.
@@ -101,18 +109,30 @@ impl Default for DecompressLimit {
     }
 }
 
+/// Who else can read a stream that the [`Decoder`] has read to its end; the best comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Framing {
+    /// Every client.
+    Usual,
+    /// Not every client, until it is compressed again: it has several parts, or bytes behind its end.
+    Unusual,
+    /// Java's consumer would be stuck on it, for this reason.
+    Unreadable(&'static str),
+}
+
 /// Decompresses records from a slice, up to a limit.
 pub(super) struct Decoder<'a> {
     inner: DecoderInner<'a>,
     limit_bytes: u64,
     left_bytes: u64,
+    pub record_bytes_max: usize,
 }
 
 enum DecoderInner<'a> {
     Plain(&'a [u8]),
-    Gzip(Box<MultiGzDecoder<&'a [u8]>>),
+    Gzip(Box<GzipReader<'a>>),
     Snappy(SnappyReader<'a>),
-    Lz4(Box<FrameDecoder<&'a [u8]>>),
+    Lz4(Box<Lz4Reader<'a>>),
     Zstd(Box<zstd::stream::read::Decoder<'static, &'a [u8]>>),
 }
 
@@ -125,13 +145,12 @@ impl<'a> Decoder<'a> {
                 limit_bytes = u64::MAX;
                 DecoderInner::Plain(input)
             }
-            CompressionType::Gzip => DecoderInner::Gzip(Box::new(MultiGzDecoder::new(input))),
+            CompressionType::Gzip => DecoderInner::Gzip(Box::new(GzipReader::new(input))),
             CompressionType::Snappy => DecoderInner::Snappy(SnappyReader::new(input)),
             CompressionType::Lz4 => {
-                if !input.starts_with(&LZ4_MAGIC) {
-                    return Err(BatchError::Decompress("no LZ4 frame".into()));
-                }
-                DecoderInner::Lz4(Box::new(FrameDecoder::new(input)))
+                let reader =
+                    Lz4Reader::new(input).ok_or_else(|| BatchError::Decompress("no LZ4 frame".into()))?;
+                DecoderInner::Lz4(Box::new(reader))
             }
             CompressionType::Zstd => {
                 let mut decoder =
@@ -140,7 +159,18 @@ impl<'a> Decoder<'a> {
                 DecoderInner::Zstd(Box::new(decoder))
             }
         };
-        Ok(Self { inner, limit_bytes, left_bytes: limit_bytes })
+        Ok(Self { inner, limit_bytes, left_bytes: limit_bytes, record_bytes_max: limit.record_bytes_max })
+    }
+
+    /// The framing of what has been read.
+    pub fn framing(&self) -> Framing {
+        match &self.inner {
+            // Java and librdkafka read zstd with the same library as we do.
+            DecoderInner::Plain(_) | DecoderInner::Zstd(_) => Framing::Usual,
+            DecoderInner::Gzip(reader) => reader.framing,
+            DecoderInner::Snappy(reader) => reader.framing,
+            DecoderInner::Lz4(reader) => reader.framing,
+        }
     }
 
     /// Bytes that may still be decompressed.
@@ -207,15 +237,6 @@ pub fn decompress(
 
 fn decompress_error(error: io::Error) -> BatchError {
     BatchError::Decompress(error.to_string())
-}
-
-/// Whether blocks of the LZ4 frame depend on earlier ones. Kafka's own reader refuses that.
-pub(super) fn has_linked_lz4_blocks(input: &[u8]) -> bool {
-    const BLOCK_INDEPENDENCE: u8 = 0x20;
-    input
-        .strip_prefix(&LZ4_MAGIC)
-        .and_then(<[u8]>::first)
-        .is_some_and(|flags| flags & BLOCK_INDEPENDENCE == 0)
 }
 
 /// Compresses records into memory, up to a size limit.

@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 
 use super::super::header::BatchError;
+use super::Framing;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// The magic number, version 1, and oldest compatible version 1.
@@ -21,12 +22,14 @@ pub(super) struct SnappyReader<'a> {
     framed: bool,
     block: Vec<u8>,
     at: usize,
+    pub framing: Framing,
 }
 
 impl<'a> SnappyReader<'a> {
     pub fn new(input: &'a [u8]) -> Self {
         let framed = input.len() >= HEADER.len() && input.starts_with(&MAGIC);
-        Self { input, framed, block: Vec::new(), at: 0 }
+        let input = if framed { &input[HEADER.len()..] } else { input };
+        Self { input, framed, block: Vec::new(), at: 0, framing: Framing::Usual }
     }
 
     /// Fills `out` from the current block or the next one. Returns 0 at the end, and `None` if the next block is larger than `left_bytes`.
@@ -58,8 +61,9 @@ impl<'a> SnappyReader<'a> {
             let block = std::mem::take(&mut self.input);
             return Ok((!block.is_empty()).then_some(block));
         }
-        // Streams may be concatenated, each with its header.
+        // Streams may be concatenated, each with its header. Java reads that, librdkafka does not.
         while self.input.starts_with(&MAGIC) {
+            self.framing = Framing::Unusual;
             self.input = self.input.get(HEADER.len()..).ok_or_else(cut_off)?;
         }
         if self.input.is_empty() {
