@@ -32,7 +32,10 @@ impl ProduceRules {
                 CompressionType::Lz4 => Some(Compression::Lz4),
                 CompressionType::Zstd(level) => Some(Compression::Zstd(level)),
             },
-            decompress_limit: DecompressLimit::default(),
+            decompress_limit: DecompressLimit {
+                record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
+                ..DecompressLimit::default()
+            },
         })
     }
 

@@ -174,6 +174,23 @@ async fn jitter_ends_a_segment_earlier() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn how_large_a_compressed_record_may_be() {
+    const KEY: &str = "max.decompressed.message.bytes";
+    let broker = started(&["max.decompressed.message.bytes=4000"], &[]).await;
+    let produce = async |bytes: usize, compression| {
+        broker.produce("t", batch_of(&[(now_ms(), &"x".repeat(bytes))], compression), -1).await.0
+    };
+    assert_eq!(produce(5_000, Compression::Lz4).await, code(InvalidRecord));
+    assert_eq!(produce(5_000, Compression::None).await, NONE);
+    broker.configure("", KEY, "6000").await;
+    assert_eq!(produce(5_000, Compression::Lz4).await, NONE, "by the new default");
+    assert_eq!(produce(2_000_000, Compression::Zstd(3)).await, code(InvalidRecord));
+    broker.configure("t", KEY, "3000000").await;
+    assert_eq!(produce(2_000_000, Compression::Zstd(3)).await, NONE);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_batch_may_be() {
     let broker = started(&[], &[]).await;
     let large = || batch_of(&[(now_ms(), &"x".repeat(5_000))], Compression::None);

@@ -67,6 +67,8 @@ pub struct TopicConfig {
     pub flush_messages: Option<i64>,
     /// `flush.ms`
     pub flush_ms: Option<i64>,
+    /// `max.decompressed.message.bytes`
+    pub max_decompressed_message_bytes: i32,
     /// `max.message.bytes`
     pub max_message_bytes: i32,
     /// `message.timestamp.type` is LogAppendTime
@@ -105,6 +107,7 @@ impl TopicConfig {
             file_delete_delay_ms: values.long("file.delete.delay.ms"),
             flush_messages: not_endless(values.long("flush.messages")),
             flush_ms: not_endless(values.long("flush.ms")),
+            max_decompressed_message_bytes: values.int("max.decompressed.message.bytes"),
             max_message_bytes: values.int("max.message.bytes"),
             log_append_time: values.text("message.timestamp.type") == "LogAppendTime",
             timestamp_before_max_ms: not_endless(values.long("message.timestamp.before.max.ms")),

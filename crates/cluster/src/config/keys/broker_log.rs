@@ -358,6 +358,14 @@ pub(super) const BROKER_LOG: &[Key] = &[
         Honoured("Default of file.delete.delay.ms."),
     ),
     Key::new(
+        "max.decompressed.message.bytes",
+        Int,
+        Some("2147483639"),
+        ClusterWide,
+        Between(1, 2_147_483_639),
+        Honoured("Default of the topics' key of the same name."),
+    ),
+    Key::new(
         "message.max.bytes",
         Int,
         Some("1048588"),

@@ -116,6 +116,15 @@ pub(super) const TOPIC: &[Key] = &[
     )
         .synonyms(&[same("log.cleaner.max.compaction.lag.ms")]),
     Key::new(
+        "max.decompressed.message.bytes",
+        Int,
+        Some("2147483639"),
+        Topic,
+        Between(1, 2_147_483_639),
+        Honoured("Maximum size in bytes of each record in a compressed batch, after decompression. Larger ones are refused."),
+    )
+    .synonyms(&[same("max.decompressed.message.bytes")]),
+    Key::new(
         "max.message.bytes",
         Int,
         Some("1048588"),
