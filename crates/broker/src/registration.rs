@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_cluster::features::{COORDINATOR_FEATURE, Features, Levels};
+use ottla_cluster::features::{ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, Features, Levels};
 use ottla_cluster::image::BrokerImage;
 use ottla_coordinator::{CoordinatorHandle, RequestError};
 use ottla_process::random;
@@ -60,7 +60,8 @@ pub fn request(
     let known = Features::known();
     let coordinator = (COORDINATOR_FEATURE, Levels { min: 1, max: 1 });
     let coordinator = config.roles.controller.then_some(coordinator);
-    let features = known.iter().chain(coordinator).map(|(name, levels)| Feature {
+    let networks = (ACL_NETWORKS_FEATURE, Levels { min: 1, max: 1 });
+    let features = known.iter().chain([networks]).chain(coordinator).map(|(name, levels)| Feature {
         name: name.into(),
         min_supported_version: levels.min,
         max_supported_version: levels.max,

@@ -43,7 +43,7 @@ pub enum AclCommand {
         /// The resources.
         #[command(flatten)]
         resources: ResourceArgs,
-        /// Only for connections from this address
+        /// Only for connections from this address, or from a network such as 10.0.0.0/8
         #[arg(long, default_value = "*")]
         host: String,
     },

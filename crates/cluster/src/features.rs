@@ -21,6 +21,9 @@ pub const KAFKA_HASH_LEVEL: i16 = 3;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
+/// A broker that lists this feature enforces access control entries for networks, and for every spelling of an address. It is never
+/// finalized either.
+pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
 
 /// The levels of one feature that a program can work with, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

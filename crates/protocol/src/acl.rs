@@ -1,4 +1,7 @@
-//! The enumerations of access control entries: their numbers on the wire and in the metadata log, and their names in Kafka's tools.
+//! The parts of access control entries: the numbers of their enumerations on the wire and in the metadata log, their names in Kafka's
+//! tools, and the spelling of hosts.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The only resource name of type cluster.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -143,4 +146,70 @@ impl Operation {
             | Self::TwoPhaseCommit => &[],
         }
     }
+}
+
+/// The clients that the host of an entry stands for. As in Kafka, an IPv6 network contains no IPv4 client, not even `::/0`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hosts {
+    /// `*`
+    All,
+    /// The addresses that begin with the same bits as this one (KIP-1276); one address is the network with all its bits.
+    Network {
+        /// Never an IPv4 address mapped to IPv6.
+        address: IpAddr,
+        /// How many of its bits count.
+        bits: u8,
+    },
+}
+
+impl Hosts {
+    /// Parses `*`, an address, or `ADDRESS/BITS`, in the spellings that Java takes. `None` for anything else, such as a name: an entry
+    /// with that matches nobody.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        if text == "*" {
+            return Some(Self::All);
+        }
+        let (address, bits) = text.split_once('/').map_or((text, None), |(left, right)| (left, Some(right)));
+        let written = if address.contains(':') { IpAddr::V6(ipv6(address)?) } else { ipv4(address)?.into() };
+        let bits = bits.map_or(Some(width(written)), decimal)?;
+        let (address, free_bits) = (written.to_canonical(), width(written).checked_sub(bits)?);
+        Some(Self::Network { address, bits: width(address).checked_sub(free_bits)? })
+    }
+
+    /// Whether all of `other` are among these.
+    #[must_use]
+    pub fn contains(self, other: Self) -> bool {
+        let Self::Network { address, bits } = self else { return true };
+        let Self::Network { address: inner, bits: inner_bits } = other else { return false };
+        let same_bits = match (address, inner) {
+            (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
+            (IpAddr::V6(ours), IpAddr::V6(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        inner_bits >= bits && same_bits >= u32::from(bits)
+    }
+}
+
+fn width(address: IpAddr) -> u8 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
+/// Leading zeros do not make a number octal.
+fn decimal(text: &str) -> Option<u8> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+fn ipv4(text: &str) -> Option<Ipv4Addr> {
+    let mut parts = text.split('.');
+    let mut next = || decimal(parts.next()?);
+    let address = Ipv4Addr::new(next()?, next()?, next()?, next()?);
+    parts.next().is_none().then_some(address)
+}
+
+/// Brackets and a zone (`%eth0`) are ignored.
+fn ipv6(text: &str) -> Option<Ipv6Addr> {
+    let text = text.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(text);
+    let (address, zone) = text.split_once('%').unwrap_or((text, ""));
+    address.parse().ok().filter(|_| !zone.contains([',', ' ', ':']))
 }

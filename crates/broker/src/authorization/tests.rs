@@ -115,8 +115,13 @@ fn brokers_may_have_names_of_their_own() {
 #[test]
 fn brokers_may_have_their_right_for_their_own_hosts_alone() {
     let config = config(&["process.roles=broker", "controller.quorum.bootstrap.servers=a:1"]);
-    let image = allowing_from("10.0.0.1", &[(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)]);
-    for (user, may) in [("eve", true), ("bob", false)] {
+    for (host, user, may) in [
+        ("10.0.0.1", "eve", true),
+        ("10.0.0.1", "bob", false),
+        ("10.0.0.0/24", "eve", true),
+        ("db1", "eve", false),
+    ] {
+        let image = allowing_from(host, &[(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)]);
         assert_eq!(may_be_broker(&config, image.acls(), &Principal::user(user)), may, "{user}");
         assert_eq!(may_be_another_broker(&config, image.acls(), user), may, "{user}");
     }

@@ -564,3 +564,28 @@ async fn nobody_waits_for_records_beyond_the_end_of_a_login() {
     assert_eq!(told, Ok(NONE));
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denial_for_a_network_shuts_out_a_client_that_is_connected() {
+    let broker = started(&[]).await;
+    broker.create("orders", 1, &[]).await;
+    allow(&broker, "alice", Operation::Describe, ResourceType::Topic, "orders").await;
+    let alice = log_in(&broker, "alice").await;
+    let denied = code(ErrorCode::TopicAuthorizationFailed);
+    for (host, expected) in [("127.0.1.0/24", NONE), ("::/0", NONE), ("127.0.0.0/30", denied)] {
+        let entry = AclCreation {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: "orders".into(),
+            principal: "User:*".into(),
+            host: host.into(),
+            operation: Operation::All.code(),
+            permission_type: 2,
+            ..Default::default()
+        };
+        let request = CreateAclsRequest { creations: vec![entry], ..Default::default() };
+        let reply: CreateAclsResponse = broker.client.call(&request, 3).await.unwrap();
+        assert_eq!(reply.results[0].error_code, NONE, "{:?}", reply.results[0].error_message);
+        assert_eq!(seen(&alice, Some("orders")).await[0].error_code, expected, "{host}");
+    }
+    broker.stop().await;
+}

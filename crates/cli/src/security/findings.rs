@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ottla_client_sdk::{Acl, Permission};
+use ottla_protocol::acl::Hosts;
 use serde::Serialize;
 
 /// Something that is open.
@@ -147,20 +148,27 @@ fn believes_any_host(settings: &Settings) -> bool {
     })
 }
 
-/// Entries that allow something to everybody.
+/// Entries that allow something to everybody, and entries whose host matches nobody.
 pub fn of_acls(acls: &[Acl]) -> Vec<Finding> {
-    let is_open = |acl: &&Acl| {
-        acl.permission == Permission::Allow
-            && ["User:*", "User:ANONYMOUS"].contains(&acl.principal.as_str())
-            && acl.host == "*"
+    let finding = |acl: &Acl| {
+        let allows = acl.permission == Permission::Allow;
+        let is_for_all = ["User:*", "User:ANONYMOUS"].contains(&acl.principal.as_str());
+        let (severity, what, advice) = match Hosts::parse(&acl.host) {
+            None => (
+                if allows { Severity::Note } else { Severity::Weak },
+                format!("{acl}: this host matches no client"),
+                "remove it (`ottla acl remove`), and add it with an address or a network as --host",
+            ),
+            Some(Hosts::All | Hosts::Network { bits: 0, .. }) if allows && is_for_all => (
+                Severity::Weak,
+                acl.to_string(),
+                "remove it (`ottla acl remove`), and allow only those who need it",
+            ),
+            Some(_) => return None,
+        };
+        Some(Finding { severity, place: "access control".to_owned(), what, advice: advice.to_owned() })
     };
-    let finding = |acl: &Acl| Finding {
-        severity: Severity::Weak,
-        place: "access control".to_owned(),
-        what: acl.to_string(),
-        advice: "remove it (`ottla acl remove`), and allow only those who need it".to_owned(),
-    };
-    acls.iter().filter(is_open).map(finding).collect()
+    acls.iter().filter_map(finding).collect()
 }
 
 /// Only Ottla's brokers have this key.
@@ -342,5 +350,17 @@ mod tests {
         ];
         let texts: Vec<String> = of_acls(&acls).into_iter().map(|one| one.what).collect();
         assert_eq!(texts, ["User:* may WRITE topic t"]);
+    }
+
+    #[test]
+    fn hosts_that_are_everybody_or_nobody_are_found() {
+        let allow = |host| Acl::allow("User:*", Operation::Read, ResourceType::Topic, "t").from_host(host);
+        let deny = |host| Acl::deny("User:eve", Operation::Read, ResourceType::Topic, "t").from_host(host);
+        let found = |acl| of_acls(&[acl]).pop().map(|one| (one.severity, one.what.ends_with("no client")));
+        assert_eq!(found(allow("0.0.0.0/0")), Some((Severity::Weak, false)));
+        assert_eq!(found(allow("::/0")), Some((Severity::Weak, false)));
+        assert_eq!(found(allow("db1")), Some((Severity::Note, true)));
+        assert_eq!(found(deny("10.0.0.*")), Some((Severity::Weak, true)));
+        assert_eq!((found(allow("10.0.0.0/8")), found(deny("::/0"))), (None, None));
     }
 }

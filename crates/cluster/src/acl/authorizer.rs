@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{AclRule, Acls, EVERY_USER, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use super::{AclRule, Acls, EVERY_USER, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 /// The identity of a connection, such as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +49,7 @@ impl fmt::Display for Principal {
 pub struct Requester<'a> {
     /// The principal of the connection.
     pub principal: &'a Principal,
-    /// The client's address, without port.
+    /// The client's address, without port. With a network, only those entries count that are about all of it.
     pub host: &'a str,
 }
 
@@ -57,14 +57,9 @@ impl Requester<'_> {
     fn matches(&self, rule: &AclRule) -> bool {
         let named = rule.principal == self.principal.as_str()
             || (rule.principal == EVERY_USER && self.principal.as_str().starts_with("User:"));
-        named && (rule.host == WILDCARD || rule.host == self.host || is_same_ipv6(&rule.host, self.host))
+        let is_among = |hosts: Hosts| Hosts::parse(self.host).is_some_and(|own| hosts.contains(own));
+        named && (rule.host == WILDCARD || Hosts::parse(&rule.host).is_some_and(is_among))
     }
-}
-
-/// An IPv6 address can be written in several ways: Java writes `0:0:0:0:0:0:0:1` for `::1`.
-fn is_same_ipv6(host: &str, address: &str) -> bool {
-    let parse = |text: &str| text.parse::<core::net::Ipv6Addr>().ok();
-    host.contains(':') && parse(host).is_some_and(|host| parse(address) == Some(host))
 }
 
 /// The settings of access control.

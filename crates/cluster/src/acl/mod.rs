@@ -10,7 +10,7 @@ mod tests;
 pub use authorizer::{Authorizer, Principal, Requester};
 pub use describe::describe_acls;
 pub use filter::AclFilter;
-pub use ottla_protocol::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+pub use ottla_protocol::acl::{CLUSTER_NAME, Hosts, Operation, PatternType, Permission, ResourceType};
 pub use set::{Acl, AclRef, AclRule, Acls, ResourcePattern};
 
 /// Matches every host, or as a literal resource name every resource of its type.

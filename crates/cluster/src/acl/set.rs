@@ -23,7 +23,7 @@ pub struct ResourcePattern {
 pub struct AclRule {
     /// Such as `User:alice`; `User:*` for everybody.
     pub principal: String,
-    /// Address of the client; `*` for all.
+    /// Address or network of the client as it was written; `*` for all. Old entries may have any text.
     pub host: String,
     /// The operation.
     pub operation: Operation,

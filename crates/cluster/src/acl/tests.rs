@@ -84,14 +84,36 @@ fn denied_is_denied_and_allowed_is_allowed() {
 }
 
 #[test]
-fn an_ipv6_address_is_the_same_however_it_is_written() {
-    let acls = set(&["allow alice 0:0:0:0:0:0:0:1 read orders"]);
-    let principal = Principal::user("alice");
-    let may = |host| {
-        let requester = Requester { principal: &principal, host };
-        Authorizer::default().allows(&acls, &requester, Operation::Read, ResourceType::Topic, "orders")
-    };
-    assert!(may("::1") && !may("::2") && !may("127.0.0.1"));
+fn a_host_is_an_address_or_a_network_however_it_is_written() {
+    for (host, inside, outside) in [
+        ("0:0:0:0:0:0:0:1", "::1", "::2 127.0.0.1 0.0.0.1"),
+        ("[2001:DB8::7]", "2001:db8::7", "2001:db8::6"),
+        ("fe80::1%eth0", "fe80::1", "fe80::2"),
+        ("::ffff:192.168.1.9", "192.168.1.9", "192.168.1.8"),
+        ("192.168.1.9", "::ffff:192.168.1.9", "::192.168.1.9"),
+        ("172.16.0.0/12", "172.16.0.0 172.31.255.255 ::ffff:172.20.0.1", "172.15.255.255 172.32.0.0 ac10::"),
+        ("172.20.9.9/12", "172.16.0.1", "172.32.0.1"),
+        ("010.0.0.0/08", "10.1.1.1", "8.1.1.1"),
+        ("192.168.1.9/32", "192.168.1.9", "192.168.1.8"),
+        ("0.0.0.0/0", "1.1.1.1 255.0.0.1", "::1"),
+        ("::/0", "::1 ff00::", "1.1.1.1"),
+        ("2001:db8:8000::/33", "2001:db8:8000:: 2001:db8:ffff::1", "2001:db8:7fff::1"),
+        ("::ffff:172.16.0.0/108", "172.31.0.1", "172.32.0.1"),
+        // The broker asks whether a whole network has a right.
+        ("10.1.0.0/16", "10.1.0.0/16 10.1.2.0/24", "10.1.0.0/15 *"),
+        // Entries of earlier releases.
+        ("localhost", "", "127.0.0.1 localhost"),
+        ("10.0.0.0/33", "", "10.0.0.0"),
+    ] {
+        let allowing = set(&[&format!("allow alice {host} read orders")]);
+        let denying = set(&["allow alice * read orders", &format!("deny * {host} all *")]);
+        for (clients, is_inside) in [(inside, true), (outside, false)] {
+            for client in clients.split_whitespace() {
+                let may = |acls| may(&Authorizer::default(), acls, &format!("alice@{client} read orders"));
+                assert_eq!((may(&allowing), may(&denying)), (is_inside, !is_inside), "{client} in {host}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! CreateAcls: adds access control entries.
 
+use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::generated::ErrorCode;
@@ -7,12 +8,15 @@ use ottla_protocol::generated::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
 use ottla_protocol::ids::Uuid;
+use ottla_protocol::text::printable;
 
 use super::quota::RequestBudget;
 use super::{Context, Controller, Outcome, Refusal, code_and_message};
 use crate::acl::{
-    Acl, AclRule, CLUSTER_NAME, Operation, PatternType, Permission, Principal, ResourcePattern, ResourceType,
+    Acl, AclRule, CLUSTER_NAME, Hosts, Operation, PatternType, Permission, Principal, ResourcePattern,
+    ResourceType, WILDCARD,
 };
+use crate::features::ACL_NETWORKS_FEATURE;
 use crate::image::acl_record;
 use crate::limits::ACL_BYTES_MAX;
 
@@ -27,7 +31,16 @@ impl Controller<'_> {
         let (mut made, mut budget): (BTreeSet<Acl>, _) = (BTreeSet::new(), RequestBudget::default());
         // The rules of a resource are collected only once: it may have many, and a request may name it many times.
         let mut known: BTreeMap<ResourcePattern, BTreeSet<&AclRule>> = BTreeMap::new();
+        let older = self.image.brokers().find(|broker| !broker.features.contains_key(ACL_NETWORKS_FEATURE));
+        let older = older.map(|broker| broker.id);
         let mut add = |acl: Acl| -> Result<(), Refusal> {
+            if let Some(id) = older.filter(|_| !is_known_to_all_releases(&acl.rule.host)) {
+                let text = format!(
+                    "Broker {id} is too old to enforce an entry with the host '{}'. Upgrade it first, or unregister it if it is gone.",
+                    printable(&acl.rule.host)
+                );
+                return Err((ErrorCode::UnsupportedVersion, text));
+            }
             let gather = || self.image.acls().rules_with(&acl.resource);
             let rules = known.entry(acl.resource.clone()).or_insert_with(gather);
             if !rules.contains(&acl.rule) && !made.contains(&acl) {
@@ -60,6 +73,11 @@ impl Controller<'_> {
     }
 }
 
+/// Whether brokers without [`ACL_NETWORKS_FEATURE`] match this host, too.
+fn is_known_to_all_releases(host: &str) -> bool {
+    host == WILDCARD || host.parse().is_ok_and(|address: IpAddr| address == address.to_canonical())
+}
+
 /// Reads the entry to create, and copies the names that it borrows.
 fn read(creation: &AclCreation) -> Result<Acl, Refusal> {
     let invalid = |what: &str, code: i8| (ErrorCode::InvalidRequest, format!("Invalid {what} {code}."));
@@ -84,11 +102,16 @@ fn read(creation: &AclCreation) -> Result<Acl, Refusal> {
         let text = format!("The principal '{principal}' is not of the form TYPE:NAME, such as User:alice.");
         return Err((ErrorCode::InvalidRequest, text));
     }
-    if creation.host.is_empty() {
-        return Err((ErrorCode::InvalidRequest, "The host should be an address, or * for all.".to_owned()));
-    }
     if name.len() + principal.len() + creation.host.len() > ACL_BYTES_MAX {
         let text = format!("The names in an entry may take {ACL_BYTES_MAX} bytes together.");
+        return Err((ErrorCode::InvalidRequest, text));
+    }
+    // Kafka takes a name, and never matches it: a denial would silently have no effect.
+    if Hosts::parse(&creation.host).is_none() {
+        let text = format!(
+            "The host '{}' would match no client. Use an address, a network such as 10.0.0.0/8, or * for all.",
+            printable(&creation.host)
+        );
         return Err((ErrorCode::InvalidRequest, text));
     }
     Ok(Acl {

@@ -13,6 +13,7 @@ use ottla_protocol::sasl::{ScramCredential, ScramMechanism};
 
 use super::*;
 use crate::acl::describe_acls;
+use crate::features::ACL_NETWORKS_FEATURE;
 use crate::limits::{ACLS_COMPARED_MAX, ACLS_DELETED_MAX};
 
 fn creation(resource: (i8, i8, &str), principal: &str, operation: i8) -> AclCreation {
@@ -202,6 +203,74 @@ create INVALID_REQUEST: The names in an entry may take 4096 bytes together.
 ";
     assert_eq!(script.text, expected);
     assert!(script.image().acls().is_empty());
+}
+
+fn from(host: &str) -> AclCreation {
+    AclCreation { host: host.into(), ..creation((2, 3, "a"), "User:alice", 3) }
+}
+
+#[test]
+fn hosts_that_would_match_nobody_are_refused() {
+    let hosts = [
+        "",
+        "db1",
+        "localhost",
+        "10.0.0.*",
+        " 10.0.0.1",
+        "10.0.0.1:9092",
+        "10.0.0.1,10.0.0.2",
+        "10.0.0.256",
+        "10.0.0/8",
+        "10.0.0.0/",
+        "/8",
+        "10.0.0.0/33",
+        "10.0.0.0/+8",
+        "10.0.0.0/8/8",
+        "10.0.0.0/255.0.0.0",
+        "::1/129",
+        "*/0",
+        "::ffff:1.2.3.4/95",
+    ];
+    for host in hosts {
+        let mut script = Script::new(&[]);
+        script.allow(vec![from(host)]);
+        let expected = format!("create INVALID_REQUEST: The host '{host}' would match no client.");
+        assert!(script.text.starts_with(&expected) && script.image().acls().is_empty(), "{}", script.text);
+    }
+}
+
+#[test]
+fn an_entry_is_refused_while_a_broker_would_not_enforce_it() {
+    let mut script = Script::with_brokers(1, &[]);
+    let entries = || ["*", "10.0.0.1", "0::1", "10.0.0.0/8", "::ffff:10.0.0.1"].map(from).to_vec();
+    script.allow(entries());
+    assert_eq!(script.text.matches("UNSUPPORTED_VERSION: Broker 1 is too old").count(), 2, "{}", script.text);
+    assert_eq!(script.image().acls().len(), 3);
+    let mut script = Script::new(&[]);
+    let mut upgraded = registration(1, -1);
+    upgraded.features.push(Feature { name: ACL_NETWORKS_FEATURE.into(), ..Feature::default() });
+    script.register_as(&upgraded);
+    script.allow(entries());
+    assert_eq!((script.image().brokers().count(), script.image().acls().len()), (1, 5), "{}", script.text);
+}
+
+#[test]
+fn a_salted_password_must_be_as_long_as_the_hash() {
+    let mut script = Script::new(&[]);
+    for (mechanism, length) in [(1, 0), (1, 31), (1, 64), (2, 32), (2, 65)] {
+        let upsertion = ScramCredentialUpsertion {
+            name: "alice".into(),
+            mechanism,
+            iterations: 4096,
+            salt: vec![1; 16].into(),
+            salted_password: vec![1; length].into(),
+            ..ScramCredentialUpsertion::default()
+        };
+        let request = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], ..Default::default() };
+        let response = script.decide(|controller, _| controller.alter_user_scram_credentials(&request));
+        assert_eq!(response.results[0].error_code, ErrorCode::UnacceptableCredential.code(), "{length}");
+    }
+    assert!(script.image().users().is_empty());
 }
 
 #[test]
