@@ -33,6 +33,7 @@ use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX};
 use crate::listener_reconciler::ListenerReconciler;
 use crate::listener_security::ListenerSecurity;
 use crate::logs::Logs;
+use crate::old_clients::OldClients;
 use crate::producer_ids::ProducerIds;
 use crate::reconciler::Reconciler;
 use crate::replication::Replication;
@@ -304,6 +305,7 @@ fn state(
         followers: parts.followers,
         sessions: FetchSessions::new(slots, session_bytes_max, first_session_id()),
         early_batches: EarlyBatches::default(),
+        old_clients: OldClients::default(),
         work_queues: WorkQueues::default(),
         producer_ids: ProducerIds::default(),
         metrics: shell.metrics.clone(),

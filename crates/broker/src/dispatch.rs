@@ -179,6 +179,11 @@ impl Dispatch {
         let call = Call { key, version, correlation_id: header.correlation_id, received, state };
         let (oldest, newest) =
             key.served_versions().ok_or_else(|| format!("{} is not supported", key.name()))?;
+        if (0..oldest).contains(&version) {
+            let api = key.name();
+            let sent = format_args!("{api} version {version}, and the oldest that is served is {oldest}");
+            self.state.old_clients.name(connection, header.client_id.as_deref(), sent);
+        }
         if version < oldest || version > newest {
             return match key {
                 ApiKey::ApiVersions => Ok(handlers::api_versions::too_new(&call)),
@@ -201,7 +206,7 @@ impl Dispatch {
         let (state, version) = (&self.state, call.version);
         let raw = RawRequest { state, call, connection, reader };
         match raw.call.key {
-            ApiKey::Produce => produce(raw),
+            ApiKey::Produce => produce(raw, client_id),
             ApiKey::Fetch => fetch(raw),
             ApiKey::ReportDurable => report_durable(raw),
             ApiKey::ReachBroker => reach_broker(raw),
@@ -478,9 +483,13 @@ fn metadata(raw: RawRequest<'_>) -> Result<Reply, String> {
     })
 }
 
-fn produce(raw: RawRequest<'_>) -> Result<Reply, String> {
+fn produce(raw: RawRequest<'_>, client_id: Option<&Str>) -> Result<Reply, String> {
     let RawRequest { state, call, connection, reader } = raw;
     let mut request: ProduceRequest = decode(reader, call.version)?;
+    if let Some(format) = handlers::produce_old::old_format(&request) {
+        let sent = format_args!("messages in format {format}, and only record batches (format 2) are stored");
+        state.old_clients.name(connection, client_id.map(Str::as_str), sent);
+    }
     let image = state.image();
     let access = state.authorization.access(connection, ApiKey::Produce, || image.clone());
     let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));

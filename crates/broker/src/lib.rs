@@ -30,6 +30,7 @@ pub mod logs;
 pub mod maintenance;
 pub mod mending;
 pub mod metrics;
+pub mod old_clients;
 pub mod options;
 pub mod process;
 pub mod produce_rules;

@@ -228,3 +228,10 @@ pub const LEADER_WAIT_MIN: Duration = Duration::from_secs(5);
 /// How long a request waits for the controller if its client needs a topic that is created on first use, or a producer id. The client
 /// retries by itself, and replies leave a connection in order, so its later requests wait, too.
 pub const IMPLICIT_LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A client whose protocol is too old is named in the log once in this time.
+pub const OLD_CLIENTS_PERIOD: Duration = Duration::from_secs(60);
+/// Most such clients that are named in that time.
+pub const OLD_CLIENTS_MAX: usize = 100;
+/// Most bytes of their ids in a line.
+pub const OLD_CLIENT_ID_BYTES_MAX: usize = 200;

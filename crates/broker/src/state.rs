@@ -19,6 +19,7 @@ use crate::groups::Groups;
 use crate::listener_security::ListenerSecurity;
 use crate::logs::Logs;
 use crate::metrics::Metrics;
+use crate::old_clients::OldClients;
 use crate::producer_ids::ProducerIds;
 use crate::replication::leader::Followers;
 use crate::topics::{ServedTopic, Topics};
@@ -50,6 +51,8 @@ pub struct State {
     pub sessions: FetchSessions,
     /// Batches of idempotent producers that arrived before their partition existed here.
     pub early_batches: EarlyBatches,
+    /// Clients whose protocol is too old.
+    pub old_clients: OldClients,
     /// Queues for work that takes long.
     pub work_queues: WorkQueues,
     /// Ids for idempotent producers.

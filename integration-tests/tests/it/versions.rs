@@ -61,7 +61,7 @@ const SERVED: &[(i16, i16, i16)] = &[
     (15, 0, 6),
     (16, 0, 5),
     (17, 0, 1),
-    (18, 0, 4),
+    (18, 0, 5),
     (19, 2, 7),
     (20, 1, 6),
     (21, 0, 2),
@@ -76,7 +76,7 @@ const SERVED: &[(i16, i16, i16)] = &[
     (35, 1, 5),
     (36, 0, 2),
     (37, 0, 3),
-    (42, 0, 2),
+    (42, 0, 3),
     (43, 0, 2),
     (44, 0, 1),
     (45, 0, 1),
@@ -483,7 +483,7 @@ fn api_versions_too_new_is_answered_in_version_0() {
     assert_eq!(reply.error_code, ErrorCode::UnsupportedVersion.code());
     let ranges: Vec<_> =
         reply.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
-    assert_eq!(ranges, [(18, 0, 4)]);
+    assert_eq!(ranges, [(18, 0, 5)]);
     let reply: ApiVersionsResponse = connection.ask(&ApiVersionsRequest::default(), 0);
     assert_eq!(reply.error_code, 0, "the connection goes on");
 }
@@ -505,4 +505,46 @@ fn replies_leave_in_order() {
     );
     let _: ApiVersionsResponse = connection.reply_to(versions, 0);
     let _: ottla_protocol::generated::produce::ProduceResponse = connection.reply_to(produced, 9);
+}
+
+#[test]
+fn a_client_that_is_too_old_is_named_in_the_log() {
+    let broker = Broker::start_default();
+    let topic = Connection::open(broker.address()).create_topic("old", 1, &[]);
+    let send = |client_id: &str, key: ApiKey, version: i16, body: &[u8]| {
+        let mut frame = [&key.code().to_be_bytes()[..], &version.to_be_bytes(), &[0; 4]].concat();
+        wire::string(&mut frame, client_id);
+        frame.extend(body);
+        let mut connection = Connection::open(broker.address());
+        connection.send_frame(&frame);
+        // The line is written before the reply, or before the connection is closed.
+        connection.receive();
+    };
+    let produce = |magic| {
+        let batch = Batch { magic, ..Batch::of(&[b"old"], T0) }.encode();
+        let mut writer = ottla_protocol::wire::Writer::with_capacity(256);
+        requests::produce_request(&topic, &batch, 1, 3).write(&mut writer, 3);
+        writer.finish_bytes().expect("a request")
+    };
+    for _ in 0..3 {
+        // The same without the transactional id.
+        send("Telegraf", ApiKey::Produce, 2, &produce(1)[2..]);
+    }
+    send("sarama\x1b[2J\nforged", ApiKey::Fetch, 3, &[]);
+    send("offsets", ApiKey::ListOffsets, 0, &[]);
+    send("format", ApiKey::Produce, 3, &produce(1));
+    send("current", ApiKey::Produce, 3, &produce(2));
+    send("future", ApiKey::Fetch, 99, &[0]);
+    let log = broker.log_text();
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("protocol is too old")).collect();
+    let expected = [
+        ("Telegraf", "Produce version 2"),
+        ("sarama [2J forged", "Fetch version 3"),
+        ("offsets", "ListOffsets version 0"),
+        ("format", "messages in format 1"),
+    ];
+    assert_eq!(lines.len(), expected.len(), "{log}");
+    for (line, (id, sent)) in lines.iter().zip(expected) {
+        assert!([id, sent, "127.0.0.1:", "2.1.0"].iter().all(|part| line.contains(part)), "{line}");
+    }
 }

@@ -17,10 +17,8 @@ const SOFTWARE_SINCE: i16 = 3;
 
 /// Answers ApiVersions.
 pub fn handle(state: &State, request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
-    let is_named =
-        is_software_text(&request.client_software_name) && is_software_text(&request.client_software_version);
-    if version >= SOFTWARE_SINCE && !is_named {
-        return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
+    if let Some(code) = refusal(state, request, version) {
+        return ApiVersionsResponse { error_code: code.code(), ..Default::default() };
     }
     let image = state.image();
     let features: Vec<_> = image.features().collect();
@@ -47,6 +45,17 @@ pub fn handle(state: &State, request: &ApiVersionsRequest, version: i16) -> ApiV
             .collect(),
         ..Default::default()
     }
+}
+
+/// A client may say whom it expects here. If the address now belongs to another broker, its metadata is out of date (KIP-1242).
+fn refusal(state: &State, request: &ApiVersionsRequest, version: i16) -> Option<ErrorCode> {
+    let is_named =
+        is_software_text(&request.client_software_name) && is_software_text(&request.client_software_version);
+    if (version >= SOFTWARE_SINCE && !is_named) || request.cluster_id.is_some() != (request.node_id != -1) {
+        return Some(ErrorCode::InvalidRequest);
+    }
+    let expected = (request.cluster_id.as_deref()?, request.node_id);
+    (expected != (state.cluster_id.as_str(), state.config.node_id)).then_some(ErrorCode::RebootstrapRequired)
 }
 
 /// Whether a software name or version is valid in Kafka: letters, digits, dots and dashes, with a letter or digit at both ends.

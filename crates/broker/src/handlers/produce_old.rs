@@ -1,11 +1,23 @@
 //! Produce 0 to 2: these versions are advertised because old librdkafka requires them before it uses record batches, and answered with
 //! UNSUPPORTED_VERSION because their message formats are not served.
 
+use ottla_protocol::generated::produce::ProduceRequest;
 use ottla_protocol::generated::{ErrorCode, ResponseHeader};
-use ottla_protocol::wire::{Reader, Str, Writer};
+use ottla_protocol::wire::{Reader, Records, Str, Writer};
 use ottla_transport::server::{Reply, ReplyFrame};
 
 use crate::dispatch::Call;
+
+/// The message format of a newer request that has one of the old ones. A client uses one format, so its first partition shows it.
+#[must_use]
+pub fn old_format(request: &ProduceRequest) -> Option<u8> {
+    /// The same in all formats.
+    const MAGIC_POSITION: usize = 16;
+    let Records::Bytes(bytes) = &request.topic_data.first()?.partition_data.first()?.records else {
+        return None;
+    };
+    bytes.get(MAGIC_POSITION).copied().filter(|magic| *magic < 2)
+}
 
 /// Answers each partition of the request with UNSUPPORTED_VERSION.
 ///

@@ -4,7 +4,7 @@ use ottla_cluster::controller::METADATA_TOPIC;
 use ottla_protocol::generated::ErrorCode::{
     BrokerIdNotRegistered, ElectionNotNeeded, InvalidConfig, InvalidReplicaAssignment, InvalidRequest,
     InvalidTopicException, InvalidUpdateVersion, MismatchedEndpointType, NoReassignmentInProgress,
-    UnknownTopicOrPartition, UnsupportedEndpointType,
+    RebootstrapRequired, UnknownTopicOrPartition, UnsupportedEndpointType,
 };
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::generated::alter_partition_reassignments::{
@@ -103,13 +103,35 @@ async fn partitions_are_moved_by_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_expects_another_broker_is_told_to_bootstrap_again() {
+    let broker = started().await;
+    let metadata: MetadataResponse = broker.client.call(&MetadataRequest::default(), 12).await.unwrap();
+    let (cluster, node) = (metadata.cluster_id.as_deref(), metadata.brokers[0].node_id);
+    for (cluster_id, node_id, expected) in [
+        (cluster, node, NONE),
+        (None, -1, NONE),
+        (cluster, node + 1, code(RebootstrapRequired)),
+        (Some("another"), node, code(RebootstrapRequired)),
+        (cluster, -1, code(InvalidRequest)),
+        (None, node, code(InvalidRequest)),
+    ] {
+        let mut request = versions_for("a", "1");
+        (request.cluster_id, request.node_id) = (cluster_id.map(Into::into), node_id);
+        let shown: ApiVersionsResponse = broker.client.call(&request, 5).await.unwrap();
+        assert_eq!(shown.error_code, expected, "{cluster_id:?} {node_id}");
+        assert_eq!(shown.api_keys.is_empty(), expected != NONE);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_says_what_software_it_is() {
     let broker = started().await;
     let named = [("a", "1"), ("apache-kafka-java", "4.3.0-rc1"), ("A.b-c", "0")];
     let unnamed = [("", ""), ("a", ""), ("", "1"), ("a b", "1"), ("-a", "1"), ("a", "1."), ("a_b", "1")];
     let named = named.map(|software| (software, NONE)).into_iter();
     for ((name, its_version), refusal) in named.chain(unnamed.map(|one| (one, code(InvalidRequest)))) {
-        for version in 0..=4 {
+        for version in 0..=5 {
             let request = versions_for(name, its_version);
             let shown: ApiVersionsResponse = broker.client.call(&request, version).await.unwrap();
             // Before version 3 it could not.
@@ -287,6 +309,8 @@ async fn the_state_of_transactions_gets_no_topic_because_somebody_asks_for_it() 
     let codes: Vec<_> = response.topics.iter().map(|topic| topic.error_code).collect();
     let unknown = code(UnknownTopicOrPartition);
     assert_eq!(codes, [NONE, NONE, unknown, unknown]);
+    let leaders: Vec<_> = response.topics[0].partitions.iter().map(|it| it.leader_id).collect();
+    assert_eq!(leaders, [response.brokers[0].node_id], "the response that creates a topic already has it");
     broker.stop().await;
 }
 

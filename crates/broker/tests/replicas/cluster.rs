@@ -18,6 +18,7 @@ use ottla_broker::groups::Groups;
 use ottla_broker::lifecycle::Lifecycle;
 use ottla_broker::listener_security::ListenerSecurity;
 use ottla_broker::logs::Logs;
+use ottla_broker::old_clients::OldClients;
 use ottla_broker::producer_ids::ProducerIds;
 use ottla_broker::reconciler::Reconciler;
 use ottla_broker::replication::{IsrAnswer, IsrController, Replication};
@@ -377,6 +378,7 @@ impl Node {
             followers: Arc::default(),
             sessions: FetchSessions::new(10, 1_000_000, 1),
             early_batches: EarlyBatches::default(),
+            old_clients: OldClients::default(),
             work_queues: WorkQueues::default(),
             producer_ids: ProducerIds::default(),
             metrics,

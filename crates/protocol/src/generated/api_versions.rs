@@ -10,15 +10,31 @@ use bytes::Bytes;
 
 /// Returns the APIs and versions that the broker supports. The first request of most clients.
 ///
-/// request 18, versions 0-4, flexible 3+.
-#[derive(Clone, Debug, PartialEq, Default)]
+/// request 18, versions 0-5, flexible 3+.
+#[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsRequest {
     /// Name of the client library. (versions 3+)
     pub client_software_name: Str,
     /// Version of the client library. (versions 3+)
     pub client_software_version: Str,
+    /// The cluster that the client expects here, or null. A broker of another one answers REBOOTSTRAP_REQUIRED (KIP-1242). (versions 5+, nullable in 5+)
+    pub cluster_id: Option<Str>,
+    /// The broker that the client expects here; -1 if and only if `ClusterId` is null. (versions 5+)
+    pub node_id: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for ApiVersionsRequest {
+    fn default() -> Self {
+        Self {
+            client_software_name: Str::default(),
+            client_software_version: Str::default(),
+            cluster_id: None,
+            node_id: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl ApiVersionsRequest {
@@ -29,6 +45,10 @@ impl ApiVersionsRequest {
         if version >= 3 {
             out.client_software_name = r.str();
             out.client_software_version = r.str();
+        }
+        if version >= 5 {
+            out.cluster_id = r.nullable_str();
+            out.node_id = r.i32();
         }
         out.unknown_tags = r.unknown_tags();
         out
@@ -41,6 +61,10 @@ impl ApiVersionsRequest {
             w.str(&self.client_software_name);
             w.str(&self.client_software_version);
         }
+        if version >= 5 {
+            w.nullable_str(&self.cluster_id);
+            w.i32(self.node_id);
+        }
         w.unknown_tags(&self.unknown_tags);
     }
 }
@@ -48,7 +72,7 @@ impl ApiVersionsRequest {
 impl crate::wire::Message for ApiVersionsRequest {
     const NAME: &'static str = "ApiVersionsRequest";
     const KEY: Option<i16> = Some(18);
-    const VERSIONS: (i16, i16) = (0, 4);
+    const VERSIONS: (i16, i16) = (0, 5);
     const FLEXIBLE_SINCE: Option<i16> = Some(3);
 
     fn read(r: &mut Reader, version: i16) -> Self {
@@ -62,7 +86,7 @@ impl crate::wire::Message for ApiVersionsRequest {
 
 /// Returns the APIs and versions that the broker supports. The first request of most clients.
 ///
-/// response 18, versions 0-4, flexible 3+.
+/// response 18, versions 0-5, flexible 3+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsResponse {
     /// Error code; 0 on success. (versions 0+)
@@ -163,7 +187,7 @@ impl ApiVersionsResponse {
 impl crate::wire::Message for ApiVersionsResponse {
     const NAME: &'static str = "ApiVersionsResponse";
     const KEY: Option<i16> = Some(18);
-    const VERSIONS: (i16, i16) = (0, 4);
+    const VERSIONS: (i16, i16) = (0, 5);
     const FLEXIBLE_SINCE: Option<i16> = Some(3);
 
     fn read(r: &mut Reader, version: i16) -> Self {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// Deletes empty groups.
 ///
-/// request 42, versions 0-2, flexible 2+.
+/// request 42, versions 0-3, flexible 2+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsRequest {
     /// (versions 0+)
@@ -40,7 +40,7 @@ impl DeleteGroupsRequest {
 impl crate::wire::Message for DeleteGroupsRequest {
     const NAME: &'static str = "DeleteGroupsRequest";
     const KEY: Option<i16> = Some(42);
-    const VERSIONS: (i16, i16) = (0, 2);
+    const VERSIONS: (i16, i16) = (0, 3);
     const FLEXIBLE_SINCE: Option<i16> = Some(2);
 
     fn read(r: &mut Reader, version: i16) -> Self {
@@ -54,7 +54,7 @@ impl crate::wire::Message for DeleteGroupsRequest {
 
 /// Deletes empty groups.
 ///
-/// response 42, versions 0-2, flexible 2+.
+/// response 42, versions 0-3, flexible 2+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsResponse {
     /// How long the client has to pause because of a quota, in milliseconds. (versions 0+)
@@ -93,7 +93,7 @@ impl DeleteGroupsResponse {
 impl crate::wire::Message for DeleteGroupsResponse {
     const NAME: &'static str = "DeleteGroupsResponse";
     const KEY: Option<i16> = Some(42);
-    const VERSIONS: (i16, i16) = (0, 2);
+    const VERSIONS: (i16, i16) = (0, 3);
     const FLEXIBLE_SINCE: Option<i16> = Some(2);
 
     fn read(r: &mut Reader, version: i16) -> Self {
@@ -116,24 +116,32 @@ pub struct DeletableGroupResult {
     pub group_id: Str,
     /// Error code; 0 on success. (versions 0+)
     pub error_code: i16,
+    /// The cause of GROUP_DELETION_FAILED; null where the code says it all. (versions 3+, nullable in 3+)
+    pub error_message: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
 
 impl DeletableGroupResult {
     /// Decodes the struct in `version`. The reader keeps the first error.
-    pub fn read(r: &mut Reader, _version: i16) -> Self {
+    pub fn read(r: &mut Reader, version: i16) -> Self {
         let mut out = Self::default();
         out.group_id = r.str();
         out.error_code = r.i16();
+        if version >= 3 {
+            out.error_message = r.nullable_str();
+        }
         out.unknown_tags = r.unknown_tags();
         out
     }
 
     /// Encodes the struct in `version`. The writer keeps the first error.
-    pub fn write(&self, w: &mut Writer, _version: i16) {
+    pub fn write(&self, w: &mut Writer, version: i16) {
         w.str(&self.group_id);
         w.i16(self.error_code);
+        if version >= 3 {
+            w.nullable_str(&self.error_message);
+        }
         w.unknown_tags(&self.unknown_tags);
     }
 

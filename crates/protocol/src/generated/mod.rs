@@ -510,7 +510,7 @@ impl ApiKey {
             Self::DescribeGroups => Some((0, 6)),
             Self::ListGroups => Some((0, 5)),
             Self::SaslHandshake => Some((0, 1)),
-            Self::ApiVersions => Some((0, 4)),
+            Self::ApiVersions => Some((0, 5)),
             Self::CreateTopics => Some((2, 7)),
             Self::DeleteTopics => Some((1, 6)),
             Self::DeleteRecords => Some((0, 2)),
@@ -530,7 +530,7 @@ impl ApiKey {
             Self::DescribeLogDirs => Some((1, 5)),
             Self::SaslAuthenticate => Some((0, 2)),
             Self::CreatePartitions => Some((0, 3)),
-            Self::DeleteGroups => Some((0, 2)),
+            Self::DeleteGroups => Some((0, 3)),
             Self::ElectLeaders => Some((0, 2)),
             Self::IncrementalAlterConfigs => Some((0, 1)),
             Self::AlterPartitionReassignments => Some((0, 1)),
@@ -592,7 +592,7 @@ impl ApiKey {
             Self::DescribeGroups => Some((0, 6)),
             Self::ListGroups => Some((0, 5)),
             Self::SaslHandshake => Some((0, 1)),
-            Self::ApiVersions => Some((0, 4)),
+            Self::ApiVersions => Some((0, 5)),
             Self::CreateTopics => Some((2, 7)),
             Self::DeleteTopics => Some((1, 6)),
             Self::DeleteRecords => Some((0, 2)),
@@ -612,7 +612,7 @@ impl ApiKey {
             Self::DescribeLogDirs => Some((1, 5)),
             Self::SaslAuthenticate => Some((0, 2)),
             Self::CreatePartitions => Some((0, 3)),
-            Self::DeleteGroups => Some((0, 2)),
+            Self::DeleteGroups => Some((0, 3)),
             Self::ElectLeaders => Some((0, 2)),
             Self::IncrementalAlterConfigs => Some((0, 1)),
             Self::AlterPartitionReassignments => Some((0, 1)),
@@ -674,7 +674,7 @@ impl ApiKey {
             Self::DescribeGroups => (0, 6),
             Self::ListGroups => (0, 5),
             Self::SaslHandshake => (0, 1),
-            Self::ApiVersions => (0, 4),
+            Self::ApiVersions => (0, 5),
             Self::CreateTopics => (2, 7),
             Self::DeleteTopics => (1, 6),
             Self::DeleteRecords => (0, 2),
@@ -694,7 +694,7 @@ impl ApiKey {
             Self::DescribeLogDirs => (1, 5),
             Self::SaslAuthenticate => (0, 2),
             Self::CreatePartitions => (0, 3),
-            Self::DeleteGroups => (0, 2),
+            Self::DeleteGroups => (0, 3),
             Self::ElectLeaders => (0, 2),
             Self::IncrementalAlterConfigs => (0, 1),
             Self::AlterPartitionReassignments => (0, 1),
@@ -1119,6 +1119,12 @@ pub enum ErrorCode {
     StreamsTopologyFenced = 132,
     /// `SHARE_SESSION_LIMIT_REACHED`
     ShareSessionLimitReached = 133,
+    /// The group could not be deleted; the message says why.
+    GroupDeletionFailed = 134,
+    /// `STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED`
+    StreamsTopologyDescriptionUpdateFailed = 135,
+    /// No controller with this id is registered.
+    ControllerIdNotRegistered = 136,
 }
 
 impl ErrorCode {
@@ -1259,6 +1265,9 @@ impl ErrorCode {
         Self::StreamsInvalidTopologyEpoch,
         Self::StreamsTopologyFenced,
         Self::ShareSessionLimitReached,
+        Self::GroupDeletionFailed,
+        Self::StreamsTopologyDescriptionUpdateFailed,
+        Self::ControllerIdNotRegistered,
     ];
 
     /// The number on the wire.
@@ -1406,6 +1415,9 @@ impl ErrorCode {
             131 => Self::StreamsInvalidTopologyEpoch,
             132 => Self::StreamsTopologyFenced,
             133 => Self::ShareSessionLimitReached,
+            134 => Self::GroupDeletionFailed,
+            135 => Self::StreamsTopologyDescriptionUpdateFailed,
+            136 => Self::ControllerIdNotRegistered,
             _ => return None,
         })
     }
@@ -1549,6 +1561,9 @@ impl ErrorCode {
             Self::StreamsInvalidTopologyEpoch => "STREAMS_INVALID_TOPOLOGY_EPOCH",
             Self::StreamsTopologyFenced => "STREAMS_TOPOLOGY_FENCED",
             Self::ShareSessionLimitReached => "SHARE_SESSION_LIMIT_REACHED",
+            Self::GroupDeletionFailed => "GROUP_DELETION_FAILED",
+            Self::StreamsTopologyDescriptionUpdateFailed => "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED",
+            Self::ControllerIdNotRegistered => "CONTROLLER_ID_NOT_REGISTERED",
         }
     }
 

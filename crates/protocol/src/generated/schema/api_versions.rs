@@ -4,22 +4,20 @@
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
 pub(super) static API_VERSIONS_REQUEST: Schema = Schema {
-    name: "ApiVersionsRequest",
-    kind: Kind::Request,
-    key: Some(18),
-    versions: Versions { min: 0, max: 4 },
-    flexible_since: Some(3),
-    description: "Returns the APIs and versions that the broker supports. The first request of most clients.",
-    fields: &[
-        FieldSchema::new("ClientSoftwareName", Type::Str, 3, i16::MAX)
-            .ignorable()
-            .about("Name of the client library."),
-        FieldSchema::new("ClientSoftwareVersion", Type::Str, 3, i16::MAX)
-            .ignorable()
-            .about("Version of the client library."),
-    ],
-    recode: recode::<crate::generated::api_versions::ApiVersionsRequest>,
-    decode: decode::<crate::generated::api_versions::ApiVersionsRequest>,
+name: "ApiVersionsRequest",
+kind: Kind::Request,
+key: Some(18),
+versions: Versions { min: 0, max: 5 },
+flexible_since: Some(3),
+description: "Returns the APIs and versions that the broker supports. The first request of most clients.",
+fields: &[
+FieldSchema::new("ClientSoftwareName", Type::Str, 3, i16::MAX).ignorable().about("Name of the client library."),
+FieldSchema::new("ClientSoftwareVersion", Type::Str, 3, i16::MAX).ignorable().about("Version of the client library."),
+FieldSchema::new("ClusterId", Type::Str, 5, i16::MAX).nullable(5, i16::MAX).ignorable().about("The cluster that the client expects here, or null. A broker of another one answers REBOOTSTRAP_REQUIRED (KIP-1242)."),
+FieldSchema::new("NodeId", Type::Int32, 5, i16::MAX).default("-1").ignorable().about("The broker that the client expects here; -1 if and only if `ClusterId` is null."),
+],
+recode: recode::<crate::generated::api_versions::ApiVersionsRequest>,
+decode: decode::<crate::generated::api_versions::ApiVersionsRequest>,
 };
 
 static API_VERSION: StructSchema = StructSchema {
@@ -53,7 +51,7 @@ pub(super) static API_VERSIONS_RESPONSE: Schema = Schema {
     name: "ApiVersionsResponse",
     kind: Kind::Response,
     key: Some(18),
-    versions: Versions { min: 0, max: 4 },
+    versions: Versions { min: 0, max: 5 },
     flexible_since: Some(3),
     description: "Returns the APIs and versions that the broker supports. The first request of most clients.",
     fields: &[

@@ -7,7 +7,7 @@ pub(super) static DELETE_GROUPS_REQUEST: Schema = Schema {
     name: "DeleteGroupsRequest",
     kind: Kind::Request,
     key: Some(42),
-    versions: Versions { min: 0, max: 2 },
+    versions: Versions { min: 0, max: 3 },
     flexible_since: Some(2),
     description: "Deletes empty groups.",
     fields: &[FieldSchema::new("GroupsNames", Type::Str, 0, i16::MAX).array().is("groupId")],
@@ -20,6 +20,10 @@ static DELETABLE_GROUP_RESULT: StructSchema = StructSchema {
     fields: &[
         FieldSchema::new("GroupId", Type::Str, 0, i16::MAX).is("groupId").set_key(),
         FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
+        FieldSchema::new("ErrorMessage", Type::Str, 3, i16::MAX)
+            .nullable(3, i16::MAX)
+            .ignorable()
+            .about("The cause of GROUP_DELETION_FAILED; null where the code says it all."),
     ],
 };
 
@@ -27,7 +31,7 @@ pub(super) static DELETE_GROUPS_RESPONSE: Schema = Schema {
     name: "DeleteGroupsResponse",
     kind: Kind::Response,
     key: Some(42),
-    versions: Versions { min: 0, max: 2 },
+    versions: Versions { min: 0, max: 3 },
     flexible_since: Some(2),
     description: "Deletes empty groups.",
     fields: &[
