@@ -3,11 +3,11 @@
 
 use std::fmt::Write as _;
 
-use x509_cert::Certificate;
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{Any, Decode as _, Encode as _, Tag, Tagged as _};
 
 use super::java_pattern::{JavaPattern, Undecided};
+use super::trust::Certificate;
 
 /// Attributes that have a name in RFC 2253; all others are written by number.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -253,6 +253,7 @@ mod tests {
         check(r"RULE:CN=(\w+)/$1x$10$7\$1\/s/", "CN=ab", Some("abxab0$7$1/s"));
         check(r"RULE:CN=a\/b/slash/", "CN=a/b", Some("slash"));
         check("RULE:CN=a/part/", "CN=ab", None);
+        check("RULE:(.*)/x$1/", "CN=a", Some("xCN=ax"));
     }
 
     #[test]

@@ -264,8 +264,12 @@ impl Store {
                 let has_key = |id: &[u8]| {
                     archive.keys.iter().flat_map(|key| &key.local_key_id).any(|it| it.as_ref() == id)
                 };
-                let trusted =
-                    archive.certs.iter().filter(|bag| bag.local_key_id.as_deref().is_none_or(has_key));
+                // Java marks what it trusts, and the other certificates are a key's chain. OpenSSL marks none.
+                let is_javas = !archive.keys.is_empty() && archive.certs.iter().any(|bag| bag.trusted);
+                let trusted = archive
+                    .certs
+                    .iter()
+                    .filter(|bag| bag.local_key_id.as_deref().map_or(bag.trusted || !is_javas, has_key));
                 trusted.map(|bag| CertificateDer::from(bag.cert.as_der().to_vec())).collect()
             }
         };

@@ -16,12 +16,16 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
+use x509_cert::Version;
+use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::{Any, AnyRef, Decode as _, Encode as _, Reader as _, SliceReader};
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints, SubjectAltName};
 use x509_cert::spki::AlgorithmIdentifierOwned;
-use x509_cert::{Certificate, Version};
 
 use super::{Store, TlsError};
+
+/// Read without the limit of 20 bytes for the serial number, which neither Java nor some authorities keep.
+pub(super) type Certificate = CertificateInner<Raw>;
 
 /// Why a certificate of version 1 is refused, if no trusted authority has the name of its issuer.
 #[derive(Debug, thiserror::Error)]
@@ -46,13 +50,21 @@ impl Trust {
     fn new(store: Option<&Store>, provider: &CryptoProvider) -> Result<Trust, TlsError> {
         let (mut all, mut authorities, mut certificates) =
             (RootCertStore::empty(), RootCertStore::empty(), Vec::new());
-        for der in store.map(Store::certificates).transpose()?.unwrap_or_default() {
-            let certificate = Certificate::from_der(&der).ok();
+        for (at, der) in
+            store.map(Store::certificates).transpose()?.unwrap_or_default().into_iter().enumerate()
+        {
+            let certificate = Certificate::from_der(&der);
             all.add(der).map_err(|error| TlsError::Options(format!("trust store: {error}")))?;
-            if certificate.as_ref().is_none_or(may_sign) {
-                authorities.extend(all.roots.last().cloned());
+            match &certificate {
+                Ok(trusted) if may_sign(trusted) => authorities.extend(all.roots.last().cloned()),
+                Ok(trusted) => warn_of_unclear_role(trusted),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "certificate {} of the trust store cannot be read, and is not trusted",
+                    at + 1
+                ),
             }
-            certificates.extend(certificate);
+            certificates.extend(certificate.ok());
         }
         if store.is_none() {
             // Some of the system's certificates may be of an unsupported kind; the others are used.
@@ -168,6 +180,18 @@ fn may_sign(trusted: &Certificate) -> bool {
     let is_authority = matches!(of.get_extension::<BasicConstraints>(), Ok(Some((_, it))) if it.ca);
     let is_forbidden = matches!(of.get_extension::<KeyUsage>(), Ok(Some((_, it))) if !it.key_cert_sign());
     of.version() != Version::V3 || (is_authority && !is_forbidden)
+}
+
+/// Names a certificate that may not sign, unless it says itself that it is no authority.
+fn warn_of_unclear_role(trusted: &Certificate) {
+    let of = trusted.tbs_certificate();
+    if !matches!(of.get_extension::<BasicConstraints>(), Ok(Some((_, it))) if !it.ca) {
+        tracing::warn!(
+            subject = ?of.subject().to_string(),
+            "a certificate in the trust store is trusted itself, but not those that it has signed; an authority needs \
+             basicConstraints=CA:TRUE, and keyCertSign if it has keyUsage"
+        );
+    }
 }
 
 /// Whether `shown` is the trusted certificate, or its renewal with the same name and key.

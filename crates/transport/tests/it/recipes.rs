@@ -149,7 +149,15 @@ async fn of_a_key_in_a_trust_store_its_own_certificate_is_trusted() {
     files.run(&format!(
         "{KEYTOOL} -importkeystore -srckeystore chain.p12 -srcstorepass secret -destkeystore one.jks -deststoretype JKS -deststorepass secret"
     ));
-    for store in ["one.p12", "one.jks"] {
+    files.self_signed("other", "");
+    files.run(&format!(
+        "cp chain.p12 javas.p12 && {KEYTOOL} -importcert -alias other -file other.crt -keystore javas.p12 -storepass secret"
+    ));
+    for (store, keys) in [("javas.p12", "other"), ("chain.p12", "sibling")] {
+        let server = format!("keys=good trust={store} truststore.password=secret");
+        files.check(&server, &format!("keys={keys} trust=ca.crt"), &format!("User:CN={keys}")).await;
+    }
+    for store in ["one.p12", "javas.p12", "one.jks"] {
         let both = format!("keys={store} trust={store} keystore.password=secret truststore.password=secret");
         files.check(&both, &both, "User:CN=good").await;
         files.check(&both, "keys=sibling trust=ca.crt", "it does not trust the authority").await;
@@ -233,6 +241,22 @@ async fn a_trusted_certificate_that_is_no_authority_signs_for_nobody_else() {
         files.signed("admin", "hal", options);
         files.check_refused("admin", "hal.crt", "not signed by a trusted authority").await;
     }
+}
+
+#[tokio::test]
+async fn only_ca_true_makes_an_authority_however_long_its_serial_number() {
+    let files = Files::new();
+    let serial = format!("-config /dev/null -set_serial 0x{}", "5a".repeat(23));
+    for (extension, expected) in [
+        ("basicConstraints=CA:TRUE", "User:CN=ivy"),
+        ("basicConstraints=CA:FALSE", ": it "),
+        ("keyUsage=keyCertSign", ": it "),
+    ] {
+        files.self_signed("long", &format!("{serial} -addext {extension}"));
+        files.signed("ivy", "long", &format!("-extfile {}", files.extensions(FOR_HOST)));
+        files.check("keys=good trust=long.crt", "keys=ivy trust=ca.crt", expected).await;
+    }
+    files.check("keys=good trust=long.crt", "keys=long trust=ca.crt", "User:CN=long").await;
 }
 
 #[test]
