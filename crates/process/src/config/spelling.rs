@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::config::{Key, broker_key, broker_keys, listener_key, topic_key};
+use ottla_protocol::settings::typed::{distance, letters, misspelling};
 
 use super::providers;
 use super::reader::scoped;
@@ -60,12 +61,7 @@ impl Names {
     pub(super) fn with_similar_letters(&self, name: &str) -> Option<String> {
         let written = letters(name);
         let forms: Vec<&str> = PREFIXES.iter().filter_map(|prefix| written.strip_prefix(prefix)).collect();
-        let distance = |known: &str| {
-            let known = letters(known);
-            let most = if known.len() < 10 { 1 } else { 2 };
-            let forms = forms.iter().filter(|form| form.len().abs_diff(known.len()) <= most);
-            forms.map(|form| strsim::osa_distance(form, &known)).min().filter(|&found| found <= most)
-        };
+        let distance = |known: &str| forms.iter().filter_map(|form| misspelling(form, known)).min();
         self.all(name).filter_map(|known| Some((distance(&known)?, known))).min().map(|(_, known)| known)
     }
 
@@ -89,7 +85,7 @@ impl Names {
         let similar =
             self.listeners.iter().flat_map(|listener| for_listener(listener, key)).filter_map(|known| {
                 let most = usize::from(written.len() > fixed + 4 && digits(name) == digits(&known));
-                let distance = strsim::osa_distance(&written, &letters(&known));
+                let distance = distance(&written, &known);
                 (distance <= most).then_some((distance, known))
             });
         similar.min().map(|(_, known)| known)
@@ -109,10 +105,12 @@ impl Names {
     }
 }
 
-/// What follows the first word of a variable's name, if that word resembles KAFKA or OTTLA.
+/// What follows the first word of a variable's name, if that word resembles KAFKA or OTTLA. With a digit at its end, as in KAFKA2, it
+/// is meant for something else.
 pub(super) fn after_similar_prefix(variable: &str) -> Option<&str> {
     let (first, rest) = variable.split_once(['_', '.', '-'])?;
-    ["kafka", "ottla"].iter().any(|prefix| strsim::osa_distance(&letters(first), prefix) <= 1).then_some(rest)
+    let is_similar = ["kafka", "ottla"].iter().any(|prefix| misspelling(first, prefix).is_some());
+    (is_similar && !first.ends_with(|sign: char| sign.is_ascii_digit())).then_some(rest)
 }
 
 /// The variable that sets a key, with the prefix of the variable `like` if that is a right one.
@@ -134,9 +132,4 @@ fn for_listener(listener: &str, key: &'static Key) -> impl Iterator<Item = Strin
     let mechanisms = MECHANISMS.iter().filter(move |_| has_mechanism);
     let keys = mechanisms.map(|mechanism| format!("{mechanism}.{}", key.name)).chain([key.name.to_owned()]);
     keys.filter(|_| is_for_listeners(key)).map(move |key| scoped(listener, &key))
-}
-
-/// The letters and digits of a name, in lower case.
-fn letters(name: &str) -> String {
-    name.chars().filter(|sign| sign.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

@@ -304,6 +304,7 @@ fn a_near_miss_of_a_variable_gets_the_right_variable() {
         ("OTTLA_KEY_PASSWORD=of the command line", ""),
         ("KAFKA_HEAP_OPTS=-Xmx1g", ""),
         ("LOG_DIR=/a", ""),
+        ("KAFKA2_AUTHORIZER_CLASS_NAME=A", ""),
     ] {
         assert_eq!(said(setting, true), expected, "{setting}");
     }

@@ -4,14 +4,12 @@
 use std::path::Path;
 
 use ottla_cluster::config::Type;
+use ottla_protocol::settings::typed::{QUOTES, in_home, plain, unquoted, without_remark};
 
 use super::notices::Notice;
 use super::providers::{ALLOWED_PATHS, PROVIDERS};
 use super::reader::registered;
 use super::sources::{Setting, StaticSettings};
-
-/// Opening and closing quotes, including those that word processors make.
-const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
 /// Keys in whose values a blank and `#` may be meant: `User:CN=Gate #2` must not become another user.
 const FREE_TEXT: [&str; 3] = ["broker.rack", "ssl.principal.mapping.rules", "super.users"];
@@ -57,34 +55,13 @@ fn meant(name: &str, value: &str, home: Option<&str>) -> Option<String> {
         None if name.starts_with(PROVIDERS) => (name, name.ends_with(ALLOWED_PATHS)),
         _ => return None,
     };
-    let value = match quoted(value) {
-        Some((inside, rest)) if rest.is_empty() || rest.starts_with('#') => inside,
-        _ if FREE_TEXT.contains(&key) => value,
-        _ => value[..remark_at(value).unwrap_or(value.len())].trim_end(),
-    };
+    let value = if FREE_TEXT.contains(&key) { unquoted(value).unwrap_or(value) } else { plain(value) };
     let item = |item: &str| {
-        let item = quoted(item.trim()).filter(|(_, rest)| rest.is_empty()).map_or(item, |(inside, _)| inside);
-        match (home.filter(|_| is_path(name)), item.trim().strip_prefix('~')) {
-            (Some(home), Some("")) => home.to_owned(),
-            (Some(home), Some(rest)) if rest.starts_with('/') => {
-                format!("{}{rest}", home.trim_end_matches('/'))
-            }
-            _ => item.to_owned(),
-        }
+        let item = unquoted(item).unwrap_or(item);
+        let path = home.filter(|_| is_path(name)).and_then(|home| in_home(item.trim(), Path::new(home)));
+        path.map_or_else(|| item.to_owned(), |path| path.display().to_string())
     };
     Some(if is_list { value.split(',').map(item).collect::<Vec<_>>().join(",") } else { item(value) })
-}
-
-/// If the text begins with a quote: what is in the quotes, and what follows them.
-fn quoted(text: &str) -> Option<(&str, &str)> {
-    let (inside, rest) =
-        QUOTES.iter().find_map(|&(open, close)| text.strip_prefix(open)?.split_once(close))?;
-    Some((inside.trim(), rest.trim()))
-}
-
-/// The position of the first `#` that follows a blank.
-fn remark_at(text: &str) -> Option<usize> {
-    text.match_indices('#').map(|(at, _)| at).find(|&at| text[..at].ends_with(char::is_whitespace))
 }
 
 /// What remains in a value although it is probably not meant literally.
@@ -107,7 +84,7 @@ fn oddity(name: &str, setting: &Setting) -> Option<&'static str> {
         .any(|&(open, close)| value.starts_with(open) || is_path(name) && value.ends_with(close))
     {
         Some("a quote")
-    } else if value.starts_with('#') || FREE_TEXT.contains(&key.name) && remark_at(&value).is_some() {
+    } else if value.starts_with('#') || FREE_TEXT.contains(&key.name) && without_remark(&value) != value {
         Some("# with the text behind it")
     } else {
         None
