@@ -121,7 +121,7 @@ impl TestNode {
         let VoterEndpoint { name, host, port } = self.endpoint();
         let told = AdvertisedListener { name: name.clone(), host: host.clone(), port };
         let listener =
-            Configured { name, host, port, protocol: SecurityProtocol::Plaintext, shares_port: false };
+            Configured { name, host, port, protocol: SecurityProtocol::Plaintext, is_ipv4_only: false };
         Listeners { controllers: vec![listener], advertised_controllers: vec![told], ..Listeners::default() }
     }
 

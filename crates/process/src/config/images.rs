@@ -149,9 +149,11 @@ impl Image {
         self.initial_controllers(settings)?;
         self.data_directory(settings);
         addresses::translate(&self, settings)?;
+        let java = java::Properties::of(&self);
+        settings.prefers_ipv4 =
+            java.get("java.net.preferIPv4Stack").is_some_and(|it| it.value.eq_ignore_ascii_case("true"));
         // Invalid listeners stop the start when they are read for good.
         let Some(listeners) = addresses::served(settings) else { return Ok(()) };
-        let java = java::Properties::of(&self);
         certificates::translate(&self, &listeners, settings)?;
         java.refuse_protections(&listeners, settings)?;
         logins::translate(&self, &java, &listeners, settings)
@@ -198,7 +200,8 @@ impl Image {
             own.replace(key.to_owned(), setting.clone());
         }
         for (name, value) in &mut self.variables {
-            if is_translated(name) && name != "KAFKA_OPTS" && providers::has_placeholder(value) {
+            let is_setting = name == "CLUSTER_ID" || is_translated(name) && name != "KAFKA_OPTS";
+            if is_setting && providers::has_placeholder(value) {
                 own.set(name, value, Source::Default);
                 providers::resolve(&mut own, environment).map_err(|error| match error {
                     // Without the value, which may contain other passwords.

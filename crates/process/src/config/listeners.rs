@@ -65,19 +65,21 @@ pub struct Listener {
     pub port: u16,
     /// From `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
-    /// Whether another listener has the same port, for the other version of IP (KIP-797).
-    pub shares_port: bool,
+    /// Whether "all interfaces" leaves out IPv6: another listener has the port for it (KIP-797), or Java's options say so.
+    pub is_ipv4_only: bool,
 }
 
 impl Listener {
-    /// The address to listen on; `[::]` for all interfaces, which includes IPv4. As in Java, `0.0.0.0` means the same, unless another
-    /// listener has the port for IPv6.
+    /// The address to listen on; `[::]` for all interfaces, which includes IPv4. As in Java, `0.0.0.0` means the same.
     ///
     /// # Errors
     /// The host cannot be resolved.
     pub fn address(&self) -> io::Result<SocketAddr> {
-        let is_both = self.host.is_empty() || self.host == "0.0.0.0" && !self.shares_port;
-        let host = if is_both { "::" } else { &self.host };
+        let host = match self.host.as_str() {
+            "" | "0.0.0.0" if self.is_ipv4_only => "0.0.0.0",
+            "" | "0.0.0.0" => "::",
+            host => host,
+        };
         let addresses = (host, self.port).to_socket_addrs()?;
         preferred_address(addresses).ok_or_else(|| io::Error::other("it has no address"))
     }
@@ -289,7 +291,8 @@ fn served(r: &Reader<'_>, roles: Roles, controllers: &[String]) -> Result<Listen
         };
         let listeners = if is_for_clients { &mut read.clients } else { &mut read.controllers };
         let shares_port = port != 0 && all.iter().any(|other| other.port == port && other.name != name);
-        listeners.push(Listener { name, host, port, protocol, shares_port });
+        let is_ipv4_only = shares_port || r.settings().prefers_ipv4;
+        listeners.push(Listener { name, host, port, protocol, is_ipv4_only });
     }
     read.to_controllers = controllers.first().map(|name| (name.clone(), of_controller(&protocols, name)));
     Ok(read)

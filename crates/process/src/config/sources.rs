@@ -80,6 +80,8 @@ pub struct StaticSettings {
     by_key: BTreeMap<String, Setting>,
     /// What was noticed while they were gathered.
     noted: Vec<Notice>,
+    /// Java's `java.net.preferIPv4Stack`, for which there is no key.
+    pub(super) prefers_ipv4: bool,
 }
 
 impl StaticSettings {
@@ -109,6 +111,7 @@ impl StaticSettings {
                 .ok_or_else(|| ConfigError::Override { text: without_value(text) })?;
             settings.set(key, value, Source::Override);
         }
+        // In this order: the conventions depend on what the listeners mean, and resolve the placeholders in their variables themselves.
         settings.interpret(&variables)?;
         image.translate(&mut settings, &variables)?;
         Ok(settings)

@@ -77,6 +77,10 @@ fn derive_listeners(image: &Image, settings: &mut StaticSettings) {
     if let [("PLAINTEXT", told_host, port)] = told[..]
         && port != default_port
     {
+        // Outside of a container, whatever forwards the other port, such as a tunnel, may hold it on this machine.
+        if !image.is_container() {
+            return;
+        }
         let map = value(settings, MAP);
         if is_alone(settings) && map.split(',').any(|pair| pair.trim() == "PLAINTEXT:PLAINTEXT") {
             derived.push(format!("PUBLISHED://{host}:{default_port}"));

@@ -40,7 +40,7 @@ pub(super) fn translate(
     Ok(())
 }
 
-/// Bitnami's `KAFKA_TLS_CLIENT_AUTH` and `KAFKA_TLS_LISTENER_CLIENT_AUTH`, which go before the keys, as they do there.
+/// Bitnami's `KAFKA_TLS_CLIENT_AUTH` and `KAFKA_TLS_LISTENER_CLIENT_AUTH`. They may ask more of clients than their keys, but never less.
 fn client_auth(image: &Image, encrypted: &[&str], settings: &mut StaticSettings) -> Result<(), ConfigError> {
     for (name, value) in &image.variables {
         let Some(rest) = name.strip_prefix("KAFKA_TLS_") else { continue };
@@ -59,15 +59,23 @@ fn client_auth(image: &Image, encrypted: &[&str], settings: &mut StaticSettings)
                 continue;
             }
         };
-        replace(settings, &key, value, Source::Environment(name.clone()));
+        if given(settings, &key).is_none_or(|own| strictness(own) < strictness(value)) {
+            replace(settings, &key, value, Source::Environment(name.clone()));
+        }
     }
     Ok(())
 }
 
+/// Orders the values of `ssl.client.auth`. An invalid one is the highest, so that it stays and is refused.
+fn strictness(value: &str) -> usize {
+    let known = ["none", "requested", "required"];
+    known.iter().position(|it| it.eq_ignore_ascii_case(value.trim())).unwrap_or(known.len())
+}
+
 fn secrets(image: &Image, settings: &mut StaticSettings) -> Result<(), ConfigError> {
     // The images' condition. With other names of listeners they leave the keys alone.
-    let goes_first =
-        image.get("KAFKA_ADVERTISED_LISTENERS").is_some_and(|told| told.value.contains("SSL://"));
+    let goes_first = image.get("KAFKA_ADVERTISED_LISTENERS").is_some()
+        && given(settings, "advertised.listeners").is_some_and(|told| told.contains("SSL://"));
     let asks = |(key, value): (&str, &str)| key.ends_with(CLIENT_AUTH) && value != "none";
     let needs_trust = settings.iter().map(|(key, setting)| (key, setting.value.as_str())).any(asks);
     for (name, key) in SECRETS {

@@ -33,7 +33,10 @@ impl<'a> Properties<'a> {
     pub(super) fn of(image: &'a Image) -> Self {
         let unquoted = |text: &'a str| text.trim_matches(['"', '\'']);
         let mut properties = BTreeMap::new();
-        for Variable { name, value } in VARIABLES.iter().filter_map(|name| image.get(name)) {
+        // Outside of a container, Java's own variables are meant for other programs.
+        let is_ours =
+            |name: &&&str| image.is_container() || !(name.starts_with("JAVA_") || name.starts_with("JDK_"));
+        for Variable { name, value } in VARIABLES.iter().filter(is_ours).filter_map(|name| image.get(name)) {
             let words = value.split_whitespace().map(unquoted);
             for (property, value) in words.filter_map(|word| word.strip_prefix("-D")?.split_once('=')) {
                 properties.insert(property, Variable { name, value: unquoted(value) });
@@ -67,7 +70,9 @@ impl<'a> Properties<'a> {
             return Ok(());
         }
         // Kafka only falls back on Java's trust store.
-        let has_trust = settings.iter().any(|(key, _)| key.ends_with("ssl.truststore.location"));
+        let has_trust = settings.iter().any(|(key, _)| {
+            key.ends_with("ssl.truststore.location") || key.ends_with("ssl.truststore.certificates")
+        });
         for (property, advice) in TLS_PROTECTIONS {
             let is_idle = property.ends_with("trustStore") && has_trust;
             if let Some(variable) = self.get(property).filter(|it| it.value != "false" && !is_idle) {

@@ -1,5 +1,5 @@
 //! Users in a JAAS file, and in Bitnami's variables. As in Kafka, a listener's `sasl.jaas.config` goes before the file, and the variables
-//! become such a setting.
+//! become such a setting, unless the file is in one of Bitnami's directories.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -42,17 +42,19 @@ pub(super) fn translate(
         }
         return Ok(());
     }
-    let mut mounted = image.bitnami_dirs().into_iter().map(|dir| dir.join("kafka_jaas.conf"));
+    let mut places = image.bitnami_dirs().into_iter().map(|dir| dir.join("kafka_jaas.conf"));
+    let mounted = places.find(|path| image.is_container() && is_there(path));
     // Java also takes a URL, and a second `=` for "only this file".
     let path =
         named.map(|named| PathBuf::from(named.value.trim_start_matches('=').trim_start_matches("file:")));
-    let path = path.or_else(|| mounted.find(|path| image.is_container() && is_there(path)));
+    let path = path.or_else(|| mounted.clone());
     let clients = clients(image)?;
     if image.is_bitnami() {
         fill(settings, MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", Source::Default);
-        if path.is_none() || !clients.is_empty() {
-            from_variables(image, &clients, listeners, &guarded, settings)?;
+        if path.is_none() || mounted.is_none() && !clients.is_empty() {
+            plain_users(image, &clients, listeners, &guarded, settings)?;
         }
+        scram_users(image, &clients, listeners, &guarded, settings);
     }
     match path {
         Some(path) => from_file(named, &path, java, &guarded, settings),
@@ -73,6 +75,13 @@ fn from_file(
     guarded: &[&str],
     settings: &mut StaticSettings,
 ) -> Result<(), ConfigError> {
+    let mut lacking = guarded.to_vec();
+    lacking.retain(|listener| given(settings, &jaas_key(listener, SaslMechanism::Plain)).is_none());
+    // The variable may be meant for Kafka's tools.
+    let is_needed = lacking.iter().any(|listener| is_enabled(settings, listener, SaslMechanism::Plain));
+    if lacking.is_empty() || !is_needed && !is_there(path) {
+        return Ok(());
+    }
     let file = path.display().to_string();
     let text = read_file(named.map_or("Bitnami's JAAS file", |named| named.name), path)?;
     let sections = jaas::sections(&text).map_err(|error| ConfigError::Syntax {
@@ -80,11 +89,8 @@ fn from_file(
         line: error.line,
         reason: error.reason.to_owned(),
     })?;
-    for listener in guarded {
+    for listener in lacking {
         let key = jaas_key(listener, SaslMechanism::Plain);
-        if given(settings, &key).is_some() {
-            continue;
-        }
         let own = format!("{}.KafkaServer", listener.to_lowercase());
         let section = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own));
         let entries = section.map(|(_, entries)| entries).or(sections.get("KafkaServer"));
@@ -138,7 +144,7 @@ fn clients(image: &Image) -> Result<Vec<(&str, &str)>, ConfigError> {
     Ok(users.into_iter().zip(passwords).collect())
 }
 
-fn from_variables(
+fn plain_users(
     image: &Image,
     clients: &[(&str, &str)],
     listeners: &Listeners,
@@ -171,6 +177,18 @@ fn from_variables(
         }
         settings.set(&key, &jaas::entry(PLAIN_MODULE, &options), source.clone());
     }
+    Ok(())
+}
+
+fn scram_users(
+    image: &Image,
+    clients: &[(&str, &str)],
+    listeners: &Listeners,
+    guarded: &[&str],
+    settings: &mut StaticSettings,
+) {
+    let source = image.first_of(&PASSWORDS).map_or(Source::Default, Variable::source);
+    let is_for_clients = |name: &str| listeners.clients.iter().any(|listener| listener.name == name);
     let mut first_users = Vec::new();
     for mechanism in SaslMechanism::ALL.into_iter().filter(|mechanism| *mechanism != SaslMechanism::Plain) {
         if guarded
@@ -185,7 +203,6 @@ fn from_variables(
     if !first_users.is_empty() {
         fill(settings, "ottla.first.users", &first_users.join(";"), source);
     }
-    Ok(())
 }
 
 /// Adds the login of nodes from `PREFIX_USER` and `PREFIX_PASSWORD`.

@@ -140,6 +140,8 @@ fn listeners_and_advertised_addresses_are_derived_from_each_other() {
 fn outside_of_an_image_derived_listeners_are_only_for_this_machine() {
     let settings = outside("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://db:9092,SSL://db:9193").unwrap();
     assert_eq!(settings.get("listeners").unwrap().value, "PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9193");
+    let tunnelled = outside("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29192").unwrap();
+    assert_eq!(tunnelled.get("listeners"), None);
     assert_eq!(outside("RACK_COMMAND=true").unwrap().iter().count(), 0);
 }
 
@@ -266,6 +268,10 @@ fn mounted_files_are_read_where_the_images_read_them() {
     let jaas = format!("KafkaServer {{ {PLAIN} username=\"n\" password=\"p\" user_n=\"p\"; }};");
     container.mount("opt/bitnami/kafka/config/kafka_jaas.conf", jaas);
     assert_eq!(container.start(BITNAMI_LOGINS).users("OUT"), ["n:p"]);
+    let node =
+        container.start(&format!("{BITNAMI_LOGINS}\nKAFKA_CLIENT_USERS=ann\nKAFKA_CLIENT_PASSWORDS=a"));
+    assert_eq!(node.users("OUT"), ["n:p"]);
+    assert!(node.value("ottla.first.users").contains("name=ann"));
 }
 
 const SECRETS: &str = "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://db:1,SSL://db:2
@@ -309,6 +315,11 @@ fn bitnamis_certificates_are_found_and_clients_need_one_by_default() {
     for (more, expected) in [
         ("", ClientAuth::Required),
         ("KAFKA_TLS_CLIENT_AUTH=none", ClientAuth::None),
+        ("KAFKA_TLS_CLIENT_AUTH=none\nKAFKA_CFG_SSL_CLIENT_AUTH=required", ClientAuth::Required),
+        (
+            "KAFKA_TLS_SSL_CLIENT_AUTH=requested\nKAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH=required",
+            ClientAuth::Required,
+        ),
         ("KAFKA_TLS_CLIENT_AUTH=required\nKAFKA_CFG_SSL_CLIENT_AUTH=none", ClientAuth::Required),
         ("KAFKA_TLS_CLIENT_AUTH=none\nKAFKA_TLS_SSL_CLIENT_AUTH=requested", ClientAuth::Requested),
     ] {
@@ -332,6 +343,7 @@ fn what_is_not_followed_stops_the_start_by_name() {
         ("KAFKA_TLS_TYPE=BCFKS", tls),
         ("KAFKA_TLS_INTER_BROKER_CLIENT_AUTH=required", tls),
         ("KAFKA_OPTS=-Dcom.sun.net.ssl.checkRevocation=true", tls),
+        ("JAVA_TOOL_OPTIONS=-Djava.security.properties=/own", tls),
         ("EXTRA_ARGS=-Djavax.net.ssl.trustStore=/trust", tls),
     ] {
         let name = variable.split('=').next().unwrap();
@@ -385,5 +397,65 @@ fn other_names_of_keys() {
         (&format!("{initial}=5"), "controller.quorum.bootstrap.servers", "a:93"),
     ] {
         assert_eq!(Container::new().start(variables).value(key), value, "{variables}");
+    }
+}
+
+#[test]
+fn java_can_be_told_to_leave_out_ipv6() {
+    for host in ["", "0.0.0.0"] {
+        for (prefers, address) in [("true", "0.0.0.0:7"), ("false", "[::]:7")] {
+            let node = Container::new().start(&format!(
+                "KAFKA_LISTENERS=PLAINTEXT://{host}:7
+                 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://db:7
+                 KAFKA_OPTS=-Djava.net.preferIPv4Stack={prefers}"
+            ));
+            assert_eq!(node.listeners.clients[0].address().unwrap().to_string(), address);
+        }
+    }
+}
+
+#[test]
+fn options_for_other_programs_do_not_stop_the_start() {
+    let tls = "KAFKA_LISTENERS=SSL://db:2,PLAINTEXT://db:1\nKAFKA_SSL_KEYSTORE_LOCATION=/keys";
+    let missing = "KAFKA_OPTS=-Djava.security.auth.login.config=/no/such/jaas";
+    let own = |name| format!("KAFKA_LISTENER_NAME_{name}_PLAIN_SASL_JAAS_CONFIG={PLAIN} user_a=\"b\";");
+    for variables in [
+        format!("{tls}\nJAVA_TOOL_OPTIONS=-Djava.security.properties=/own"),
+        format!("{tls}\nJDK_JAVA_OPTIONS=-Djdk.tls.server.protocols=TLSv1.3"),
+        format!("{tls}\nKAFKA_OPTS=-Djavax.net.ssl.trustStore=/t\nKAFKA_SSL_TRUSTSTORE_CERTIFICATES=pem"),
+        format!("{TWO_WITH_LOGINS}\n{missing}\n{}\n{}", own("IN"), own("OUT")),
+        format!("{}\n{missing}", TWO_WITH_LOGINS.replace("=PLAIN", "=SCRAM-SHA-512")),
+    ] {
+        assert!(addresses::served(&outside(&variables).unwrap()).is_some(), "{variables}");
+    }
+}
+
+#[test]
+fn conventions_see_what_listeners_mean_and_are_resolved_once() {
+    let container = Container::new();
+    container.mount("jaas", format!("KafkaServer {{ {PLAIN} user_a=\"b\"; }};"));
+    let keys = container.mount("etc/kafka/secrets/keys.jks", "");
+    container.mount("etc/kafka/secrets/store", "${env:ID}");
+    for listeners in ["\"SASL_SSL://db:2,PLAINTEXT://db:1\" # both", "${env:BOTH}"] {
+        let variables = format!(
+            "KAFKA_CONFIG_PROVIDERS=env
+             KAFKA_CONFIG_PROVIDERS_ENV_CLASS=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+             BOTH=SASL_SSL://db:2,PLAINTEXT://db:1
+             ID=${{env:BOTH}}
+             CLUSTER_ID=${{env:ID}}
+             KAFKA_LISTENERS={listeners}
+             KAFKA_ADVERTISED_LISTENERS={listeners}
+             KAFKA_SSL_KEYSTORE_LOCATION=/elsewhere
+             KAFKA_SSL_KEYSTORE_FILENAME=keys.jks
+             KAFKA_SSL_KEYSTORE_CREDENTIALS=store
+             {JAAS}"
+        );
+        let settings = container.gather(&variables).unwrap();
+        let value = |key| settings.get(key).unwrap().value.as_str();
+        assert!(value("listener.name.sasl_ssl.plain.sasl.jaas.config").contains("user_a"));
+        assert_eq!(value("ssl.keystore.location"), keys.to_str().unwrap());
+        assert_eq!([value("ssl.keystore.password"), value("ottla.cluster.id")], ["${env:ID}", "${env:BOTH}"]);
+        let protection = "EXTRA_ARGS=-Djdk.tls.server.protocols=TLSv1.3";
+        container.assert_refused(&format!("{variables}\n{protection}"), &["EXTRA_ARGS: "]);
     }
 }
