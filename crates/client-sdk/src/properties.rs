@@ -90,10 +90,12 @@ impl ClientOptions {
         let entries = properties::parse(text.trim_start_matches('\u{feff}'))
             .map_err(|error| Error::Options(format!("line {}: {}", error.line, error.reason)))?;
         let mut security = SecuritySettings::default();
+        let listed = entries.iter().rfind(|entry| entry.key == "config.providers");
+        let listed = listed.map(|entry| entry.value.clone()).unwrap_or_default();
         for entry in entries {
             let key = entry.key.as_str();
             if KEYS.contains(&key) {
-                refuse_placeholder(key, &entry.value)?;
+                refuse_placeholder(key, &entry.value, &listed)?;
             } else if let Some(meant) = typed::misspelled(key, &KEYS).filter(|_| !OTHER_KEYS.contains(&key)) {
                 tracing::warn!(
                     "line {} of the client's properties: {key} is ignored: did you mean {meant}?",
@@ -194,15 +196,15 @@ fn understood(key: &str, value: &str) -> String {
 }
 
 /// Kafka's `config.providers` replace `${PROVIDER:…}`. Taken literally, it would be sent as the password.
-fn refuse_placeholder(key: &str, value: &str) -> Result<(), Error> {
+fn refuse_placeholder(key: &str, value: &str, listed: &str) -> Result<(), Error> {
     let mut providers =
         value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(':')?.0));
+    // With any other name it is a part of a password.
     let is_name = |name: &&str| {
-        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        ["file", "env", "directory"].contains(name)
+            || listed.split(',').any(|it| !it.is_empty() && it.trim() == *name)
     };
     let Some(provider) = providers.find(is_name) else { return Ok(()) };
-    // Any other may be a part of a password.
-    let provider = if ["file", "env", "directory"].contains(&provider) { provider } else { "PROVIDER" };
     let advice =
         format!("this client has no config.providers to resolve ${{{provider}:…}}: write the value itself");
     Err(wrong(key, &advice))
@@ -288,7 +290,7 @@ mod tests {
                 "sasl.jaas.config: this client has no config.providers to resolve ${file:…}",
             ),
             (
-                "ssl.key.password=${hidden:a}".to_owned(),
+                "ssl.key.password=${vault:hidden}\nconfig.providers=env, vault".to_owned(),
                 "ssl.key.password: this client has no config.providers",
             ),
             ("a=1\n=hidden".to_owned(), "line 2"),
@@ -297,6 +299,9 @@ mod tests {
             let error = read(&text).unwrap_err();
             assert!(error.contains(why) && !error.contains("hidden"), "{text}: {error}");
         }
+        assert!(
+            read(&format!("{login}sasl.jaas.config=M required username=a password=\"x${{a:b}}y\";")).is_ok()
+        );
     }
 
     #[test]

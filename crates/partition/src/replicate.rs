@@ -82,8 +82,11 @@ impl Partition {
                 log.read_for_follower(fetch.offset, end, limits.max_bytes, limits.at_least_one_batch)?;
             Some(slice).filter(|slice| slice.len_bytes() > 0)
         };
-        // A follower whose log ends in this leadership has seen everything before. Others may have to begin anew.
-        let begins = diverging.is_none() && fetch.offset == start && fetch.last_epoch != fetch.leader_epoch;
+        // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
+        let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
+        let begins = diverging.is_none()
+            && fetch.offset == start
+            && (fetch.last_epoch == LeaderEpoch::NONE || is_doubtful);
         let start_producers = if begins { log.start_producers(now.wall_ms)? } else { None };
         if let Some(slice) = &slice {
             self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);

@@ -85,7 +85,12 @@ impl Lines {
                 return Ok(false);
             }
             let number = self.number + self.queue.len() as u64 + 1;
+            let has_end = self.raw.contains(&b'\n');
             let line = self.take_line().with_context(|| format!("{}, line {number}", self.name))?;
+            if line.is_empty() && !has_end {
+                // Nothing but a byte order mark.
+                return Ok(false);
+            }
             // The first line always counts: `echo | ottla produce --key KEY --tombstones` deletes a key.
             let is_blank = line.iter().all(|byte| matches!(byte, b' ' | b'\t'));
             let is_held = is_blank && !self.is_exact && number > 1 && self.held_bytes < HELD_BYTES_MAX;
@@ -260,6 +265,13 @@ mod tests {
     fn broken_utf16_is_named_with_its_line() {
         let error = format!("{:#}", read(b"\xff\xfea\0\n\0\n\0bc\n", false).unwrap_err());
         assert!(error.starts_with("in, line 3: the input begins as UTF-16"), "{error}");
+    }
+
+    #[test]
+    fn an_empty_file_with_a_byte_order_mark_has_no_lines() {
+        for input in encodings("\u{feff}") {
+            assert_eq!(read(&input, false).unwrap(), Vec::<Vec<u8>>::new());
+        }
     }
 
     #[tokio::test]

@@ -96,6 +96,11 @@ pub async fn relocate(args: MoveArgs, session: &mut Session) -> Result<()> {
                 }
                 let places: Vec<_> = moving.iter().map(|one| one.place.clone()).collect();
                 admin.cancel_reassignments(&places).await?;
+                if admin.list_reassignments().await?.iter().any(is_meant) {
+                    remark(
+                        "some partitions move back first, since too few of their old replicas have all records: `ottla topic move` shows them",
+                    );
+                }
             }
             moving.iter().map(|one| ongoing_move(one, args.cancel)).collect()
         }
