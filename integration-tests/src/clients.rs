@@ -68,9 +68,16 @@ impl JavaTries {
     }
 }
 
+/// The command for kcat with the system's librdkafka. Cargo's library path has the one that the tests link, without TLS and SCRAM.
+pub fn kcat_command() -> Command {
+    let mut command = Command::new("kcat");
+    command.env_remove("LD_LIBRARY_PATH");
+    command
+}
+
 /// Runs kcat. Panics with its output if it fails.
 pub fn kcat(arguments: &[&str]) -> String {
-    finish("kcat", Command::new("kcat").args(arguments).stdin(Stdio::null()).output())
+    finish("kcat", kcat_command().args(arguments).stdin(Stdio::null()).output())
 }
 
 fn finish(name: &str, output: std::io::Result<Output>) -> String {

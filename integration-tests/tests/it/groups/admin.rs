@@ -1,6 +1,6 @@
 //! Groups inspected and changed with the clients' administration APIs, and kcat as a member.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use ottla_integration_tests::wire::Connection;
@@ -53,7 +53,8 @@ fn kcat_goes_on() {
             "cats",
             "cat",
         ];
-        let child = Command::new("kcat").args(settings).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+        let child =
+            clients::kcat_command().args(settings).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
         let child = child.expect("kcat (make setup installs it)");
         let output = child.wait_with_output().expect("own child");
         assert!(output.status.success(), "round {round}: {}", output.status);
