@@ -1,11 +1,11 @@
 //! The broker's configuration: `server.properties`, `KAFKA_*` environment variables and `--override`, merged under Kafka's names and
 //! converted to typed values. Types, defaults and validators are those of the registry in `ottla_cluster::config`.
 
-pub mod create_topics;
-pub mod effective;
-pub mod first_users;
-pub mod groups;
-pub mod replication;
+pub(crate) mod create_topics;
+pub(crate) mod effective;
+pub(crate) mod first_users;
+pub(crate) mod groups;
+pub(crate) mod replication;
 
 #[cfg(test)]
 mod tests;
@@ -19,9 +19,9 @@ use first_users::FirstUser;
 use groups::GroupsConfig;
 use ottla_cluster::acl::Authorizer;
 use ottla_cluster::config::ConfigMap;
-pub use ottla_process::config::{
+pub(crate) use ottla_process::config::{
     AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig, Reader,
-    Roles, SaslConfig, SecurityProtocol, Setting, Source, StaticSettings, TlsConfig,
+    Roles, SaslConfig, SecurityProtocol, Source, StaticSettings, TlsConfig,
 };
 use ottla_process::config::{
     authorizer, http_listener, listeners, log_dirs, log_format, metadata_log_dir, node_id, nodes, quorum,
@@ -32,11 +32,11 @@ use ottla_transport::server::ListenerLimits;
 use replication::ReplicationConfig;
 
 /// Limit of the memory for requests if `queued.max.request.bytes` is not set.
-pub const QUEUED_REQUEST_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
+pub(crate) const QUEUED_REQUEST_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
 
 /// The validated configuration that is fixed from start to stop. Settings that can be changed while the broker runs are in [`effective`].
 #[derive(Clone, Debug)]
-pub struct BrokerConfig {
+pub(crate) struct BrokerConfig {
     /// `node.id`, or `broker.id`.
     pub node_id: i32,
     /// `process.roles`; always a broker.
@@ -77,14 +77,8 @@ pub struct BrokerConfig {
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, by default the first of `log_dirs`.
     pub metadata_log_dir: PathBuf,
-    /// `num.partitions`.
-    pub num_partitions: i32,
-    /// `default.replication.factor`.
-    pub default_replication_factor: i16,
     /// `auto.create.topics.enable`.
     pub auto_create_topics_enable: bool,
-    /// `delete.topic.enable`.
-    pub delete_topic_enable: bool,
     /// `socket.*`.
     pub socket: SocketConfig,
     /// `connections.max.idle.ms`; `None` (negative) for no limit.
@@ -121,7 +115,7 @@ pub struct BrokerConfig {
 
 /// `socket.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SocketConfig {
+pub(crate) struct SocketConfig {
     /// `socket.send.buffer.bytes`; `None` (-1) for the system's default.
     pub send_buffer_bytes: Option<usize>,
     /// `socket.receive.buffer.bytes`; `None` (-1) for the system's default.
@@ -134,7 +128,7 @@ pub struct SocketConfig {
 
 /// `max.connections*`; a part of [`effective::DynamicConfig`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     /// `max.connections`, over all listeners.
     pub max: usize,
     /// `max.connection.creation.rate`, per second.
@@ -154,7 +148,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// The first invalid value, with its source and a remedy.
-    pub fn from_settings(settings: StaticSettings) -> Result<BrokerConfig, ConfigError> {
+    pub(crate) fn from_settings(settings: StaticSettings) -> Result<BrokerConfig, ConfigError> {
         let r = Reader::new(&settings)?;
         let node_id = node_id(&r)?;
         let roles = roles(&r)?;
@@ -164,6 +158,7 @@ impl BrokerConfig {
         check_listener_limits(&r, &listeners.clients)?;
         let log_dirs = log_dirs(&r)?;
         let socket = socket(&r);
+        check_default_replication_factor(&r)?;
         Ok(BrokerConfig {
             node_id,
             roles,
@@ -185,10 +180,7 @@ impl BrokerConfig {
             controlled_shutdown_enable: r.boolean("controlled.shutdown.enable"),
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
             log_dirs,
-            num_partitions: r.number("num.partitions"),
-            default_replication_factor: default_replication_factor(&r)?,
             auto_create_topics_enable: r.boolean("auto.create.topics.enable"),
-            delete_topic_enable: r.boolean("delete.topic.enable"),
             socket,
             connections_idle_max: r.limit("connections.max.idle.ms").map(Duration::from_millis),
             queued_max_request_bytes: queued_max_request_bytes(&r, socket.request_max_bytes)?,
@@ -210,13 +202,13 @@ impl BrokerConfig {
 
     /// A memory limit for clients: `least`, multiplied by how many times `queued.max.request.bytes` is its default.
     #[must_use]
-    pub fn by_memory(&self, least: usize) -> usize {
+    pub(crate) fn by_memory(&self, least: usize) -> usize {
         let times = self.queued_max_request_bytes / QUEUED_REQUEST_BYTES_DEFAULT;
         least.saturating_mul(usize::try_from(times).unwrap_or(usize::MAX).max(1))
     }
 
     /// The address of a listener for its clients; `None` if it is not advertised.
-    pub fn advertised(&self, listener_name: &str) -> Option<&AdvertisedListener> {
+    pub(crate) fn advertised(&self, listener_name: &str) -> Option<&AdvertisedListener> {
         self.advertised_listeners.iter().find(|advertised| advertised.name == listener_name)
     }
 }
@@ -234,9 +226,10 @@ fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
     Ok(roles)
 }
 
-fn default_replication_factor(r: &Reader<'_>) -> Result<i16, ConfigError> {
+fn check_default_replication_factor(r: &Reader<'_>) -> Result<(), ConfigError> {
     let key = "default.replication.factor";
     i16::try_from(r.number::<i32>(key))
+        .map(drop)
         .map_err(|_| r.bad(key, "a topic has at most 32767 replicas", "use a smaller number"))
 }
 

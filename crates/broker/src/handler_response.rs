@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 /// Outcome of a handler.
-pub enum HandlerResponse<T> {
+pub(crate) enum HandlerResponse<T> {
     /// Answer now.
     Now(T),
     /// Answer when this future is ready.
@@ -15,7 +15,7 @@ pub enum HandlerResponse<T> {
 
 impl<T> HandlerResponse<T> {
     /// Waits for the answer.
-    pub async fn ready(self) -> T {
+    pub(crate) async fn ready(self) -> T {
         match self {
             Self::Now(answer) => answer,
             Self::Later(answer) | Self::Held(answer) => answer.await,
@@ -23,7 +23,7 @@ impl<T> HandlerResponse<T> {
     }
 
     /// Changes the answer.
-    pub fn map<U>(self, change: impl FnOnce(T) -> U + Send + 'static) -> HandlerResponse<U>
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U + Send + 'static) -> HandlerResponse<U>
     where
         T: 'static,
     {

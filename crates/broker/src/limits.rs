@@ -4,234 +4,239 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Compressed batches up to this size are checked on the connection's own thread. Larger ones are deferred.
-pub const COMPRESSED_INLINE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const COMPRESSED_INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// How large a compressed batch may become on the connection's own thread: [`INLINE_EXPANSION`] times its size, but within these bounds.
 /// Others are deferred.
-pub const DECOMPRESSED_INLINE_BYTES: RangeInclusive<u64> = 64 * 1024..=1024 * 1024;
+pub(crate) const DECOMPRESSED_INLINE_BYTES: RangeInclusive<u64> = 64 * 1024..=1024 * 1024;
 
 /// How many times smaller ordinary records become by compression, at most: see [`DECOMPRESSED_INLINE_BYTES`].
-pub const INLINE_EXPANSION: u64 = 16;
+pub(crate) const INLINE_EXPANSION: u64 = 16;
 
 /// Sum of the sizes that [`DECOMPRESSED_INLINE_BYTES`] allows to the compressed batches of one request. Once it is used up, the rest of the
 /// request is deferred.
-pub const REQUEST_INLINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+pub(crate) const REQUEST_INLINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// Most invalid records listed in the response to one request. Each takes a message, and a hundred of them may arrive in a few bytes.
-pub const RECORD_FAULTS_MAX: usize = 10_000;
+pub(crate) const RECORD_FAULTS_MAX: usize = 10_000;
 
 /// ListOffsets requests that search records for a timestamp simultaneously: each occupies one of the 64 threads for blocking work.
-pub const LOOKUPS_MAX: usize = 8;
+pub(crate) const LOOKUPS_MAX: usize = 8;
 
 /// DescribeLogDirs requests handled simultaneously: each occupies one of the 64 threads for blocking work.
-pub const DESCRIPTIONS_MAX: usize = 4;
+pub(crate) const DESCRIPTIONS_MAX: usize = 4;
 
 /// Deferred batches decompressed simultaneously; never more than there are processors.
-pub const DECOMPRESSIONS_MAX: usize = 32;
+pub(crate) const DECOMPRESSIONS_MAX: usize = 32;
 
 /// Long requests (`takes_long`) handled simultaneously, on at most half of the processors.
-pub const LONG_REQUESTS_MAX: usize = 8;
+pub(crate) const LONG_REQUESTS_MAX: usize = 8;
 
 /// A long request whose turn comes while memory is short gives up the turn, and queues again after this pause.
-pub const HINDERED_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const HINDERED_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a long request is postponed while memory is short. After that it is handled anyway, since the memory might never be released.
-pub const HINDERED_MAX: Duration = Duration::from_secs(5);
+pub(crate) const HINDERED_MAX: Duration = Duration::from_secs(5);
 
 /// Requests larger than this go to the work queue `requests`. Produce, Fetch and ReportDurable never do.
-pub const REQUEST_BYTES_INLINE_MAX: usize = 64 * 1024;
+pub(crate) const REQUEST_BYTES_INLINE_MAX: usize = 64 * 1024;
 
 /// OffsetFetch requests larger than this go to the work queue `requests`: offsets carry metadata, so a response can be a thousand times as
 /// long as its request.
-pub const OFFSET_FETCH_BYTES_INLINE_MAX: usize = 4 * 1024;
+pub(crate) const OFFSET_FETCH_BYTES_INLINE_MAX: usize = 4 * 1024;
 
 /// On a broker with more partitions than this, every Metadata request goes to the work queue `requests`: a few bytes may request all
 /// topics.
-pub const PARTITIONS_INLINE_MAX: usize = 2_000;
+pub(crate) const PARTITIONS_INLINE_MAX: usize = 2_000;
 
 /// Memory that the arrays of one decoded request may take, not counting strings and records: enough for hundreds of thousands of
 /// partitions.
-pub const DECODED_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(crate) const DECODED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Largest encoded size of the answers about everything that one request names: enough for the settings of 10,000 topics. Until they are
 /// written, they take a few times as much memory. Grows with `queued.max.request.bytes`, since Kafka's tools request all topics together.
-pub const ANSWERS_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(crate) const ANSWERS_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Minimum time that an idempotent producer's batch may wait for its commit, even if the request's timeout is shorter. It exceeds the time
 /// after which an unresponsive follower leaves the ISR. When a batch times out and a later one is acknowledged, librdkafka reports both as
 /// acknowledged, the first without an offset.
-pub const IDEMPOTENT_COMMIT_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const IDEMPOTENT_COMMIT_WAIT: Duration = Duration::from_secs(10);
 
 /// Batches remembered because their partition was not here yet. When there are more, the newest are not remembered, and their producers'
 /// next batches may be appended out of order.
-pub const EARLY_BATCHES_MAX: usize = 1000;
+pub(crate) const EARLY_BATCHES_MAX: usize = 1000;
 
 /// How long a stopping broker waits for outstanding replies.
-pub const DRAIN_MAX: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// A log directory is taken offline when a write or sync takes longer than this; other brokers then lead its partitions. Far above the
 /// longest time seen on a healthy disk under the heaviest load.
-pub const DISK_HANG_MAX: Duration = Duration::from_secs(10);
+pub(crate) const DISK_HANG_MAX: Duration = Duration::from_secs(10);
 
 /// Lowest disk throughput that is supported. A write or sync may exceed [`DISK_HANG_MAX`] by the time that such a disk needs for all bytes
 /// being synced.
-pub const DISK_BYTES_PER_SECOND_MIN: u64 = 16 * 1024 * 1024;
+pub(crate) const DISK_BYTES_PER_SECOND_MIN: u64 = 16 * 1024 * 1024;
 
 /// Upper bound for `index.interval.bytes`: a fetch scans the batches between two index entries under the partition's lock.
-pub const INDEX_INTERVAL_BYTES_MAX: u64 = 1024 * 1024;
+pub(crate) const INDEX_INTERVAL_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Memory for the fetch sessions of all consumers together: enough for over a million partitions. Beyond it, consumers are served without a
 /// session. Grows with `queued.max.request.bytes`.
-pub const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Log files may use one in this many of the process's file descriptors. When more are open, files that are not written to are closed, and
 /// reopened when needed: that costs time, not availability.
-pub const DESCRIPTOR_SHARE: usize = 4;
+pub(crate) const DESCRIPTOR_SHARE: usize = 4;
 
 /// One reply to a consumer may hold one in this many of the files that all replies together may hold: a client may leave its reply unread
 /// for long.
-pub const REPLY_FILES_SHARE: usize = 4;
+pub(crate) const REPLY_FILES_SHARE: usize = 4;
 
 /// Connections may use one in this many of the process's file descriptors. Controller listeners, directory syncs and outgoing connections
 /// need some, too.
-pub const CONNECTIONS_SHARE: usize = 2;
+pub(crate) const CONNECTIONS_SHARE: usize = 2;
 
 /// Connections between brokers may use one in this many of the process's file descriptors, if brokers have a listener of their own.
-pub const BROKER_CONNECTIONS_SHARE: usize = 16;
+pub(crate) const BROKER_CONNECTIONS_SHARE: usize = 16;
 
 /// A broker whose connection limit is lower than this logs that at its start.
-pub const CONNECTIONS_EXPECTED: usize = 10_000;
+pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 
 /// Once half of `ottla.groups.bytes.max` is used, a client that has taken more than one part in this many of it within [`GROWTH_MEMORY`]
 /// gets no more. So one client would need eight days for the other half, and by then its first groups have expired
 /// (`offsets.retention.minutes`, 7 days). Fetch sessions and waiting fetches are bounded by the same rule while they last.
-pub const GROWTH_SHARE: usize = 16;
+pub(crate) const GROWTH_SHARE: usize = 16;
 
 /// How long the memory that a client has taken counts for [`GROWTH_SHARE`].
-pub const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Clients whose taken memory is tracked for [`GROWTH_SHARE`].
-pub const GROWTH_CLIENTS_MAX: usize = 10_000;
+pub(crate) const GROWTH_CLIENTS_MAX: usize = 10_000;
 
 /// Delay before a client receives the error that a group has no room for it. Kafka's clients pause as long anyway before they retry
 /// (`retry.backoff.ms`); others would retry immediately, each time with up to a megabyte of member metadata.
-pub const PUT_OFF_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const PUT_OFF_PAUSE: Duration = Duration::from_millis(100);
 
 /// Log lines per `LOG_PAUSE` of the transport about rebalances and groups that become empty, and as many about assignments that were not
 /// stored: any client that may join groups can cause any number of them.
-pub const GROUP_LINES_MAX: u32 = 50;
+pub(crate) const GROUP_LINES_MAX: u32 = 50;
 
 /// Log lines per `LOG_PAUSE` of the transport about topics that clients use but that cannot be created: a client retries ten times a
 /// second.
-pub const REFUSED_TOPIC_LINES_MAX: u32 = 5;
+pub(crate) const REFUSED_TOPIC_LINES_MAX: u32 = 5;
 
 /// Partitions of `__consumer_offsets` loaded simultaneously: each needs a buffer of `offsets.load.buffer.size` bytes.
-pub const GROUP_LOADS_MAX: usize = 2;
+pub(crate) const GROUP_LOADS_MAX: usize = 2;
 
 /// Groups of one partition of `__consumer_offsets` listed or counted under one lock: requests to all groups of the partition wait
 /// meanwhile.
-pub const SUMMARIES_AT_ONCE_MAX: usize = 1000;
+pub(crate) const SUMMARIES_AT_ONCE_MAX: usize = 1000;
 
 /// Finished writes to one partition of `__consumer_offsets` that are processed under one lock: requests to all its groups wait meanwhile.
-pub const STORED_AT_ONCE_MAX: usize = 1000;
+pub(crate) const STORED_AT_ONCE_MAX: usize = 1000;
 
 /// Pause after work that made all groups of a partition wait, so that their requests get a turn: a thread that immediately takes a lock
 /// again starves the others.
-pub const SHARD_PAUSE: Duration = Duration::from_millis(1);
+pub(crate) const SHARD_PAUSE: Duration = Duration::from_millis(1);
 
 /// Longest part of a client's id in a member id that the broker generates: member ids are stored, sent and logged many times. Kafka's
 /// clients allow no longer ids for static members.
-pub const MEMBER_ID_PREFIX_BYTES_MAX: usize = 249;
+pub(crate) const MEMBER_ID_PREFIX_BYTES_MAX: usize = 249;
 
 /// How long a controlled shutdown waits for other brokers to lead this broker's partitions.
-pub const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
+pub(crate) const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
 
 /// How long a broker with a fatal error waits for the controller to elect other leaders.
-pub const RESIGN_MAX: Duration = Duration::from_secs(1);
+pub(crate) const RESIGN_MAX: Duration = Duration::from_secs(1);
 
 /// Heartbeat interval of a broker that waits for the controller's permission to stop.
-pub const STOPPING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const STOPPING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a broker logs that its heartbeats fail, while all of them do.
-pub const HEARTBEAT_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const HEARTBEAT_NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the response to a heartbeat may be overdue before this broker doubts that it still leads.
-pub const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
+pub(crate) const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
 /// How long a fetch from beyond the end of a log waits for the controller to confirm the leader. Within this time, a broker that has lost
 /// the controller notices that itself.
-pub const CONFIRM_MAX: Duration = Duration::from_secs(8);
+pub(crate) const CONFIRM_MAX: Duration = Duration::from_secs(8);
 
 /// Replicas whose log directory is reported to the controller in one request.
-pub const ASSIGNMENTS_MAX: usize = 2_000;
+pub(crate) const ASSIGNMENTS_MAX: usize = 2_000;
 
 /// ISR changes that leaders propose to the controller in one request.
-pub const PROPOSALS_MAX: usize = 2_000;
+pub(crate) const PROPOSALS_MAX: usize = 2_000;
 
 /// Pause between attempts to get from the coordinators what a broker needs to start.
-pub const START_RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const START_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How many session timeouts a broker keeps trying to register while another one is registered with its id. The session of a killed process
 /// has expired by then, even if the quorum's leader changed meanwhile.
-pub const DUPLICATE_SESSIONS_MAX: u32 = 3;
+pub(crate) const DUPLICATE_SESSIONS_MAX: u32 = 3;
 
 /// How often a broker logs that it waits for the coordinators.
-pub const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a broker with a fatal error may take to close its logs: on a disk that hangs it would never finish.
-pub const FATAL_STOP_MAX: Duration = Duration::from_secs(15);
+pub(crate) const FATAL_STOP_MAX: Duration = Duration::from_secs(15);
 
 /// Most series in `/metrics` about high watermarks, and as many about members and about committed offsets of groups: scrapes stay small.
-pub const METRICS_SERIES_MAX: usize = 20_000;
+pub(crate) const METRICS_SERIES_MAX: usize = 20_000;
 
 /// How long a starting broker tries to reach itself at its advertised address before it gives up. The name may be new, and name servers
 /// cache for half a minute that it did not exist.
-pub const ADVERTISED_REACHABLE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const ADVERTISED_REACHABLE_MAX: Duration = Duration::from_secs(60);
 
 /// How long clients that connect during the broker's start are kept waiting before they are disconnected. A broker without others has
 /// started by then.
-pub const EARLY_CLIENTS_WAIT: Duration = Duration::from_millis(100);
+pub(crate) const EARLY_CLIENTS_WAIT: Duration = Duration::from_millis(100);
 
 /// How long other brokers try to connect to a broker that cannot reach itself: a load balancer in front of it may reject connections until
 /// its health check succeeds.
-pub const OTHERS_REACH_MAX: Duration = Duration::from_secs(30);
+pub(crate) const OTHERS_REACH_MAX: Duration = Duration::from_secs(30);
 
 /// Topics for which a connection caches that its client is authorized.
-pub const DECISIONS_MAX: usize = 64;
+pub(crate) const DECISIONS_MAX: usize = 64;
 
 /// A log whose compaction failed is retried after this many times `log.cleaner.backoff.ms`: an hour by default. The disk may have failed
 /// only briefly, or the damage may have been repaired.
-pub const UNCLEANABLE_BACKOFFS: u32 = 240;
+pub(crate) const UNCLEANABLE_BACKOFFS: u32 = 240;
 
 /// A log whose compaction lacked disk space is retried after one `log.cleaner.backoff.ms`, then after two, four and so on up to this many:
 /// four minutes by default. Each attempt may fill the disk in vain.
-pub const NO_ROOM_BACKOFFS_MAX: u32 = 16;
+pub(crate) const NO_ROOM_BACKOFFS_MAX: u32 = 16;
 
 /// Idempotent producers remembered by all partitions together, which take 200 MB. Twice as many are kept if they have written recently.
-pub const PRODUCERS_MAX: usize = 1_000_000;
+pub(crate) const PRODUCERS_MAX: usize = 1_000_000;
 
 /// How long a client may take to log in after connecting, where a login is required. Then its connection is closed.
-pub const LOGIN_MAX: Duration = Duration::from_secs(30);
+pub(crate) const LOGIN_MAX: Duration = Duration::from_secs(30);
 
 /// Interval between attempts to open a listener that was added at run time, while its port is in use or its host is unknown.
-pub const LISTEN_RETRY_PAUSE: Duration = Duration::from_secs(30);
+pub(crate) const LISTEN_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// How long a client's request waits for the controller while the metadata quorum has no leader. After a crash another node leads within
 /// four seconds. Clients wait 30 seconds for a response, `ottla` 15 and some only 10; after that, users look for the cause elsewhere.
-pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(8);
+pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// How long a request that changes listeners waits until the metadata has the broker's new addresses. The request may have come through a
 /// listener that is being closed: then `DRAIN_MAX` is left for the response.
-pub const LISTENERS_TOLD_MAX: Duration = Duration::from_secs(3);
+pub(crate) const LISTENERS_TOLD_MAX: Duration = Duration::from_secs(3);
 
 /// Minimum time that a client's request waits for the controller, however short its own timeout: an ordinary failover of the quorum is over
 /// by then.
-pub const LEADER_WAIT_MIN: Duration = Duration::from_secs(5);
+pub(crate) const LEADER_WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// How long a request waits for the controller if its client needs a topic that is created on first use, or a producer id. The client
 /// retries by itself, and replies leave a connection in order, so its later requests wait, too.
-pub const IMPLICIT_LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+pub(crate) const IMPLICIT_LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A client whose protocol is too old is named in the log once in this time.
-pub const OLD_CLIENTS_PERIOD: Duration = Duration::from_secs(60);
+pub(crate) const OLD_CLIENTS_PERIOD: Duration = Duration::from_secs(60);
 /// Most such clients that are named in that time.
-pub const OLD_CLIENTS_MAX: usize = 100;
+pub(crate) const OLD_CLIENTS_MAX: usize = 100;
 /// Most bytes of their ids in a line.
-pub const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
+pub(crate) const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
+
+/// Most log files that may be open simultaneously.
+pub(crate) fn descriptor_capacity() -> usize {
+    (ottla_process::runner::descriptors_max() / DESCRIPTOR_SHARE).clamp(64, 100_000)
+}

@@ -1,9 +1,9 @@
 //! The broker's metrics. Everything is a relaxed atomic that is accessed without a lookup, so a request costs only a few additions. Names
 //! and labels are created only when `/metrics` is requested.
 
-pub mod cluster;
-pub mod exposition;
-pub mod sources;
+pub(crate) mod cluster;
+pub(crate) mod exposition;
+pub(crate) mod groups;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ottla_coordinator::QuorumStatus;
-pub use ottla_process::metrics::{Counter, DirectorySpace, LatencyHistogram};
+pub(crate) use ottla_process::metrics::{Counter, DirectorySpace, LatencyHistogram};
 use ottla_storage::directory::Strays;
 
-use crate::groups::GroupsView;
-pub use cluster::{ClusterView, ReplicationMetrics};
+use crate::metrics::groups::GroupsView;
+pub(crate) use cluster::{ClusterView, ReplicationMetrics};
 
 /// API keys 0 to 127 have a slot each; all others share the last one.
 const API_SLOTS: usize = 129;
@@ -24,7 +24,7 @@ const ERROR_SLOTS: usize = 160;
 
 /// Metrics of one API.
 #[derive(Debug, Default)]
-pub struct ApiMetrics {
+pub(crate) struct ApiMetrics {
     /// Answered requests (with acks=0: finished ones), with the time from the arrival of the whole frame to the finished reply.
     pub latency: LatencyHistogram,
     /// Allocated at the API's first error. Index: code + 1.
@@ -33,12 +33,12 @@ pub struct ApiMetrics {
 
 impl ApiMetrics {
     /// Counts one answered request.
-    pub fn observe(&self, took: Duration) {
+    pub(crate) fn observe(&self, took: Duration) {
         self.latency.observe(took);
     }
 
     /// Counts one error code in a response (once per partition or topic); 0 is ignored.
-    pub fn error(&self, code: i16) {
+    pub(crate) fn error(&self, code: i16) {
         if code == 0 {
             return;
         }
@@ -48,7 +48,7 @@ impl ApiMetrics {
     }
 
     /// (code, count) of the errors seen.
-    pub fn errors(&self) -> impl Iterator<Item = (i16, u64)> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (i16, u64)> {
         self.errors.get().into_iter().flat_map(|slots| {
             slots.iter().enumerate().filter_map(|(index, count)| {
                 let code = i16::try_from(index).expect("few slots") - 1;
@@ -60,7 +60,7 @@ impl ApiMetrics {
 
 /// Size of one topic's logs on this broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogSize {
+pub(crate) struct LogSize {
     /// The topic's name.
     pub topic: String,
     /// Number of its partitions on this broker.
@@ -71,7 +71,7 @@ pub struct LogSize {
 
 /// High watermark of a partition that this broker leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LedPartition {
+pub(crate) struct LedPartition {
     /// The topic's name.
     pub topic: String,
     /// The partition's number.
@@ -82,7 +82,7 @@ pub struct LedPartition {
 
 /// State of the logs at a scrape.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogsView {
+pub(crate) struct LogsView {
     /// Each topic with a replica here.
     pub topics: Vec<LogSize>,
     /// Partitions that are offline because a write or a sync failed.
@@ -101,7 +101,7 @@ pub struct LogsView {
 
 /// State of the connections at a scrape.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NetworkView {
+pub(crate) struct NetworkView {
     /// Bytes read from clients.
     pub received_bytes: u64,
     /// Bytes written to clients.
@@ -120,7 +120,7 @@ pub struct NetworkView {
 
 /// Metrics of the log cleaner.
 #[derive(Debug, Default)]
-pub struct CleanerMetrics {
+pub(crate) struct CleanerMetrics {
     /// Completed cleanings of a log.
     pub runs: Counter,
     /// Bytes of segments that were replaced by cleaned ones.
@@ -137,7 +137,7 @@ pub struct CleanerMetrics {
 type View<T> = Mutex<Option<Arc<dyn Fn() -> T + Send + Sync>>>;
 
 /// All metrics of the process.
-pub struct Metrics {
+pub(crate) struct Metrics {
     apis: Box<[ApiMetrics; API_SLOTS]>,
     /// Time of one append (validated batch into the page cache, under the partition's lock).
     pub append: LatencyHistogram,
@@ -180,7 +180,7 @@ impl Default for Metrics {
 
 impl Metrics {
     /// All zero.
-    pub fn new() -> Metrics {
+    pub(crate) fn new() -> Metrics {
         Metrics {
             apis: Box::new(std::array::from_fn(|_| ApiMetrics::default())),
             append: LatencyHistogram::default(),
@@ -202,7 +202,7 @@ impl Metrics {
     }
 
     /// Counts one appended batch.
-    pub fn appended(&self, size_bytes: usize, records: i32, took: Duration) {
+    pub(crate) fn appended(&self, size_bytes: usize, records: i32, took: Duration) {
         self.append.observe(took);
         self.appended_bytes.add(size_bytes as u64);
         self.appended_batches.add(1);
@@ -210,13 +210,13 @@ impl Metrics {
     }
 
     /// Metrics of an API by its wire key, accessed by index. Unknown and private keys share one slot.
-    pub fn api(&self, key: i16) -> &ApiMetrics {
+    pub(crate) fn api(&self, key: i16) -> &ApiMetrics {
         let slot = usize::try_from(key).map_or(API_SLOTS - 1, |key| key.min(API_SLOTS - 1));
         &self.apis[slot]
     }
 
     /// All APIs in the order of their keys. `None` is the slot that the other keys share.
-    pub fn apis_in_order(&self) -> impl Iterator<Item = (Option<i16>, &ApiMetrics)> {
+    pub(crate) fn apis_in_order(&self) -> impl Iterator<Item = (Option<i16>, &ApiMetrics)> {
         self.apis.iter().enumerate().map(|(slot, api)| {
             let key = i16::try_from(slot).expect("few slots");
             ((slot < API_SLOTS - 1).then_some(key), api)
@@ -224,27 +224,27 @@ impl Metrics {
     }
 
     /// Sets the source of connection metrics.
-    pub fn set_network(&self, view: impl Fn() -> NetworkView + Send + Sync + 'static) {
+    pub(crate) fn set_network(&self, view: impl Fn() -> NetworkView + Send + Sync + 'static) {
         *self.network.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of cluster metrics, once this broker has joined the cluster.
-    pub fn set_cluster(&self, view: impl Fn() -> ClusterView + Send + Sync + 'static) {
+    pub(crate) fn set_cluster(&self, view: impl Fn() -> ClusterView + Send + Sync + 'static) {
         *self.cluster.lock().expect("no panic while it is held") = Some(Arc::new(move || Some(view())));
     }
 
     /// Sets the source of group metrics.
-    pub fn set_groups(&self, view: impl Fn() -> GroupsView + Send + Sync + 'static) {
+    pub(crate) fn set_groups(&self, view: impl Fn() -> GroupsView + Send + Sync + 'static) {
         *self.groups.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of quorum metrics, if this process is a node of the metadata quorum.
-    pub fn set_quorum(&self, view: impl Fn() -> Option<QuorumStatus> + Send + Sync + 'static) {
+    pub(crate) fn set_quorum(&self, view: impl Fn() -> Option<QuorumStatus> + Send + Sync + 'static) {
         *self.quorum.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of log metrics.
-    pub fn set_logs(&self, view: impl Fn() -> LogsView + Send + Sync + 'static) {
+    pub(crate) fn set_logs(&self, view: impl Fn() -> LogsView + Send + Sync + 'static) {
         *self.logs.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 }

@@ -14,6 +14,7 @@ mod driver;
 mod driver_handle;
 mod entry;
 mod error;
+mod error_response;
 mod feed;
 mod handle;
 mod hard_state;
@@ -38,6 +39,7 @@ pub use coordinator::{Coordinator, CoordinatorOptions, QuorumOptions, SnapshotLi
 pub use directory_checks::check_foreign;
 pub use entry::{EntryError, EntryKind, LogEntry};
 pub use error::{OpenError, RequestError};
+pub use error_response::ErrorResponse;
 pub use feed::{FeedEntry, FeedError, ImageReplica, MetadataFeed};
 pub use handle::{Committed, CoordinatorHandle, QuorumStatus};
 pub use hard_state::HardStateError;

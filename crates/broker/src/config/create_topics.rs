@@ -10,7 +10,7 @@ const KEY: &str = "ottla.create.topics";
 ///
 /// # Errors
 /// The first format error.
-pub fn read(r: &Reader<'_>) -> Result<Vec<CreatableTopic>, ConfigError> {
+pub(crate) fn read(r: &Reader<'_>) -> Result<Vec<CreatableTopic>, ConfigError> {
     let text = r.text(KEY).unwrap_or_default();
     let mut topics: Vec<CreatableTopic> = Vec::new();
     for item in text.split(';').map(str::trim).filter(|item| !item.is_empty()) {

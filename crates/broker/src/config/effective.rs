@@ -18,7 +18,7 @@ use crate::limits::INDEX_INTERVAL_BYTES_MAX;
 
 /// Broker settings that can be changed at run time, without the defaults of topic settings.
 #[derive(Clone, Debug, PartialEq)]
-pub struct DynamicConfig {
+pub(crate) struct DynamicConfig {
     /// `max.connections*`.
     pub connections: ConnectionLimits,
     /// `producer.id.expiration.ms`.
@@ -31,7 +31,7 @@ pub struct DynamicConfig {
 
 /// How logs are compacted; a part of [`DynamicConfig`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct CleanerConfig {
+pub(crate) struct CleanerConfig {
     /// `log.cleaner.backoff.ms`.
     pub backoff: Duration,
     /// `log.cleaner.dedupe.buffer.size`.
@@ -46,7 +46,7 @@ pub struct CleanerConfig {
 
 impl DynamicConfig {
     /// The effective values on this broker. An invalid stored value counts as unset, so that a broker always starts.
-    pub fn resolve(config: &BrokerConfig, image: &MetadataImage) -> DynamicConfig {
+    pub(crate) fn resolve(config: &BrokerConfig, image: &MetadataImage) -> DynamicConfig {
         let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
         let number = |name| usize::try_from(number(layers, name)).unwrap_or(0);
         DynamicConfig {
@@ -76,9 +76,9 @@ impl DynamicConfig {
 
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// Limit of connections on one listener.
-pub const LISTENER_MAX: &str = "max.connections";
+pub(crate) const LISTENER_MAX: &str = "max.connections";
 /// Limit of new connections per second on one listener.
-pub const LISTENER_RATE: &str = "max.connection.creation.rate";
+pub(crate) const LISTENER_RATE: &str = "max.connection.creation.rate";
 
 /// Limits of single listeners, by name, whether or not they are open.
 fn listener_limits(layers: &Layers<'_>) -> BTreeMap<String, ListenerLimits> {
@@ -96,12 +96,16 @@ fn listener_limits(layers: &Layers<'_>) -> BTreeMap<String, ListenerLimits> {
 }
 
 /// The layers of settings of a resource, from which the registry resolves and describes values.
-pub fn layers<'a>(config: &'a BrokerConfig, image: &'a MetadataImage, resource: &Resource) -> Layers<'a> {
+pub(crate) fn layers<'a>(
+    config: &'a BrokerConfig,
+    image: &'a MetadataImage,
+    resource: &Resource,
+) -> Layers<'a> {
     image.layers(resource, BrokerId(config.node_id), &config.fixed)
 }
 
 /// The configuration of a topic on this broker.
-pub fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
+pub(crate) fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
     let resolved = TopicConfig::resolve(&image.topic_layers(topic, BrokerId(config.node_id), &config.fixed));
     if !INTERNAL_TOPICS.contains(&topic) {
         return resolved;
@@ -113,7 +117,7 @@ pub fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> Topic
 }
 
 /// The configuration of a topic's logs.
-pub fn log_config(topic: &TopicConfig) -> LogConfig {
+pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
     let bytes = |value: i32| u64::try_from(value).unwrap_or(0);
     LogConfig {
         segment_bytes: bytes(topic.segment_bytes),

@@ -11,7 +11,7 @@ const KEY: &str = "ottla.first.users";
 
 /// A user to be created.
 #[derive(Clone, PartialEq, Eq)]
-pub struct FirstUser {
+pub(crate) struct FirstUser {
     /// The SCRAM mechanism of the password.
     pub mechanism: ScramMechanism,
     /// The name.
@@ -33,7 +33,7 @@ impl std::fmt::Debug for FirstUser {
 ///
 /// # Errors
 /// The first format error, without the text, which contains passwords.
-pub fn read(r: &Reader<'_>) -> Result<Vec<FirstUser>, ConfigError> {
+pub(crate) fn read(r: &Reader<'_>) -> Result<Vec<FirstUser>, ConfigError> {
     let text = r.text(KEY).unwrap_or_default();
     let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
     parts.map(user).collect::<Result<_, _>>().map_err(|why| {

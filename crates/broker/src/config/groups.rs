@@ -9,7 +9,7 @@ use super::Reader;
 
 /// `group.*` and `offsets.*`, except those with which the controller creates `__consumer_offsets`.
 #[derive(Clone, Debug)]
-pub struct GroupsConfig {
+pub(crate) struct GroupsConfig {
     /// Settings of the groups' state machine.
     pub machine: GroupConfig,
     /// `ottla.groups.bytes.max`, for all groups of this broker.

@@ -8,7 +8,7 @@ use super::Reader;
 
 /// `replica.*`.
 #[derive(Clone, Copy, Debug)]
-pub struct ReplicationConfig {
+pub(crate) struct ReplicationConfig {
     /// `replica.fetch.wait.max.ms`.
     pub fetch_wait_max: Duration,
     /// `replica.fetch.max.bytes`, for one partition.
@@ -26,7 +26,7 @@ pub struct ReplicationConfig {
 impl ReplicationConfig {
     /// Limits of every fetch.
     #[must_use]
-    pub fn limits(&self) -> FetchLimits {
+    pub(crate) fn limits(&self) -> FetchLimits {
         FetchLimits {
             wait_ms_max: i32::try_from(self.fetch_wait_max.as_millis()).unwrap_or(i32::MAX),
             response_bytes_max: self.response_bytes_max,

@@ -35,8 +35,7 @@ fn nothing_given_is_a_broker_for_this_machine() {
     assert_eq!(config.http_listener.address.unwrap().to_string(), "127.0.0.1:9095");
     assert!(!config.http_listener.explicit);
     assert_eq!(config.log_format, LogFormat::Human);
-    assert!(config.auto_create_topics_enable && config.delete_topic_enable);
-    assert_eq!(config.num_partitions, 1);
+    assert!(config.auto_create_topics_enable);
     assert_eq!(config.socket.request_max_bytes, 104_857_600);
     assert_eq!(config.connections_idle_max, Some(Duration::from_secs(600)));
     assert_eq!(config.queued_max_request_bytes, QUEUED_REQUEST_BYTES_DEFAULT);
@@ -46,7 +45,8 @@ fn nothing_given_is_a_broker_for_this_machine() {
 fn file_then_environment_then_override_and_the_last_wins() {
     let file = "num.partitions=2\nnum.partitions=3\nnode.id=7\nbroker.rack=a";
     let partitions = |environment: &[(&str, &str)], overrides: &[&str]| {
-        load(file, environment, overrides).unwrap().num_partitions
+        let config = load(file, environment, overrides).unwrap();
+        config.settings.get("num.partitions").map_or(1, |given| given.value.parse().unwrap())
     };
     assert_eq!(partitions(&[], &[]), 3);
     assert_eq!(partitions(&[("KAFKA_NUM_PARTITIONS", "4")], &[]), 4);

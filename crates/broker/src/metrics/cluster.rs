@@ -11,7 +11,7 @@ use super::{Counter, Metrics, look};
 
 /// The cluster as this broker knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     /// Index of the last metadata entry that this broker has applied.
     pub metadata_index: u64,
     /// Brokers that are registered.
@@ -38,7 +38,7 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// The view of broker `me`. `min_isr` gives a topic's `min.insync.replicas`.
-    pub fn of(image: &MetadataImage, me: BrokerId, min_isr: impl Fn(&TopicImage) -> usize) -> Self {
+    pub(crate) fn of(image: &MetadataImage, me: BrokerId, min_isr: impl Fn(&TopicImage) -> usize) -> Self {
         let mut view = Self { metadata_index: u64::try_from(image.index()).unwrap_or(0), ..Self::default() };
         for broker in image.brokers() {
             view.brokers += 1;
@@ -70,7 +70,7 @@ impl ClusterView {
 
 /// Number of replicas of broker `me` that lack records which they could have and others may rely on. Replicas that are being added or
 /// removed do not count, nor do those of partitions without a leader.
-pub fn replicas_behind(image: &MetadataImage, me: BrokerId) -> usize {
+pub(crate) fn replicas_behind(image: &MetadataImage, me: BrokerId) -> usize {
     let partitions = image.topics().flat_map(|topic| topic.partitions());
     let is_behind = |partition: &PartitionImage| {
         let is_moving = partition.adding.contains(&me) || partition.removing.contains(&me);
@@ -84,7 +84,7 @@ pub fn replicas_behind(image: &MetadataImage, me: BrokerId) -> usize {
 
 /// Changes of the partitions that this broker leads, according to the metadata.
 #[derive(Debug, Default)]
-pub struct ReplicationMetrics {
+pub(crate) struct ReplicationMetrics {
     /// Replicas that left the ISR of a partition that this broker led before and after.
     pub isr_shrinks: Counter,
     /// Replicas that joined the ISR of a partition that this broker led before and after.
@@ -97,7 +97,13 @@ pub struct ReplicationMetrics {
 
 impl ReplicationMetrics {
     /// Counts the changes in `delta`, between the two images, that concern broker `me`.
-    pub fn count(&self, before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta, me: BrokerId) {
+    pub(crate) fn count(
+        &self,
+        before: &MetadataImage,
+        after: &MetadataImage,
+        delta: &MetadataDelta,
+        me: BrokerId,
+    ) {
         for (topic, index) in &delta.partitions_changed {
             let Some(now) = after.partition(*topic, *index).filter(|now| now.leader == me) else { continue };
             let led = before.partition(*topic, *index).filter(|old| old.leader == me);

@@ -16,7 +16,7 @@ use prometheus_client::registry::Unit;
 use super::{ApiMetrics, CleanerMetrics, LogSize, LogsView, Metrics, look};
 
 /// All metrics as text. May block as long as the source of log sizes does.
-pub fn text(metrics: &Arc<Metrics>) -> String {
+pub(crate) fn text(metrics: &Arc<Metrics>) -> String {
     ottla_process::metrics::exposition(Box::new(BrokerCollector(metrics.clone())))
 }
 
@@ -220,7 +220,8 @@ mod tests {
     use ottla_coordinator::QuorumStatus;
 
     use super::*;
-    use crate::groups::{CommittedView, GroupsView};
+    use crate::metrics::groups::CommittedView;
+    use crate::metrics::groups::GroupsView;
     use crate::metrics::{ClusterView, DirectorySpace, LedPartition, NetworkView};
 
     fn lines_of(text: &str, start: &str) -> Vec<String> {

@@ -5,30 +5,16 @@ use std::sync::Arc;
 
 use ottla_cluster::features::Features;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-use ottla_protocol::generated::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-};
 use ottla_protocol::generated::api_versions::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use ottla_protocol::generated::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
-use ottla_protocol::generated::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
-use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
-use ottla_protocol::generated::list_partition_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-};
-use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use ottla_protocol::generated::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use ottla_protocol::generated::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use ottla_protocol::wire::Str;
 
 use super::ServerState;
 use crate::controller_request::Origin;
-use crate::error::RequestError;
-use crate::leader_request::LeaderRequest;
+use crate::error_response::ErrorResponse;
 use crate::raft::VoterNode;
 
 /// `EndpointType`: brokers, which have their own listeners.
@@ -105,66 +91,10 @@ pub(super) fn describe_cluster(
     }
 }
 
-/// An administrator's request that the leader answers.
-pub(super) trait AdminRequest: LeaderRequest {
-    /// A response that contains only the error.
-    fn refused(error_code: i16, error_message: Str) -> Self::Response;
-}
-
 /// Answers a request if this node leads.
-pub(super) async fn ask<Q: AdminRequest>(state: Arc<ServerState>, request: Q) -> Q::Response {
-    match request.answer(&state.driver, Origin::Process).await {
+pub(super) async fn ask<Q: ErrorResponse>(state: Arc<ServerState>, request: Q) -> Q::Response {
+    match request.clone().answer(&state.driver, Origin::Process).await {
         Ok(committed) => committed.response,
-        Err(error) => Q::refused(error.error_code().code(), Str::from(RequestError::to_string(&error))),
-    }
-}
-
-impl AdminRequest for ElectLeadersRequest {
-    fn refused(error_code: i16, _: Str) -> ElectLeadersResponse {
-        ElectLeadersResponse { error_code, ..ElectLeadersResponse::default() }
-    }
-}
-
-impl AdminRequest for AlterPartitionReassignmentsRequest {
-    fn refused(error_code: i16, text: Str) -> AlterPartitionReassignmentsResponse {
-        let error_message = Some(text);
-        AlterPartitionReassignmentsResponse { error_code, error_message, ..Default::default() }
-    }
-}
-
-impl AdminRequest for ListPartitionReassignmentsRequest {
-    fn refused(error_code: i16, text: Str) -> ListPartitionReassignmentsResponse {
-        let error_message = Some(text);
-        ListPartitionReassignmentsResponse { error_code, error_message, ..Default::default() }
-    }
-}
-
-impl AdminRequest for UnregisterBrokerRequest {
-    fn refused(error_code: i16, text: Str) -> UnregisterBrokerResponse {
-        UnregisterBrokerResponse { error_code, error_message: Some(text), ..Default::default() }
-    }
-}
-
-impl AdminRequest for UpdateFeaturesRequest {
-    fn refused(error_code: i16, text: Str) -> UpdateFeaturesResponse {
-        UpdateFeaturesResponse { error_code, error_message: Some(text), ..Default::default() }
-    }
-}
-
-impl AdminRequest for DescribeQuorumRequest {
-    fn refused(error_code: i16, text: Str) -> DescribeQuorumResponse {
-        DescribeQuorumResponse { error_code, error_message: Some(text), ..Default::default() }
-    }
-}
-
-impl AdminRequest for AddRaftVoterRequest {
-    fn refused(error_code: i16, text: Str) -> AddRaftVoterResponse {
-        AddRaftVoterResponse { error_code, error_message: Some(text), ..Default::default() }
-    }
-}
-
-impl AdminRequest for RemoveRaftVoterRequest {
-    fn refused(error_code: i16, text: Str) -> RemoveRaftVoterResponse {
-        RemoveRaftVoterResponse { error_code, error_message: Some(text), ..Default::default() }
+        Err(error) => request.error_response(error.error_code(), Some(error.to_string().into())),
     }
 }

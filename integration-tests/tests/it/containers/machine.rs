@@ -77,7 +77,7 @@ impl Machine {
                 .with_mapped_port(client_port, HOST_LISTENER.tcp())
                 .with_env_var("KAFKA_ADVERTISED_LISTENERS", told)
                 // Logs refused fetches, after which a client may start a partition over.
-                .with_env_var("RUST_LOG", "info,ottla_broker::handlers::fetch=debug")
+                .with_env_var("RUST_LOG", "info,ottla_broker::api::records::fetch=debug")
                 .with_env_var(
                     "KAFKA_LISTENERS",
                     format!("INTERNAL://0.0.0.0:9092,HOST://0.0.0.0:{HOST_LISTENER}"),

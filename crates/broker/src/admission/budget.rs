@@ -1,0 +1,138 @@
+//! Shares a bounded resource among clients: once half of it is used, clients that hold much get no more, which leaves some for others.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
+use ottla_transport::server::{ConnectionInfo, network};
+
+use crate::limits::GROWTH_SHARE;
+
+/// A resource with one limit for all clients together.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    most: usize,
+    held: Mutex<ReservedAmounts>,
+}
+
+#[derive(Debug, Default)]
+struct ReservedAmounts {
+    sum: usize,
+    /// Clients that hold nothing are not in it.
+    by_client: HashMap<ClientKey, usize>,
+}
+
+/// A client's share of a budget, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    budget: Arc<Budget>,
+    client: ClientKey,
+    size: usize,
+}
+
+/// Identifies a client of a budget, in the same way as [`ClientIdentity::owner`](ottla_process::audit::ClientIdentity::owner) but without
+/// allocating a text for each waiting fetch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ClientKey {
+    /// A user, by the first bytes of the name.
+    User(Arc<str>),
+    /// The address, for IPv6 the network, of a client that has not logged in.
+    Network(IpAddr),
+}
+
+impl ClientKey {
+    /// The connection's client.
+    #[must_use]
+    pub(crate) fn of(connection: &ConnectionInfo) -> Self {
+        match connection.shared_principal() {
+            Some(user) if user.len() <= TOPIC_NAME_BYTES_MAX => Self::User(user.clone()),
+            Some(user) => Self::User(Arc::from(&user[..user.floor_char_boundary(TOPIC_NAME_BYTES_MAX)])),
+            None => Self::Network(network(connection.peer().ip())),
+        }
+    }
+}
+
+impl Budget {
+    /// A budget of `most` for all clients together.
+    #[must_use]
+    pub(crate) fn new(most: usize) -> Arc<Self> {
+        Arc::new(Self { most, held: Mutex::default() })
+    }
+
+    /// Reserves `size` for the client; `None` when not enough is left, or the client holds too much already.
+    #[must_use]
+    pub(crate) fn reserve(self: &Arc<Self>, client: &ClientKey, size: usize) -> Option<Reservation> {
+        let mut reservation = Reservation { budget: self.clone(), client: client.clone(), size: 0 };
+        reservation.resize(size).then_some(reservation)
+    }
+}
+
+impl Reservation {
+    /// Changes the reserved amount. Returns false and changes nothing when it would have to grow but may not.
+    pub(crate) fn resize(&mut self, size: usize) -> bool {
+        let most = self.budget.most;
+        let mut held = self.budget.held.lock().expect("no code panics while it holds the budget");
+        let before = held.by_client.get(&self.client).copied().unwrap_or(0);
+        let (sum, own) = (held.sum - self.size + size, before - self.size + size);
+        // A client that holds nothing gets some while any is left.
+        let is_much = before > 0 && own > most / GROWTH_SHARE;
+        if size > self.size && (sum > most || is_much && sum > most / 2) {
+            return false;
+        }
+        held.sum = sum;
+        if own == 0 {
+            held.by_client.remove(&self.client);
+        } else {
+            held.by_client.insert(self.client.clone(), own);
+        }
+        self.size = size;
+        true
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_are_one_wherever_they_come_from_and_strangers_by_their_address() {
+        let client = |user: Option<&str>, host: u8| {
+            let address = ([10, 0, 0, host], 1).into();
+            let connection = ConnectionInfo::new(1, address, address, "TEST".into());
+            if let Some(user) = user {
+                connection.set_principal(user.to_owned());
+            }
+            ClientKey::of(&connection)
+        };
+        assert_eq!(client(Some("User:alice"), 1), client(Some("User:alice"), 2));
+        assert_ne!(client(Some("User:alice"), 1), client(Some("User:bob"), 1));
+        assert_ne!(client(None, 1), client(None, 2));
+    }
+
+    #[test]
+    fn who_holds_much_gets_no_more_when_half_is_taken() {
+        const MOST: usize = 160;
+        let budget = Budget::new(MOST);
+        let reserve = |client: &str, size| budget.reserve(&ClientKey::User(client.into()), size);
+        let mut eves: Vec<Reservation> = (0..MOST).map_while(|_| reserve("eve", 1)).collect();
+        assert_eq!(eves.len(), MOST / 2);
+        let mut alices = reserve("alice", 10).expect("some is left for others");
+        assert!(!alices.resize(11), "more than a sixteenth");
+        let bobs = reserve("bob", 70).expect("a client without reservations gets what is left");
+        assert!(reserve("carol", 1).is_none(), "nothing is left");
+        drop(bobs);
+        assert!(reserve("eve", 1).is_none());
+        eves.truncate(5);
+        eves.extend(reserve("eve", 60));
+        assert_eq!(eves.len(), 6, "released amounts are free again");
+        drop((eves, alices));
+        assert!(budget.held.lock().unwrap().by_client.is_empty());
+    }
+}

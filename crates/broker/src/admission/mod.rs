@@ -1,0 +1,6 @@
+//! Shares what is scarce among clients.
+
+pub(crate) mod budget;
+pub(crate) mod connection_limits;
+pub(crate) mod response_budget;
+pub(crate) mod work_queues;

@@ -1,0 +1,106 @@
+//! DescribeLogDirs: lists the partitions in each log directory and their sizes.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::describe_log_dirs::{
+    DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
+    DescribeLogDirsTopic,
+};
+
+use crate::api::request::Context;
+use crate::api::state::State;
+use crate::clock::now_ms;
+
+/// Answers DescribeLogDirs when it is the client's turn. Logs that have not been used since the start are opened to determine their size.
+pub(crate) async fn handle(context: Context, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let (client, state) = (context.client(), context.state);
+    let describing = state.clone();
+    let work = move || describe(&describing, &request);
+    let results = state.work_queues.descriptions.run_blocking(client, work).await;
+    DescribeLogDirsResponse { results, ..Default::default() }
+}
+
+/// Indexes of the requested partitions, by topic; `None` for all.
+fn asked(request: &DescribeLogDirsRequest) -> Option<HashMap<&str, HashSet<i32>>> {
+    let mut asked: HashMap<&str, HashSet<i32>> = HashMap::new();
+    for topic in request.topics.as_ref()? {
+        asked.entry(&topic.topic).or_default().extend(&topic.partitions);
+    }
+    Some(asked)
+}
+
+fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogDirsResult> {
+    let mut by_dir: BTreeMap<usize, BTreeMap<String, Vec<DescribeLogDirsPartition>>> = BTreeMap::new();
+    let asked = asked(request);
+    let only_one = state.partitions.logs.directories().count() == 1;
+    for topic in state.partitions.topics.all() {
+        let indexes = match &asked {
+            None => None,
+            Some(asked) => match asked.get(&*topic.name) {
+                Some(indexes) => Some(indexes),
+                None => continue,
+            },
+        };
+        for (index, partition) in topic.partitions() {
+            if indexes.is_some_and(|indexes| !indexes.contains(&index)) {
+                continue;
+            }
+            let (dir, size) = match state.partitions.logs.directory_of(partition.key()) {
+                Some(dir) => (dir, partition.size_bytes(now_ms()).unwrap_or(0)),
+                // Nothing has been written, so the partition has no directory yet. With a single log directory it is clear where it will
+                // be.
+                None if only_one => (0, 0),
+                None => continue,
+            };
+            by_dir.entry(dir).or_default().entry(topic.name.to_string()).or_default().push(
+                DescribeLogDirsPartition {
+                    partition_index: index,
+                    partition_size: i64::try_from(size).unwrap_or(i64::MAX),
+                    ..Default::default()
+                },
+            );
+        }
+    }
+    let directories = state.partitions.logs.directories();
+    directories
+        .enumerate()
+        .map(|(i, directory)| DescribeLogDirsResult {
+            error_code: if directory.failed { ErrorCode::KafkaStorageError.code() } else { 0 },
+            log_dir: directory.path.display().to_string().into(),
+            topics: by_dir
+                .remove(&i)
+                .unwrap_or_default()
+                .into_iter()
+                .map(|(name, partitions)| DescribeLogDirsTopic {
+                    name: name.into(),
+                    partitions,
+                    ..Default::default()
+                })
+                .collect(),
+            total_bytes: directory.total_bytes,
+            usable_bytes: directory.usable_bytes,
+            ..Default::default()
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::generated::describe_log_dirs::DescribableLogDirTopic;
+
+    use super::*;
+
+    #[test]
+    fn a_topic_may_be_named_twice() {
+        let topic = |partitions: &[i32]| DescribableLogDirTopic {
+            topic: "t".into(),
+            partitions: partitions.to_vec(),
+            ..Default::default()
+        };
+        let topics = Some(vec![topic(&[0, 1]), topic(&[1, 2])]);
+        let request = DescribeLogDirsRequest { topics, ..Default::default() };
+        assert_eq!(asked(&request), Some(HashMap::from([("t", HashSet::from([0, 1, 2]))])));
+        assert_eq!(asked(&DescribeLogDirsRequest { topics: None, ..Default::default() }), None);
+    }
+}

@@ -1,0 +1,8 @@
+//! Brokers, their log directories, the quorum and features.
+
+pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod api_versions;
+pub(crate) mod describe_client_quotas;
+pub(crate) mod describe_cluster;
+pub(crate) mod describe_log_dirs;
+pub(crate) mod reach_broker;

@@ -1,0 +1,79 @@
+//! ExplainGroups, an API of Ottla's own: explains how groups came into their current state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_cluster::groups::{Client, GroupExplanation};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::explain_groups::{
+    ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedPartition,
+};
+use ottla_protocol::wire::Str;
+
+use crate::admission::response_budget::ResponseBudget;
+use crate::api::state::State;
+use crate::handler_response::HandlerResponse;
+
+/// Responds immediately. A group that is named repeatedly is explained once, since its events are stored compactly but take much text.
+pub(crate) fn handle(
+    state: &Arc<State>,
+    _client: &Client,
+    request: ExplainGroupsRequest,
+    version: i16,
+) -> HandlerResponse<ExplainGroupsResponse> {
+    let mut seen = BTreeSet::new();
+    let mut budget = ResponseBudget::new(&state.config);
+    let distinct = request.group_ids.into_iter().filter(|group_id| seen.insert(group_id.clone()));
+    let groups = distinct.map(|group_id| {
+        let make = || explain(state, group_id.clone());
+        let group = budget.fit(make, |group, writer| group.write(writer, version));
+        group.unwrap_or_else(|why| failed(group_id, why.code(), Some(why.text())))
+    });
+    HandlerResponse::Now(ExplainGroupsResponse { groups: groups.collect(), ..Default::default() })
+}
+
+fn explain(state: &State, group_id: Str) -> ExplainedGroup {
+    let shard = state.groups.shard_of(&state.image(), &group_id);
+    match shard.and_then(|shard| shard.read(|machine| machine.explain(&group_id))) {
+        Ok(Some(explanation)) => explained(group_id, explanation),
+        Ok(None) => {
+            let text = Str::from_static("the group does not exist");
+            failed(group_id, ErrorCode::GroupIdNotFound, Some(text))
+        }
+        Err(code) => failed(group_id, code, None),
+    }
+}
+
+fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
+    let events = explanation.events.into_iter().map(|event| ExplainedEvent {
+        timestamp_ms: event.timestamp_ms,
+        generation_id: event.generation,
+        kind: event.kind.into(),
+        member_id: event.member_id,
+        client_id: event.client_id,
+        text: event.text.into(),
+        ..Default::default()
+    });
+    let partitions = explanation.partitions.into_iter().map(|movement| ExplainedPartition {
+        reason: movement.reason().into(),
+        topic: movement.topic,
+        partition_index: movement.partition,
+        member_id: movement.member.unwrap_or_default(),
+        previous_member_id: movement.before.unwrap_or_default(),
+        since_generation: movement.generation,
+        commit_timestamp_ms: movement.commit_timestamp_ms.unwrap_or(-1),
+        ..Default::default()
+    });
+    ExplainedGroup {
+        group_id,
+        group_state: explanation.state.into(),
+        generation_id: explanation.generation,
+        events: events.collect(),
+        partitions: partitions.collect(),
+        ..Default::default()
+    }
+}
+
+fn failed(group_id: Str, code: ErrorCode, error_message: Option<Str>) -> ExplainedGroup {
+    ExplainedGroup { group_id, error_code: code.code(), error_message, ..Default::default() }
+}

@@ -1,0 +1,115 @@
+//! FindCoordinator: names the broker that coordinates a group.
+
+use std::collections::HashSet;
+
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::image::MetadataImage;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::find_coordinator::{
+    Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
+};
+use ottla_protocol::wire::Str;
+use ottla_transport::server::Reply;
+
+use crate::api::leaders::LeaderView;
+use crate::api::request::Context;
+use crate::api::request::RawRequest;
+use crate::api::request::with_offsets_topic;
+use crate::api::state::{NodeEndpoint, State};
+use crate::handler_response::HandlerResponse;
+use crate::shards::groups::partition_in;
+
+/// First version with several keys in a request.
+const BATCHED_SINCE: i16 = 4;
+/// Key types.
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    raw.check_not_stale()?;
+    raw.respond(handle)
+}
+
+/// Answers for groups, after `__consumer_offsets` has been created. A key that is named repeatedly is answered once: otherwise a few bytes
+/// could request any number of copies.
+pub(crate) fn handle(
+    context: &Context,
+    request: FindCoordinatorRequest,
+) -> HandlerResponse<FindCoordinatorResponse> {
+    let (state, connection, version) = (&context.state, &context.connection, context.version);
+    if request.key_type != GROUP {
+        let (code, text) = why_not(request.key_type, version);
+        return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
+    }
+    let connection = connection.clone();
+    with_offsets_topic(state, move |state| {
+        let image = state.image();
+        let endpoints = state.endpoints(&image, connection.listener());
+        HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, key)))
+    })
+}
+
+/// Error for key types other than groups. librdkafka's transactional producers, which use version 2, fail permanently only if an
+/// authorization is missing: after other codes they retry until `init_transactions` times out without a reason. Java's producers, which
+/// send several keys, fail after any of these codes, and show the text unless the code is that of a missing authorization.
+fn why_not(key_type: i8, version: i16) -> (ErrorCode, &'static str) {
+    match key_type {
+        TRANSACTION => {
+            let code = if version >= BATCHED_SINCE {
+                ErrorCode::InvalidRequest
+            } else {
+                ErrorCode::TransactionalIdAuthorizationFailed
+            };
+            (code, "transactions are not supported by this version of Ottla")
+        }
+        SHARE => (ErrorCode::InvalidRequest, "share groups are not supported"),
+        _ => (ErrorCode::InvalidRequest, "the key type must be 0 (group), 1 (transaction) or 2 (share)"),
+    }
+}
+
+fn answer(
+    request: FindCoordinatorRequest,
+    version: i16,
+    find: impl Fn(Str) -> Coordinator,
+) -> FindCoordinatorResponse {
+    if version >= BATCHED_SINCE {
+        let mut seen = HashSet::new();
+        let distinct = request.coordinator_keys.iter().filter(|key| seen.insert(*key));
+        let coordinators = distinct.cloned().map(find).collect();
+        return FindCoordinatorResponse { coordinators, ..Default::default() };
+    }
+    let found = find(request.key);
+    FindCoordinatorResponse {
+        error_code: found.error_code,
+        error_message: found.error_message,
+        node_id: found.node_id,
+        host: found.host,
+        port: found.port,
+        ..Default::default()
+    }
+}
+
+fn find(state: &State, image: &MetadataImage, endpoints: &[NodeEndpoint], key: Str) -> Coordinator {
+    let unavailable = |key| refused(key, ErrorCode::CoordinatorNotAvailable, None);
+    let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else { return unavailable(key) };
+    let number = partition_in(topic, &key);
+    let Some(partition) = topic.partition(number) else { return unavailable(key) };
+    let served = state.partitions.topics.get(topic.id);
+    let leader = LeaderView::new(state, image, served.as_deref(), number, partition).id;
+    match endpoints.iter().find(|endpoint| endpoint.id.0 == leader) {
+        Some(endpoint) => Coordinator {
+            key,
+            node_id: endpoint.id.0,
+            host: endpoint.host.as_str().into(),
+            port: endpoint.port,
+            ..Default::default()
+        },
+        None => unavailable(key),
+    }
+}
+
+fn refused(key: Str, code: ErrorCode, text: Option<&str>) -> Coordinator {
+    let error_message = text.map(Str::from);
+    Coordinator { key, node_id: -1, port: -1, error_code: code.code(), error_message, ..Default::default() }
+}

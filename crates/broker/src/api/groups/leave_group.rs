@@ -1,0 +1,35 @@
+//! LeaveGroup: removes members from a classic group.
+
+use std::sync::Arc;
+
+use ottla_cluster::groups::{Client, Reply, Request};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
+
+use crate::api::state::State;
+use crate::handler_response::HandlerResponse;
+use crate::shards::groups::unexpected_reply;
+
+/// Sends the request to the group.
+pub(crate) fn handle(
+    state: &Arc<State>,
+    client: &Client,
+    request: LeaveGroupRequest,
+    version: i16,
+) -> HandlerResponse<LeaveGroupResponse> {
+    if request.group_id.is_empty() {
+        return HandlerResponse::Now(failed(ErrorCode::InvalidGroupId));
+    }
+    let group_id = request.group_id.clone();
+    state.groups.ask(&state.image(), &group_id, client, Request::Leave { request, version }).map(|reply| {
+        match reply {
+            Ok(Reply::Leave(response)) => response,
+            Ok(other) => unexpected_reply("LeaveGroup", &other),
+            Err(code) => failed(code),
+        }
+    })
+}
+
+fn failed(code: ErrorCode) -> LeaveGroupResponse {
+    LeaveGroupResponse { error_code: code.code(), ..Default::default() }
+}

@@ -1,0 +1,131 @@
+//! Guards for requests about the cluster, which are either allowed or refused as a whole.
+
+use std::sync::Arc;
+
+use ottla_cluster::acl::ResourceType;
+use ottla_cluster::changes::Changes;
+use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
+use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ottla_protocol::generated::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use ottla_protocol::generated::alter_replica_log_dirs::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+};
+use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
+use ottla_protocol::generated::create_acls::CreateAclsRequest;
+use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
+use ottla_protocol::generated::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+use ottla_protocol::generated::describe_client_quotas::{
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+};
+use ottla_protocol::generated::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+use ottla_protocol::generated::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_protocol::generated::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_protocol::generated::describe_user_scram_credentials::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
+use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
+use ottla_protocol::generated::list_config_resources::{
+    ListConfigResourcesRequest, ListConfigResourcesResponse,
+};
+use ottla_protocol::generated::list_partition_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_protocol::generated::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use ottla_protocol::generated::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+
+use crate::api::cluster::alter_replica_log_dirs;
+use crate::api::guard::{Guarded, Verdict, code, refusal, text};
+use crate::security::authorization::Access;
+
+const CLUSTER: ResourceType = ResourceType::Cluster;
+
+/// Requests whose response has a single error code, mostly with a text.
+macro_rules! whole {
+    ($($request:ty => $response:ident { $($text:ident)? },)*) => {$(
+        impl Guarded for $request {
+            type Response = $response;
+
+            fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<$response> {
+                if access.may_cluster() {
+                    return Verdict::Allowed;
+                }
+                Verdict::Refused($response {
+                    error_code: code(CLUSTER),
+                    $($text: text(CLUSTER),)?
+                    ..Default::default()
+                })
+            }
+        }
+    )*};
+}
+
+whole! {
+    AddRaftVoterRequest => AddRaftVoterResponse { error_message },
+    AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse { error_message },
+    DescribeAclsRequest => DescribeAclsResponse { error_message },
+    DescribeClientQuotasRequest => DescribeClientQuotasResponse { error_message },
+    DescribeLogDirsRequest => DescribeLogDirsResponse {},
+    DescribeQuorumRequest => DescribeQuorumResponse { error_message },
+    DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse { error_message },
+    ListConfigResourcesRequest => ListConfigResourcesResponse {},
+    ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse { error_message },
+    RemoveRaftVoterRequest => RemoveRaftVoterResponse { error_message },
+    UnregisterBrokerRequest => UnregisterBrokerResponse { error_message },
+    UpdateFeaturesRequest => UpdateFeaturesResponse { error_message },
+}
+
+/// Requests to the controller whose response has an error for each thing that they name. `with changes` logs what they change.
+macro_rules! each {
+    ($($request:ty $(: with $changes:ident)?,)*) => {$(
+        impl Guarded for $request {
+            type Response = <Self as LeaderRequest>::Response;
+
+            fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<Self::Response> {
+                if access.may_cluster() {
+                    return Verdict::Allowed;
+                }
+                Verdict::Refused(self.error_response(refusal(CLUSTER).0, text(CLUSTER)))
+            }
+
+            $(fn $changes(&self) -> Option<Vec<String>> {
+                Changes::changes(self)
+            })?
+        }
+    )*};
+}
+
+each! {
+    AlterUserScramCredentialsRequest: with changes,
+    CreateAclsRequest: with changes,
+    DeleteAclsRequest: with changes,
+    ElectLeadersRequest,
+}
+
+impl Guarded for AlterReplicaLogDirsRequest {
+    type Response = AlterReplicaLogDirsResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<AlterReplicaLogDirsResponse> {
+        if access.may_cluster() {
+            return Verdict::Allowed;
+        }
+        Verdict::Refused(alter_replica_log_dirs::respond(self, |_, _, _| refusal(CLUSTER).0))
+    }
+}
+
+impl Guarded for DescribeClusterRequest {
+    type Response = DescribeClusterResponse;
+
+    /// The brokers' addresses are not secret, since every client needs them.
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<DescribeClusterResponse> {
+        if !self.include_cluster_authorized_operations {
+            return Verdict::Allowed;
+        }
+        let access = access.clone();
+        Verdict::PartlyAllowed(Box::new(move |response| {
+            response.cluster_authorized_operations = access.cluster_operations();
+        }))
+    }
+}

@@ -1,0 +1,134 @@
+//! DeleteRecords: raises the start offsets of logs. The response is sent when the new start offsets are in the checkpoint on disk and, as
+//! in Kafka, all replicas on serving brokers have deleted as much. Eligible replicas must have done so, too, even on fenced brokers: they
+//! may lead next, and the records would reappear.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use ottla_partition::Partition;
+use ottla_partition::wait::Waiter;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteRecordsTopic, DeleteRecordsTopicResult,
+};
+use ottla_protocol::ids::Offset;
+use tokio::time::Instant;
+
+use crate::api::request::Context;
+use crate::api::state::State;
+use crate::clock::now_ms;
+
+/// A partition and the new start offset of its log.
+type Deleted = Result<(Arc<Partition>, Offset), ErrorCode>;
+
+/// Answers DeleteRecords.
+pub(crate) async fn handle(
+    Context { state, .. }: Context,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
+    let request = detached(request);
+    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    commit_acknowledged(&state, &request, deadline).await;
+    // This renames segments and syncs directories, so the thread's other connections are served meanwhile.
+    let mut deleted = tokio::task::block_in_place(|| delete(&state, &request));
+    if deleted.iter().any(Result::is_ok) && !state.checkpoint_start_offsets().await {
+        deleted.iter_mut().filter(|d| d.is_ok()).for_each(|d| *d = Err(ErrorCode::KafkaStorageError));
+    }
+    let mut deleted = deleted.into_iter();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for (asked, deleted) in topic.partitions.iter().zip(&mut deleted) {
+            let low_watermark = match deleted {
+                Ok((partition, start)) => wait_for_replicas(&state, &partition, start, deadline).await,
+                Err(code) => Err(code),
+            };
+            partitions.push(DeleteRecordsPartitionResult {
+                partition_index: asked.partition_index,
+                low_watermark: low_watermark.map_or(-1, |offset| offset.0),
+                error_code: low_watermark.err().unwrap_or(ErrorCode::None).code(),
+                ..Default::default()
+            });
+        }
+        topics.push(DeleteRecordsTopicResult { name: topic.name, partitions, ..Default::default() });
+    }
+    DeleteRecordsResponse { topics, ..Default::default() }
+}
+
+/// A copy that does not keep the request's frame in memory while it waits.
+fn detached(request: DeleteRecordsRequest) -> DeleteRecordsRequest {
+    let topics = request.topics.into_iter().map(|topic| DeleteRecordsTopic {
+        name: topic.name.detached(),
+        partitions: topic.partitions,
+        ..Default::default()
+    });
+    DeleteRecordsRequest { topics: topics.collect(), timeout_ms: request.timeout_ms, ..Default::default() }
+}
+
+/// Raises the start offsets of the logs here, in the order of the request.
+fn delete(state: &State, request: &DeleteRecordsRequest) -> Vec<Deleted> {
+    let (image, now_ms) = (state.image(), now_ms());
+    let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)));
+    let delete = |(topic, asked): (&DeleteRecordsTopic, &DeleteRecordsPartition)| {
+        let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index)?;
+        let start = partition.delete_records(Offset(asked.offset), now_ms).map_err(|error| error.code())?;
+        Ok((partition, start))
+    };
+    asked.map(delete).collect()
+}
+
+/// Waits until no serving or eligible replica has records below `start`, and returns the low watermark.
+async fn wait_for_replicas(
+    state: &State,
+    partition: &Arc<Partition>,
+    start: Offset,
+    deadline: Instant,
+) -> Result<Offset, ErrorCode> {
+    let mut images = state.partitions.images.clone();
+    loop {
+        let image = images.borrow_and_update().clone();
+        let serving = |id| image.serving_epoch(id);
+        let waiter = Waiter::new();
+        let low = partition.low_watermark(start, &waiter, &serving, now_ms());
+        let low = low.map_err(|error| error.code())?;
+        if low >= start {
+            return Ok(low);
+        }
+        let woken = poll_fn(|context| match waiter.poll_woken(context.waker()) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        });
+        tokio::select! {
+            () = woken => {}
+            // A fenced broker no longer counts, unless its replica is eligible. An error means that this broker stops.
+            changed = images.changed() => changed.map_err(|_| ErrorCode::NotLeaderOrFollower)?,
+            () = tokio::time::sleep_until(deadline) => return Err(ErrorCode::RequestTimedOut),
+        }
+    }
+}
+
+/// Waits until acknowledged records are visible, so that they can be deleted. Where that depends on followers it may take forever, so the
+/// wait ends at the deadline.
+async fn commit_acknowledged(state: &State, request: &DeleteRecordsRequest, deadline: Instant) {
+    let image = state.image();
+    let mut ends = Vec::new();
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index);
+            let end =
+                |partition: Arc<Partition>| Some((partition.commit_log_end()?, partition.commits_alone()));
+            ends.extend(partition.ok().and_then(end));
+        }
+    }
+    for (end, commits_alone) in ends {
+        // The response shows if the leadership has ended meanwhile, or if records are still not visible.
+        if commits_alone {
+            end.await.ok();
+        } else {
+            tokio::time::timeout_at(deadline, end).await.ok();
+        }
+    }
+}

@@ -1,0 +1,618 @@
+//! Handles Fetch of consumers: plans by session and limits, reads each partition, and responds immediately or waits for enough data.
+
+use std::collections::HashSet;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use ottla_cluster::acl::ResourceType;
+use ottla_cluster::image::MetadataImage;
+use ottla_partition::read::{Read, ReadFrom, ReadLimits};
+use ottla_partition::wait::Waiter;
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::fetch::{
+    FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
+};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::wire::Records;
+use ottla_storage::log::LogSlice;
+use ottla_transport::server::ConnectionInfo;
+use ottla_transport::server::Reply;
+
+use crate::admission::budget::Reservation;
+use crate::api::call::Call;
+use crate::api::leaders::CurrentLeaders;
+use crate::api::records::fetch_sessions::{FetchPlan, FetchTarget, Session, SessionRequest, TopicRef};
+use crate::api::request::RawRequest;
+use crate::api::request::decode;
+use crate::api::state::State;
+use crate::clock::now_ms;
+use crate::partitions::replication::leader;
+use crate::partitions::topics::ServedTopic;
+use crate::security::authorization::Access;
+
+/// First Fetch version whose responses contain the leaders' addresses (KIP-951). The leader's id could be sent since version 12, but Kafka
+/// does not do so either.
+const LEADERS_SINCE: i16 = 16;
+/// First Fetch version that names topics by id (KIP-516).
+const TOPIC_IDS_SINCE: i16 = 13;
+/// First Fetch version of clients that know zstd (KIP-110).
+const ZSTD_SINCE: i16 = 10;
+/// First Fetch version of clients that know KAFKA_STORAGE_ERROR (KIP-112).
+const STORAGE_ERROR_SINCE: i16 = 6;
+/// `IsolationLevel` of a consumer that reads committed transactions only.
+const READ_COMMITTED: i8 = 1;
+
+/// The replica id of tools that compare replicas, such as `kafka-replica-verification`. They need a consumer's rights, and followers
+/// answer them, too.
+pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
+
+/// A response and the stored records that belong into it.
+pub(crate) struct Fetched {
+    /// The message, with lengths where records are spliced in.
+    pub response: FetchResponse,
+    /// The records to splice in, in order.
+    pub slices: Vec<LogSlice>,
+}
+
+/// A fetch in progress: it reads the partitions, and waits while they have too little data.
+pub(crate) struct FetchWait {
+    state: Arc<State>,
+    connection: Arc<ConnectionInfo>,
+    /// The client's rights; `None` if it may read everything.
+    access: Option<Arc<Access>>,
+    session: Option<Arc<Session>>,
+    full: bool,
+    wanted: Vec<FetchTarget>,
+    /// The partition of each of `wanted`, looked up in `resolved_by`. If this broker loses one meanwhile, reading it fails.
+    found: Vec<Result<Arc<Partition>, ErrorCode>>,
+    resolved_by: Option<Arc<MetadataImage>>,
+    /// How many of `wanted` had a lasting error when they were first read.
+    unreadable: Option<usize>,
+    limits: Limits,
+    /// The request's version: old clients do not know some codecs and errors.
+    version: i16,
+    /// Whether the request has [`DEBUGGING_REPLICA_ID`].
+    is_debugging: bool,
+    waiter: Arc<Waiter>,
+    deadline: Option<Pin<Box<tokio::time::Sleep>>>,
+    max_wait: Duration,
+    /// Whether the waiter is registered with the partitions.
+    parked: bool,
+    /// Memory reserved for a waiting request.
+    reservation: Option<Reservation>,
+    leadership_check: LeadershipCheck,
+}
+
+/// Check that this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the offset is beyond the end of this
+/// log, another broker may lead by now and have given that offset to the client, so the controller is asked first.
+enum LeadershipCheck {
+    /// No such offset was requested.
+    NotNeeded,
+    Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
+    Done,
+}
+
+#[derive(Clone, Copy)]
+struct Limits {
+    min_bytes: usize,
+    max_bytes: usize,
+    /// Most partitions that may return records.
+    slices_max: usize,
+    read_committed: bool,
+}
+
+/// Result of reading all partitions once.
+struct ReadRound {
+    /// One result per partition.
+    parts: Vec<Result<Read, ErrorCode>>,
+    bytes: usize,
+    /// Partitions with records.
+    slices: usize,
+    /// Some partition has more data than its limit allows. The next request gets it immediately, so waiting would only cost time.
+    has_more: bool,
+    /// Some error has to be returned immediately.
+    failed: bool,
+    /// An offset is out of range on a partition that another broker might lead.
+    is_leader_uncertain: bool,
+}
+
+impl ReadRound {
+    /// Makes clients look for the leader instead of resetting their offsets.
+    fn redirect_to_leader(&mut self) {
+        for part in &mut self.parts {
+            if let Err(code @ ErrorCode::OffsetOutOfRange) = part {
+                *code = ErrorCode::NotLeaderOrFollower;
+            }
+        }
+    }
+}
+
+/// Handles Fetch. Only brokers may fetch as followers. A consumer's rights are checked when its partitions are looked up, since the request
+/// does not name those that its session remembers.
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let RawRequest { state, call, connection, reader, rights, .. } = raw;
+    let mut request: FetchRequest = decode(reader, call.version)?;
+    if request.replica_id >= 0 {
+        // In old versions, followers sent their id here, without their broker epoch. Ottla's brokers never do.
+        state.authorization.deny_replication(connection, ApiKey::Fetch);
+        return Ok(fetch_refused(&call, ErrorCode::ClusterAuthorizationFailed));
+    }
+    if request.replica_state.replica_id >= 0 {
+        let may_follow = state.authorization.may_replicate(connection, ApiKey::Fetch, || state.image());
+        if !may_follow {
+            return Ok(fetch_refused(&call, ErrorCode::ClusterAuthorizationFailed));
+        }
+        let wait = leader::handle(&state.followers, &state.partitions, &request).map(|wait| async {
+            let answer = wait.await;
+            Fetched { response: answer.response, slices: answer.slices }
+        });
+        return Ok(streamed(call, wait));
+    }
+    // A consumer whose login expires while it waits must not get records that arrive after that.
+    if let Some(left) = state.authentication.time_left(connection) {
+        request.max_wait_ms = request.max_wait_ms.min(i32::try_from(left.as_millis()).unwrap_or(i32::MAX));
+    }
+    let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
+    let wait = handle(state, connection, &request, call.version, access);
+    Ok(streamed(call, wait))
+}
+
+/// Starts a consumer's fetch. Fetches of followers are handled in [`crate::partitions::replication::leader`].
+///
+/// # Errors
+/// A request-level error code: a negative limit, an unknown session, or a wrong session epoch.
+fn handle(
+    state: &Arc<State>,
+    connection: &Arc<ConnectionInfo>,
+    request: &FetchRequest,
+    version: i16,
+    access: Option<Arc<Access>>,
+) -> Result<FetchWait, ErrorCode> {
+    if request.max_wait_ms < 0 || request.min_bytes < 0 || request.max_bytes < 0 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let mut asked = session_request(connection, request, version, access.as_deref());
+    // A request that names more partitions than exist repeats some or names unknown ones. Removing repetitions bounds the response.
+    if asked.wanted.len() > state.partitions.topics.partition_count() {
+        name_once(&mut asked.wanted);
+    }
+    let plan = state.sessions.plan(asked, Instant::now())?;
+    let (session, wanted, full) = match plan {
+        FetchPlan::Sessionless(wanted) => (None, wanted, true),
+        FetchPlan::Round { session, wanted, full } => (Some(session), wanted, full),
+    };
+    let max_bytes = as_bytes(request.max_bytes).min(state.config.fetch_max_bytes as usize);
+    Ok(FetchWait {
+        state: state.clone(),
+        connection: connection.clone(),
+        access,
+        session,
+        full,
+        wanted,
+        found: Vec::new(),
+        resolved_by: None,
+        unreadable: None,
+        limits: Limits {
+            min_bytes: as_bytes(request.min_bytes).min(max_bytes),
+            max_bytes,
+            slices_max: state.partitions.logs.files_of_reply_max(),
+            read_committed: request.isolation_level == READ_COMMITTED,
+        },
+        version,
+        is_debugging: [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID),
+        waiter: Waiter::new(),
+        deadline: None,
+        max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
+        parked: false,
+        reservation: None,
+        leadership_check: LeadershipCheck::NotNeeded,
+    })
+}
+
+/// Removes repeated partitions. Returns true if there were any.
+fn name_once(wanted: &mut Vec<FetchTarget>) -> bool {
+    let named = wanted.len();
+    if named < 2 {
+        return false;
+    }
+    let mut once = HashSet::with_capacity(named);
+    let is_first = wanted.iter().map(|wanted| once.insert((&wanted.topic, wanted.index)));
+    let mut is_first = is_first.collect::<Vec<_>>().into_iter();
+    wanted.retain(|_| is_first.next() == Some(true));
+    wanted.len() < named
+}
+
+fn as_bytes(wire: i32) -> usize {
+    usize::try_from(wire).unwrap_or(0)
+}
+
+fn session_request(
+    connection: &Arc<ConnectionInfo>,
+    request: &FetchRequest,
+    version: i16,
+    access: Option<&Access>,
+) -> SessionRequest {
+    let by_id = version >= TOPIC_IDS_SINCE;
+    let mut wanted = Vec::with_capacity(request.topics.iter().map(|t| t.partitions.len()).sum());
+    for topic in &request.topics {
+        // The name points into the request's frame, which must not stay in memory while a fetch waits or a session exists.
+        let name = if by_id { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.topic.detached()) };
+        wanted.extend(topic.partitions.iter().map(|partition| fetch_target(name.clone(), partition)));
+    }
+    let mut forgotten = Vec::new();
+    for topic in &request.forgotten_topics_data {
+        let name = if by_id { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.topic.clone()) };
+        forgotten.extend(topic.partitions.iter().map(|&index| (name.clone(), index)));
+    }
+    let (session_id, session_epoch) = (request.session_id, request.session_epoch);
+    let owner = access.map(|access| access.principal().clone());
+    let connection = connection.clone();
+    SessionRequest { connection, owner, session_id, session_epoch, by_id, wanted, forgotten }
+}
+
+fn fetch_target(topic: TopicRef, partition: &FetchPartition) -> FetchTarget {
+    FetchTarget {
+        topic,
+        index: partition.partition,
+        offset: Offset(partition.fetch_offset),
+        max_bytes: as_bytes(partition.partition_max_bytes),
+        epoch: LeaderEpoch(partition.current_leader_epoch),
+        told: None,
+    }
+}
+
+impl FetchWait {
+    /// Looks up the partitions, unless that was done with the current metadata.
+    fn resolve(&mut self) {
+        let image = self.state.image();
+        let is_known = self.resolved_by.as_ref().is_some_and(|known| Arc::ptr_eq(known, &image));
+        // A missing partition may have been created since, even if the metadata is the same.
+        if is_known && self.found.iter().all(Result::is_ok) {
+            return;
+        }
+        // The client may have lost its rights while it waited.
+        if let Some(renewed) = self.access.as_ref().and_then(|access| access.renewed(&image)) {
+            self.access = Some(renewed);
+        }
+        self.found.clear();
+        self.found.reserve_exact(self.wanted.len());
+        let mut last: Option<(&TopicRef, Result<Arc<ServedTopic>, ErrorCode>)> = None;
+        for wanted in &self.wanted {
+            // The partitions of a topic are mostly adjacent.
+            let topic = match &last {
+                Some((name, topic)) if **name == wanted.topic => topic,
+                Some(_) | None => {
+                    let topic = find_topic(&self.state, &image, self.access.as_deref(), &wanted.topic);
+                    &last.insert((&wanted.topic, topic)).1
+                }
+            };
+            let found = match topic {
+                Ok(topic) if self.version < ZSTD_SINCE && topic.rules.stores_zstd() => {
+                    Err(ErrorCode::UnsupportedCompressionType)
+                }
+                Ok(topic) => topic.partition(wanted.index).cloned(),
+                Err(code) => Err(*code),
+            };
+            self.found.push(found);
+        }
+        self.resolved_by = Some(image);
+    }
+
+    /// Reads every partition in order until the limits are reached.
+    fn read(&mut self) -> ReadRound {
+        self.resolve();
+        let now_ms = now_ms();
+        let parts = Vec::with_capacity(self.wanted.len());
+        let mut round = ReadRound {
+            parts,
+            bytes: 0,
+            slices: 0,
+            has_more: false,
+            failed: false,
+            is_leader_uncertain: false,
+        };
+        let mut unreadable = 0;
+        for (wanted, found) in self.wanted.iter().zip(&self.found) {
+            let is_full = round.slices >= self.limits.slices_max;
+            let left = if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes) };
+            let limits =
+                ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch: round.bytes == 0 };
+            let source = if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() };
+            let part = match found {
+                Ok(partition) => partition.read(wanted.offset, limits, source, now_ms).map_err(|error| {
+                    tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
+                    let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
+                    round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
+                    self.refusal(partition, error.code())
+                }),
+                Err(code) => Err(*code),
+            };
+            match &part {
+                Ok(read) => {
+                    round.bytes += read.slice.as_ref().map_or(0, LogSlice::len_bytes);
+                    round.slices += usize::from(read.slice.is_some());
+                    round.has_more |= read.has_more;
+                }
+                Err(code) if is_lasting(*code) => unreadable += 1,
+                Err(_) => round.failed = true,
+            }
+            round.parts.push(part);
+        }
+        // If these were answered immediately, clients that fetch a deleted topic beside idle ones would retry without a pause.
+        let is_news = unreadable > *self.unreadable.get_or_insert(unreadable);
+        round.failed |= is_news || unreadable > 0 && unreadable == self.wanted.len();
+        round
+    }
+
+    fn refusal(&self, partition: &Partition, code: ErrorCode) -> ErrorCode {
+        match code {
+            // This error implies where the log ends, which may be wrong if another broker leads by now.
+            ErrorCode::OffsetOutOfRange => self.state.controller.check_ends(partition).err().unwrap_or(code),
+            // Old clients do not know this error and would give up. With NOT_LEADER_OR_FOLLOWER they look for the leader.
+            ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_SINCE => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            other => other,
+        }
+    }
+
+    /// Reserves memory for waiting, unless that is done. Returns false if there is none for this client.
+    fn reserve_waiting(&mut self) -> bool {
+        if self.reservation.is_none() {
+            self.reservation = self.state.sessions.reserve_waiting(&self.connection, &self.wanted);
+        }
+        self.reservation.is_some()
+    }
+
+    /// Registers the waiter with every partition that has no more data.
+    fn park(&mut self, round: &ReadRound) {
+        if self.parked {
+            // Partitions without changes still have the old waiter, and forget it once it is dropped.
+            self.waiter = Waiter::new();
+        }
+        for ((wanted, found), part) in self.wanted.iter().zip(&self.found).zip(&round.parts) {
+            // A replica that does not lead would wake the waiter at once, again and again: tools wait until the deadline.
+            if let (Ok(read), Ok(partition)) = (part, found)
+                && !self.is_debugging
+            {
+                partition.watch(read.high_watermark.max(wanted.offset), &self.waiter);
+            }
+        }
+        self.parked = true;
+    }
+
+    fn finish(&mut self, round: ReadRound) -> Fetched {
+        self.state.metrics.fetched_bytes.add(round.bytes as u64);
+        let mut slices = Vec::new();
+        let session_id = self.session.as_ref().map_or(0, |session| session.id());
+        let mut response = FetchResponse { session_id, ..FetchResponse::default() };
+        let mut answered = Vec::new();
+        let mut last_topic: Option<&TopicRef> = None;
+        for (wanted, part) in self.wanted.iter().zip(round.parts) {
+            let (data, slice, bounds) = answer(wanted, part, self.limits.read_committed);
+            let has_records = data.records.size_bytes() > 0;
+            let has_news = data.error_code != 0 || has_records || wanted.told != Some(bounds);
+            if !self.full && !has_news {
+                continue;
+            }
+            if self.session.is_some() {
+                answered.push((wanted.topic.clone(), wanted.index, bounds, has_records));
+            }
+            // In a session's order, partitions of one topic may be apart. Only adjacent ones share an entry.
+            if last_topic != Some(&wanted.topic) {
+                response.responses.push(topic_entry(&wanted.topic));
+                last_topic = Some(&wanted.topic);
+            }
+            let entry = response.responses.last_mut().expect("the first partition makes one");
+            entry.partitions.push(data);
+            slices.extend(slice);
+        }
+        if let Some(session) = &self.session {
+            session.after_reply(&answered);
+        }
+        if round.failed && self.version >= LEADERS_SINCE {
+            self.name_leaders(&mut response);
+        }
+        Fetched { response, slices }
+    }
+
+    /// Names the leaders of partitions that other brokers lead, so that the client goes there directly.
+    fn name_leaders(&self, response: &mut FetchResponse) {
+        let Some(image) = &self.resolved_by else { return };
+        let mut leaders = CurrentLeaders::new(&self.state, image, self.connection.listener());
+        for topic in &mut response.responses {
+            let Some(known) = leaders.topic(&topic.topic, &topic.topic_id) else { continue };
+            for data in &mut topic.partitions {
+                if let Some(led) = leaders.find(known, data.partition_index, data.error_code) {
+                    let (leader_id, leader_epoch) = (led.leader.0, led.epoch.0);
+                    data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+                }
+            }
+        }
+        let nodes = leaders.into_nodes().map(|node| NodeEndpoint {
+            node_id: node.id.0,
+            host: node.host.into(),
+            port: node.port,
+            rack: node.rack.map(Into::into),
+            ..Default::default()
+        });
+        response.node_endpoints = nodes.collect();
+    }
+}
+
+/// Whether a retry would get the same error.
+fn is_lasting(code: ErrorCode) -> bool {
+    use ErrorCode::{
+        TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition, UnsupportedCompressionType,
+    };
+    matches!(
+        code,
+        TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition | UnsupportedCompressionType
+    )
+}
+
+fn topic_entry(topic: &TopicRef) -> FetchableTopicResponse {
+    match topic {
+        TopicRef::Name(name) => FetchableTopicResponse { topic: name.clone(), ..Default::default() },
+        TopicRef::Id(id) => FetchableTopicResponse { topic_id: *id, ..Default::default() },
+    }
+}
+
+fn answer(
+    wanted: &FetchTarget,
+    part: Result<Read, ErrorCode>,
+    read_committed: bool,
+) -> (PartitionData, Option<LogSlice>, (Offset, Offset)) {
+    let mut data = PartitionData { partition_index: wanted.index, ..Default::default() };
+    data.records = Records::Spliced(0);
+    match part {
+        Err(code) => {
+            data.error_code = code.code();
+            data.high_watermark = -1;
+            (data, None, (Offset(-1), Offset(-1)))
+        }
+        Ok(read) => {
+            data.high_watermark = read.high_watermark.0;
+            data.last_stable_offset = read.high_watermark.0;
+            data.log_start_offset = read.log_start_offset.0;
+            data.aborted_transactions = read_committed.then(Vec::new);
+            let bounds = (read.log_start_offset, read.high_watermark);
+            let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);
+            data.records = records;
+            (data, slice, bounds)
+        }
+    }
+}
+
+/// Finds a topic and checks the client's right to read it. By name, a topic without that right is refused whether it exists or not. By id,
+/// the error reveals whether it exists, but ids cannot be guessed.
+fn find_topic(
+    state: &State,
+    image: &MetadataImage,
+    access: Option<&Access>,
+    topic: &TopicRef,
+) -> Result<Arc<ServedTopic>, ErrorCode> {
+    let may_read = |name: &str| access.is_none_or(|access| access.may(ResourceType::Topic, name));
+    let known = match topic {
+        TopicRef::Name(name) if !may_read(name) => return Err(ErrorCode::TopicAuthorizationFailed),
+        TopicRef::Name(name) => image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
+        TopicRef::Id(id) => image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?,
+    };
+    if matches!(topic, TopicRef::Id(_)) && !may_read(&known.name) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    state.partitions.served(known)
+}
+
+impl Future for FetchWait {
+    type Output = Fetched;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Fetched> {
+        loop {
+            if let LeadershipCheck::Pending(confirmed) = &mut self.leadership_check {
+                ready!(confirmed.as_mut().poll(context));
+                self.leadership_check = LeadershipCheck::Done;
+            } else if self.parked && !self.waiter.poll_woken(context.waker()) {
+                let expired = match &mut self.deadline {
+                    Some(deadline) => deadline.as_mut().poll(context).is_ready(),
+                    None => false,
+                };
+                if !expired {
+                    return Poll::Pending;
+                }
+                self.max_wait = Duration::ZERO;
+            }
+            let mut round = self.read();
+            if round.is_leader_uncertain && matches!(self.leadership_check, LeadershipCheck::NotNeeded) {
+                if self.reserve_waiting() {
+                    self.leadership_check = LeadershipCheck::Pending(Box::pin(
+                        self.state.controller.clone().confirm_leadership(),
+                    ));
+                    continue;
+                }
+                // There is no memory for waiting: the client has to retry.
+                round.redirect_to_leader();
+            }
+            let has_enough = round.bytes >= self.limits.min_bytes || round.has_more;
+            if has_enough || round.failed || self.wanted.is_empty() || self.max_wait.is_zero() {
+                return Poll::Ready(self.finish(round));
+            }
+            // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
+            // wait.
+            if self.reservation.is_none() && self.session.is_none() && name_once(&mut self.wanted) {
+                (self.resolved_by, self.unreadable) = (None, None);
+                continue;
+            }
+            if !self.reserve_waiting() {
+                return Poll::Ready(self.finish(round));
+            }
+            if self.deadline.is_none() {
+                let max_wait = self.max_wait;
+                self.deadline = Some(Box::pin(tokio::time::sleep(max_wait)));
+            }
+            self.park(&round);
+        }
+    }
+}
+
+fn streamed(call: Call, wait: Result<impl Future<Output = Fetched> + Send + 'static, ErrorCode>) -> Reply {
+    match wait {
+        Ok(wait) => Reply::long_poll(async move {
+            let fetched = wait.await;
+            call.spliced(&fetched.response, fetched.slices)
+        }),
+        Err(code) => fetch_refused(&call, code),
+    }
+}
+
+fn fetch_refused(call: &Call, code: ErrorCode) -> Reply {
+    call.reply(&FetchResponse { error_code: code.code(), ..Default::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+    use ottla_storage::descriptors::Descriptors;
+    use ottla_storage::files::faulty::FaultyFiles;
+    use ottla_storage::log::{Log, LogConfig, OpenFrom};
+
+    use super::*;
+
+    #[test]
+    fn records_that_were_read_already_stand_in_the_message() {
+        let descriptors = Descriptors::new(FaultyFiles::new().shared(), 1);
+        let (dir, from) = ("/t-0".into(), OpenFrom::default());
+        let mut log = Log::open(&descriptors, dir, LogConfig::default(), from, 0).unwrap().0;
+        // One segment more than may be held.
+        let offsets = || (0..).map(Offset).take(descriptors.lent_max() + 1);
+        for base_offset in offsets() {
+            let mut builder = Builder::new(Compression::None).base_offset(base_offset);
+            builder.append(0, None, Some(b"v"), &[]).unwrap();
+            let batch = builder.finish().unwrap();
+            log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0).unwrap();
+            log.sync().unwrap();
+            log.roll().unwrap();
+        }
+        let wanted = fetch_target(TopicRef::Name("t".into()), &FetchPartition::default());
+        let (high_watermark, log_start_offset) = (log.end_offset(), log.start_offset());
+        let read = |from| {
+            let slice = Some(log.read(from, high_watermark, 1 << 20, true).unwrap());
+            let read = Read { slice, has_more: false, high_watermark, log_start_offset };
+            let (data, slice, _) = answer(&wanted, Ok(read), false);
+            (data.records, slice)
+        };
+        let answers: Vec<(Records, Option<LogSlice>)> = offsets().map(read).collect();
+        let ((last, nothing), others) = answers.split_last().unwrap();
+        assert!(others.len() == descriptors.lent_max() && nothing.is_none());
+        let size_bytes = others[0].1.as_ref().unwrap().len_bytes();
+        let spliced = Records::Spliced(u32::try_from(size_bytes).unwrap());
+        assert!(others.iter().all(|(records, slice)| *records == spliced && slice.is_some()));
+        assert_eq!(last.as_bytes().map(bytes::Bytes::len), Some(size_bytes));
+    }
+}

@@ -1,0 +1,12 @@
+//! Writing and reading records.
+
+pub(crate) mod delete_records;
+pub(crate) mod early_batches;
+pub(crate) mod fetch;
+pub(crate) mod fetch_sessions;
+pub(crate) mod init_producer_id;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;
+pub(crate) mod produce_old;
+pub(crate) mod report_durable;

@@ -1,0 +1,566 @@
+//! Handles Produce: validates batches before any lock, appends on the connection's own task, and responds according to acks.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use ottla_cluster::controller::INTERNAL_TOPICS;
+use ottla_cluster::image::MetadataImage;
+use ottla_partition::append::{Acks, PendingCommit};
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::produce::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
+use ottla_protocol::ids::ProducerId;
+use ottla_protocol::records::{
+    BatchHeader, CompressionType, SentBatch, ValidateError, ValidateErrorKind, Validated,
+};
+use ottla_protocol::wire::Records;
+use ottla_transport::server::{Answer, ConnectionInfo, Reply};
+
+use crate::admission::budget::ClientKey;
+use crate::api::call::Call;
+use crate::api::guard::ResponseCompletion;
+use crate::api::guard::{Guarded as _, Verdict};
+use crate::api::leaders::CurrentLeaders;
+use crate::api::records::produce_old;
+use crate::api::request::RawRequest;
+use crate::api::request::decode;
+use crate::api::state::State;
+use crate::clock::now_ms;
+use crate::limits::{
+    COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT, INLINE_EXPANSION,
+    RECORD_FAULTS_MAX, REQUEST_INLINE_BYTES_MAX,
+};
+use crate::partitions::produce_rules::ProduceRules;
+use crate::partitions::topics::ServedTopic;
+
+/// Oldest Produce version that may carry zstd (KIP-110).
+const ZSTD_SINCE: i16 = 7;
+/// First Produce version whose responses name the current leaders (KIP-951).
+const LEADERS_SINCE: i16 = 10;
+/// First Produce version that names topics by id (KIP-516).
+const TOPIC_IDS_SINCE: i16 = 13;
+
+/// Partitions in a response that takes little memory while it waits.
+const SMALL_RESPONSE_PARTITIONS_MAX: usize = 16;
+
+/// Why transactional ids and transactional batches are refused.
+const NO_TRANSACTIONS: &str = "transactions are not supported by this version of Ottla";
+/// Error text for a producer with acks=all whose request timed out before the commit.
+const NOT_IN_TIME: &str =
+    "the records were not on disk on every in-sync replica in time; they may still be committed";
+
+/// Outcome of the produce handler.
+pub(crate) enum ProduceReply {
+    /// Answer now.
+    Now(ProduceResponse),
+    /// Answer when committed.
+    Later(AwaitCommit),
+    /// acks=0: no response is sent, but an error in it closes the connection.
+    NoAnswer(ProduceResponse),
+}
+
+/// Where batches are checked, and how much work that may take.
+#[derive(Clone, Copy)]
+enum CheckMode {
+    /// On the connection's thread, while other connections wait. The number is how many bytes may still be decompressed.
+    Inline(u64),
+    /// After waiting for a turn, while only this connection waits. One batch may take any amount of work.
+    Queued,
+}
+
+/// An appended batch that must be committed before the response is sent.
+struct AwaitedPartition {
+    /// Index of its topic in the response.
+    topic: usize,
+    /// Index of the partition in that topic.
+    partition: usize,
+    commit: PendingCommit,
+}
+
+/// A request that is handled in part.
+struct ProduceProgress {
+    image: Arc<MetadataImage>,
+    request: ProduceRequest,
+    version: i16,
+    acks: Acks,
+    /// Results of the topics that are done.
+    response: ProduceResponse,
+    /// Results so far of the next topic's partitions.
+    answers: Vec<PartitionProduceResponse>,
+    /// Commits that the response has to wait for.
+    commits: Vec<AwaitedPartition>,
+    /// How many more invalid records the response may list.
+    faults_left: usize,
+    wait_max: Duration,
+    /// Adds the results for partitions that the client has no right to.
+    rest: Option<ResponseCompletion<ProduceResponse>>,
+}
+
+/// A request whose next batch takes more work than a connection's thread may do.
+pub(crate) struct DeferredProduce {
+    state: Arc<State>,
+    progress: ProduceProgress,
+}
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let RawRequest { state, call, connection, reader, rights, client_id } = raw;
+    let mut request: ProduceRequest = decode(reader, call.version)?;
+    if let Some(format) = produce_old::old_format(&request) {
+        let sent = format_args!("messages in format {format}, and only record batches (format 2) are stored");
+        state.old_clients.name(connection, client_id.map(|id| id.as_str()), sent);
+    }
+    let image = state.image();
+    let access = state.authorization.access(connection, ApiKey::Produce, rights, || image.clone());
+    let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));
+    let rest = match verdict {
+        Verdict::Allowed => None,
+        Verdict::PartlyAllowed(rest) => Some(rest),
+        Verdict::Refused(response) => {
+            return Ok(ProduceReply::refused(&request, response).answer(call, connection));
+        }
+    };
+    Ok(match handle(state, image, request, call.version, rest) {
+        Ok(produced) => produced.answer(call, connection),
+        Err(deferred) => {
+            let (client, connection) = (ClientKey::of(connection), connection.clone());
+            Reply::hold(async move { deferred.finish(client).await.answer(call, &connection) })
+        }
+    })
+}
+
+/// Handles Produce up to the append. `image` is the metadata by which the client's rights were checked: newer metadata may contain topics
+/// for which they were not. `rest` completes the response.
+///
+/// # Errors
+/// The remaining part of the request. Its future must hold back the connection's next requests.
+pub(crate) fn handle(
+    state: &Arc<State>,
+    image: Arc<MetadataImage>,
+    request: ProduceRequest,
+    version: i16,
+    rest: Option<ResponseCompletion<ProduceResponse>>,
+) -> Result<ProduceReply, Box<DeferredProduce>> {
+    let acks = match request.acks {
+        0 | 1 => Acks::Leader,
+        -1 => Acks::All,
+        _ => {
+            let response = refuse_all(&request, ErrorCode::InvalidRequiredAcks, "acks must be 0, 1 or -1");
+            return Ok(ProduceReply::Now(response).completed(rest));
+        }
+    };
+    if request.transactional_id.is_some() {
+        let response = refuse_all(&request, ErrorCode::InvalidRequest, NO_TRANSACTIONS);
+        return Ok(ProduceReply::refused(&request, response).completed(rest));
+    }
+    let mut progress = ProduceProgress {
+        image,
+        wait_max: Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
+        request,
+        version,
+        acks,
+        response: ProduceResponse::default(),
+        answers: Vec::new(),
+        commits: Vec::new(),
+        faults_left: RECORD_FAULTS_MAX,
+        rest,
+    };
+    if progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
+        return Ok(progress.finish());
+    }
+    Err(Box::new(DeferredProduce { state: state.clone(), progress }))
+}
+
+impl DeferredProduce {
+    /// Handles the remaining part. A batch that takes much work waits for its turn, which limits how many are decompressed simultaneously.
+    pub(crate) async fn finish(self: Box<Self>, client: ClientKey) -> ProduceReply {
+        let Self { state, mut progress } = *self;
+        loop {
+            let permit = state.work_queues.decompressions.acquire(client.clone()).await;
+            let is_done = tokio::task::block_in_place(|| progress.advance(&state, CheckMode::Queued));
+            drop(permit);
+            if is_done {
+                return progress.finish();
+            }
+        }
+    }
+}
+
+impl ProduceProgress {
+    /// Handles the remaining partitions. Returns false when the next batch takes more work than `mode` allows.
+    fn advance(&mut self, state: &Arc<State>, mut mode: CheckMode) -> bool {
+        while let Some(topic) = self.request.topic_data.get(self.response.responses.len()) {
+            let known = find_topic(state, &self.image, topic, self.version);
+            self.answers.reserve_exact(topic.partition_data.len() - self.answers.len());
+            while let Some(data) = topic.partition_data.get(self.answers.len()) {
+                let now_ms = now_ms();
+                let done = match find_partition(state, &known, topic, data, now_ms) {
+                    Ok((served, partition)) => {
+                        let rules = &served.rules;
+                        let Some(batch) = check(&mut mode, rules, &data.records, self.version, now_ms) else {
+                            return false;
+                        };
+                        batch
+                            .inspect_err(|answer| note_refused(partition, &data.records, answer, now_ms))
+                            .and_then(|batch| append(state, rules, partition, &batch, self.acks, now_ms))
+                    }
+                    Err(code) => Err(Box::new(failed(code, None))),
+                };
+                let mut answer = match done {
+                    Ok((answer, None)) => answer,
+                    Ok((answer, Some((commit, producer_id)))) => {
+                        if producer_id != ProducerId::NONE {
+                            self.wait_max = self.wait_max.max(IDEMPOTENT_COMMIT_WAIT);
+                        }
+                        self.commits.push(AwaitedPartition {
+                            topic: self.response.responses.len(),
+                            partition: self.answers.len(),
+                            commit,
+                        });
+                        answer
+                    }
+                    Err(answer) => *answer,
+                };
+                answer.index = data.index;
+                match self.faults_left.checked_sub(answer.record_errors.len()) {
+                    Some(left) => self.faults_left = left,
+                    // The error text quotes the first of them.
+                    None => answer.record_errors = Vec::new(),
+                }
+                self.answers.push(answer);
+            }
+            // The name points into the request's frame, which must not stay in memory while the client waits for the disk.
+            let name = if self.acks == Acks::All { topic.name.detached() } else { topic.name.clone() };
+            self.response.responses.push(TopicProduceResponse {
+                name,
+                topic_id: topic.topic_id,
+                partition_responses: std::mem::take(&mut self.answers),
+                ..Default::default()
+            });
+        }
+        true
+    }
+
+    fn finish(self) -> ProduceReply {
+        let Self { request, response, commits, wait_max, rest, .. } = self;
+        let produced = if request.acks == 0 {
+            ProduceReply::NoAnswer(response)
+        } else if commits.is_empty() {
+            ProduceReply::Now(response)
+        } else {
+            let timeout = Box::pin(tokio::time::sleep(wait_max));
+            ProduceReply::Later(AwaitCommit { response, commits, timeout })
+        };
+        produced.completed(rest)
+    }
+}
+
+fn find_topic(
+    state: &State,
+    image: &MetadataImage,
+    topic: &TopicProduceData,
+    version: i16,
+) -> Result<Arc<ServedTopic>, ErrorCode> {
+    let known = if version >= TOPIC_IDS_SINCE {
+        image.topic_by_id(&topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+    } else {
+        image.topic_by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
+    };
+    let known = known?;
+    if INTERNAL_TOPICS.contains(&&*known.name) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    state.partitions.served(known)
+}
+
+/// Finds the partition of a batch. If this broker does not have it yet, the batch is refused and remembered. The partition is informed when
+/// it exists, so that it does not accept the producer's next batches first.
+fn find_partition<'a>(
+    state: &State,
+    known: &'a Result<Arc<ServedTopic>, ErrorCode>,
+    topic: &TopicProduceData,
+    data: &PartitionProduceData,
+    now_ms: i64,
+) -> Result<(&'a ServedTopic, &'a Arc<Partition>), ErrorCode> {
+    let served = known.as_deref().map_err(|code| *code);
+    let found = served.and_then(|served| Ok((served, served.partition(data.index)?)));
+    match &found {
+        Ok((_, partition)) => state.early_batches.hand_over(topic, partition, now_ms),
+        Err(_) => state.early_batches.note(topic, data, now_ms),
+    }
+    found
+}
+
+/// Checks one partition's batch. Returns `None` when that takes more work than `mode` allows.
+fn check(
+    mode: &mut CheckMode,
+    rules: &ProduceRules,
+    records: &Records,
+    version: i16,
+    now_ms: i64,
+) -> Option<Result<Validated, Box<PartitionProduceResponse>>> {
+    let Records::Bytes(bytes) = records else {
+        return Some(Err(Box::new(failed(ErrorCode::InvalidRecord, Some("the partition has no records")))));
+    };
+    let mut options = rules.options(version >= ZSTD_SINCE, now_ms);
+    let batch = match SentBatch::read(bytes, &options) {
+        Ok(batch) => batch,
+        Err(error) => return Some(Err(Box::new(invalid(&error)))),
+    };
+    let is_compressed = batch.codec() != CompressionType::None;
+    let takes_work = is_compressed || rules.recompresses();
+    if let CheckMode::Inline(left) = mode
+        && takes_work
+    {
+        if bytes.len() > COMPRESSED_INLINE_BYTES_MAX {
+            return None;
+        }
+        let (least, most) = DECOMPRESSED_INLINE_BYTES.into_inner();
+        let bytes_max = (bytes.len() as u64 * INLINE_EXPANSION).clamp(least, most);
+        *left = left.checked_sub(bytes_max)?;
+        options.decompress_limit.bytes_max = bytes_max;
+    }
+    let validated = batch.validate(&options);
+    // The batch is too large for this thread. Whether it is too large for the topic is decided when it has its turn.
+    let is_too_much = |error: &ValidateError| error.kind == ValidateErrorKind::MessageTooLarge;
+    if matches!(mode, CheckMode::Inline(_)) && is_compressed && validated.as_ref().is_err_and(is_too_much) {
+        return None;
+    }
+    if takes_work && matches!(mode, CheckMode::Queued) {
+        *mode = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
+    }
+    Some(validated.map_err(|error| Box::new(invalid(&error))))
+}
+
+/// Informs the partition about a refused batch, so that it does not append the following ones out of order. A batch that was corrupted in
+/// transit is sent again; any other is refused for good. A corrupt header may name another producer, whose first batches are then delayed
+/// by some seconds at worst.
+fn note_refused(partition: &Partition, records: &Records, answer: &PartitionProduceResponse, now_ms: i64) {
+    let Records::Bytes(bytes) = records else { return };
+    let Ok(header) = BatchHeader::parse(bytes) else { return };
+    if answer.error_code == ErrorCode::CorruptMessage.code() {
+        partition.note_refused(&header, now_ms);
+    } else {
+        partition.note_refused_for_good(&header, now_ms);
+    }
+}
+
+/// Response for an appended batch. With acks=all also the commit to wait for, and the batch's producer.
+type AppendedPartition = (PartitionProduceResponse, Option<(PendingCommit, ProducerId)>);
+
+/// Appends one partition's batch.
+fn append(
+    state: &State,
+    rules: &ProduceRules,
+    partition: &Arc<Partition>,
+    validated: &Validated,
+    acks: Acks,
+    now_ms: i64,
+) -> Result<AppendedPartition, Box<PartitionProduceResponse>> {
+    if validated.header.attributes.is_transactional() {
+        return Err(Box::new(failed(ErrorCode::InvalidRequest, Some(NO_TRANSACTIONS))));
+    }
+    let started = Instant::now();
+    let appended = partition
+        .append_as_leader(&validated.header, &validated.payload, acks, now_ms)
+        .map_err(|error| Box::new(refused(&error)))?;
+    if appended.duplicate_of.is_none() {
+        state.metrics.appended(
+            validated.header.size_bytes(),
+            validated.header.records_count,
+            started.elapsed(),
+        );
+    }
+    let appended_ms = appended.duplicate_of.unwrap_or(validated.header.max_timestamp);
+    let log_append_time_ms = if rules.is_log_append_time() { appended_ms } else { -1 };
+    let answer = PartitionProduceResponse {
+        base_offset: appended.base_offset.0,
+        log_append_time_ms,
+        log_start_offset: appended.log_start_offset.0,
+        ..Default::default()
+    };
+    let commit = (acks == Acks::All && !appended.is_committed)
+        .then(|| (partition.committed(&appended).or_too_few_replicas(), validated.header.producer_id));
+    Ok((answer, commit))
+}
+
+fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        error_code: code.code(),
+        base_offset: -1,
+        error_message: message.map(Into::into),
+        ..Default::default()
+    }
+}
+
+fn refused(error: &PartitionError) -> PartitionProduceResponse {
+    failed(error.code(), Some(&error.to_string()))
+}
+
+fn invalid(error: &ValidateError) -> PartitionProduceResponse {
+    let code = match error.kind {
+        ValidateErrorKind::CorruptMessage => ErrorCode::CorruptMessage,
+        ValidateErrorKind::InvalidRecord => ErrorCode::InvalidRecord,
+        ValidateErrorKind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
+        ValidateErrorKind::MessageTooLarge => ErrorCode::MessageTooLarge,
+        ValidateErrorKind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
+    };
+    let mut answer = failed(code, Some(&error.message));
+    answer.record_errors = error
+        .records
+        .iter()
+        .map(|(index, text)| BatchIndexAndErrorMessage {
+            batch_index: *index,
+            batch_index_error_message: Some(text.as_str().into()),
+            ..Default::default()
+        })
+        .collect();
+    answer
+}
+
+fn refuse_all(request: &ProduceRequest, code: ErrorCode, message: &str) -> ProduceResponse {
+    let topic = |topic: &TopicProduceData| TopicProduceResponse {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partition_responses: topic
+            .partition_data
+            .iter()
+            .map(|data| PartitionProduceResponse { index: data.index, ..failed(code, Some(message)) })
+            .collect(),
+        ..Default::default()
+    };
+    ProduceResponse { responses: request.topic_data.iter().map(topic).collect(), ..Default::default() }
+}
+
+/// The first error in the response, which is why the connection of a client with acks=0 is closed.
+fn first_error(response: &ProduceResponse) -> Option<String> {
+    let mut all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let failed = all.find(|answer| answer.error_code != 0)?;
+    let name = ErrorCode::from_code(failed.error_code).map_or("unknown", ErrorCode::name);
+    let why = failed.error_message.as_ref().map(|text| format!(": {text}")).unwrap_or_default();
+    Some(format!("a produce with acks=0 failed: {name}{why}"))
+}
+
+/// Encodes the response. It names the leaders of partitions that other brokers lead, so that the client goes there directly.
+fn frame(call: &Call, connection: &ConnectionInfo, mut response: ProduceResponse) -> Answer {
+    let elsewhere = ErrorCode::NotLeaderOrFollower.code();
+    let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    if call.version >= LEADERS_SINCE && answers.any(|answer| answer.error_code == elsewhere) {
+        name_leaders(&call.state, connection.listener(), &mut response);
+    }
+    call.frame(&response)
+}
+
+fn name_leaders(state: &State, listener: &str, response: &mut ProduceResponse) {
+    let image = state.image();
+    let mut leaders = CurrentLeaders::new(state, &image, listener);
+    for topic in &mut response.responses {
+        let Some(known) = leaders.topic(&topic.name, &topic.topic_id) else { continue };
+        for answer in &mut topic.partition_responses {
+            if let Some(led) = leaders.find(known, answer.index, answer.error_code) {
+                let (leader_id, leader_epoch) = (led.leader.0, led.epoch.0);
+                answer.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            }
+        }
+    }
+    let nodes = leaders.into_nodes().map(|node| NodeEndpoint {
+        node_id: node.id.0,
+        host: node.host.into(),
+        port: node.port,
+        rack: node.rack.map(Into::into),
+        ..Default::default()
+    });
+    response.node_endpoints = nodes.collect();
+}
+
+/// Ready when every partition of the request is committed, or the request has timed out.
+pub(crate) struct AwaitCommit {
+    response: ProduceResponse,
+    commits: Vec<AwaitedPartition>,
+    timeout: Pin<Box<tokio::time::Sleep>>,
+}
+
+impl AwaitCommit {
+    /// Whether the response takes little memory while it waits.
+    fn is_small(&self) -> bool {
+        let partitions = || self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        partitions().nth(SMALL_RESPONSE_PARTITIONS_MAX).is_none()
+            && partitions().all(|partition| partition.record_errors.is_empty())
+    }
+
+    fn set_error(&mut self, topic: usize, partition: usize, code: ErrorCode, message: String) {
+        let answer = &mut self.response.responses[topic].partition_responses[partition];
+        answer.error_code = code.code();
+        answer.base_offset = -1;
+        answer.error_message = Some(message.into());
+    }
+}
+
+impl Future for AwaitCommit {
+    type Output = ProduceResponse;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceResponse> {
+        let mut i = 0;
+        while i < self.commits.len() {
+            match Pin::new(&mut self.commits[i].commit).poll(context) {
+                Poll::Pending => i += 1,
+                Poll::Ready(result) => {
+                    let AwaitedPartition { topic, partition, .. } = self.commits.swap_remove(i);
+                    if let Err(error) = result {
+                        self.set_error(topic, partition, error.code(), error.to_string());
+                    }
+                }
+            }
+        }
+        if !self.commits.is_empty() && self.timeout.as_mut().poll(context).is_pending() {
+            return Poll::Pending;
+        }
+        for AwaitedPartition { topic, partition, .. } in std::mem::take(&mut self.commits) {
+            self.set_error(topic, partition, ErrorCode::RequestTimedOut, NOT_IN_TIME.to_owned());
+        }
+        Poll::Ready(std::mem::take(&mut self.response))
+    }
+}
+
+impl ProduceReply {
+    /// The response to a request that is refused as a whole.
+    pub(crate) fn refused(request: &ProduceRequest, response: ProduceResponse) -> Self {
+        if request.acks == 0 { Self::NoAnswer(response) } else { Self::Now(response) }
+    }
+
+    /// Adds the results for partitions that were removed from the request because the client has no right to them.
+    #[must_use]
+    fn completed(mut self, rest: Option<ResponseCompletion<ProduceResponse>>) -> Self {
+        if let Some(rest) = rest {
+            rest(match &mut self {
+                Self::Now(response) | Self::NoAnswer(response) => response,
+                // The indexes in `commits` stay valid, since this only appends.
+                Self::Later(commit) => &mut commit.response,
+            });
+        }
+        self
+    }
+
+    /// Turns the outcome into the connection's reply.
+    pub(crate) fn answer(self, call: Call, connection: &Arc<ConnectionInfo>) -> Reply {
+        match self {
+            Self::Now(response) => frame(&call, connection, response).into(),
+            Self::Later(commit) => {
+                let (connection, is_small) = (connection.clone(), commit.is_small());
+                let reply = async move { frame(&call, &connection, commit.await) };
+                if is_small { Reply::acknowledgement(reply) } else { Reply::later(reply) }
+            }
+            Self::NoAnswer(response) => {
+                call.count_errors(&response);
+                call.finish();
+                first_error(&response).map_or(Reply::None, |reason| Reply::Close(reason.into()))
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The ways from a received request to its handler. All of them decode it, check the client's rights, and encode the response.
+
+use std::sync::Arc;
+
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::groups::Client;
+use ottla_cluster::image::MetadataImage;
+use ottla_coordinator::{ErrorResponse, LeaderRequest};
+use ottla_process::audit::{Change, ClientIdentity};
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::wire::{Message, Reader, Str};
+use ottla_transport::server::{ConnectionInfo, Reply};
+
+use crate::admission::budget::ClientKey;
+use crate::api::call::Call;
+use crate::api::guard::{Guarded, Verdict};
+use crate::api::state::State;
+use crate::handler_response::HandlerResponse;
+use crate::membership::controller_client::ControllerClient;
+use crate::partitions::replication::leader;
+use crate::security::authorization::Right;
+use crate::shards::groups;
+
+/// What a handler gets beside its request.
+pub(crate) struct Context {
+    pub state: Arc<State>,
+    pub connection: Arc<ConnectionInfo>,
+    pub version: i16,
+}
+
+impl Context {
+    /// The controller, which is asked on the client's behalf.
+    pub(crate) fn controller(&self) -> ControllerClient {
+        self.state.controller.on_behalf_of(ClientIdentity::of(&self.connection))
+    }
+
+    pub(crate) fn client(&self) -> ClientKey {
+        ClientKey::of(&self.connection)
+    }
+}
+
+/// A received request that is not decoded yet. An error closes its connection.
+pub(crate) struct RawRequest<'a> {
+    pub state: &'a Arc<State>,
+    pub call: Call,
+    pub connection: &'a Arc<ConnectionInfo>,
+    pub client_id: Option<&'a Str>,
+    /// The rights in the API's row.
+    pub rights: &'static [Right],
+    pub reader: Reader,
+}
+
+impl RawRequest<'_> {
+    /// Checks the client's rights and has `handle` answer the authorized part of the request. Used for all requests but ApiVersions, those
+    /// of a login, Produce, Fetch, and those that only brokers send.
+    pub(crate) fn respond<Q: Guarded>(
+        self,
+        handle: impl FnOnce(&Context, Q) -> HandlerResponse<Q::Response>,
+    ) -> Result<Reply, String> {
+        let (image, context) = (self.state.image(), self.context());
+        self.respond_as_of(&image, |request| handle(&context, request))
+    }
+
+    /// [`RawRequest::respond`] with the access rights of `image`.
+    pub(crate) fn respond_as_of<Q: Guarded>(
+        self,
+        image: &Arc<MetadataImage>,
+        handle: impl FnOnce(Q) -> HandlerResponse<Q::Response>,
+    ) -> Result<Reply, String> {
+        let Self { state, call, connection, reader, rights, .. } = self;
+        let mut request: Q = decode(reader, call.version)?;
+        request.normalize(call.version);
+        let access = state.authorization.access(connection, call.key, rights, || image.clone());
+        let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));
+        let rest = match verdict {
+            Verdict::Refused(response) => return Ok(call.reply(&response)),
+            Verdict::PartlyAllowed(rest) => Some(rest),
+            Verdict::Allowed => None,
+        };
+        let changes = request.changes().map(|all| Change::new(ClientIdentity::of(connection), call.key, all));
+        let answered = handle(request);
+        if rest.is_none() && changes.is_none() {
+            return Ok(call.answer(answered));
+        }
+        Ok(call.answer(answered.map(|mut response| {
+            if let Some(change) = changes {
+                change.tell(&response);
+            }
+            if let Some(rest) = rest {
+                rest(&mut response);
+            }
+            response
+        })))
+    }
+
+    /// [`RawRequest::respond`] with a handler that answers immediately.
+    pub(crate) fn now<Q: Guarded>(
+        self,
+        handle: impl FnOnce(&Context, &Q) -> Q::Response,
+    ) -> Result<Reply, String> {
+        self.respond(|context, request| HandlerResponse::Now(handle(context, &request)))
+    }
+
+    /// [`RawRequest::respond`] with a handler that returns a future.
+    pub(crate) fn later<Q, F>(self, handle: impl FnOnce(Context, Q) -> F) -> Result<Reply, String>
+    where
+        Q: Guarded,
+        F: Future<Output = Q::Response> + Send + 'static,
+    {
+        let (image, context) = (self.state.image(), self.context());
+        self.respond_as_of(&image, |request| HandlerResponse::Later(Box::pin(handle(context, request))))
+    }
+
+    /// [`RawRequest::respond`] by the controller, when this broker has applied its decision.
+    pub(crate) fn forward<Q>(self) -> Result<Reply, String>
+    where
+        Q: ErrorResponse + Guarded<Response = <Q as LeaderRequest>::Response>,
+    {
+        self.later(async |context, request: Q| context.controller().decide(&request).await)
+    }
+
+    /// [`RawRequest::respond`] with a handler that needs `__consumer_offsets`, which is created first. `handle` also gets the version.
+    pub(crate) fn via_group<Q: Guarded + Send + 'static>(
+        self,
+        handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
+    ) -> Result<Reply, String> {
+        let (state, version) = (self.state, self.call.version);
+        let client = groups::client(self.client_id, self.connection);
+        self.respond_as_of(&state.image(), |request| {
+            with_offsets_topic(state, move |state| handle(state, &client, request, version))
+        })
+    }
+
+    /// Fails if this broker is isolated and other brokers have taken over: its outdated metadata would send clients back to it forever.
+    /// Closing the connection makes them try another broker. If no other broker responds at all, they may be dead, and clients can still
+    /// read here.
+    pub(crate) fn check_not_stale(&self) -> Result<(), String> {
+        let (state, key) = (self.state, self.call.key);
+        let is_stale = state.controller.is_isolated()
+            && (key != ApiKey::OffsetFetch && leader::has_stale_leaders(&state.partitions.topics)
+                || key != ApiKey::Metadata && state.groups.are_isolated());
+        if is_stale {
+            Err("this broker is isolated, and its metadata is out of date".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn context(&self) -> Context {
+        Context { state: self.state.clone(), connection: self.connection.clone(), version: self.call.version }
+    }
+}
+
+/// Holds back the connection's next requests, so that many that are sent together cannot use much memory, such as for large responses.
+pub(crate) fn hold_next_requests(reply: Reply) -> Reply {
+    match reply {
+        Reply::Later(future) => Reply::hold(future),
+        other => other,
+    }
+}
+
+/// Runs `handle` when there is a `__consumer_offsets`. The first request that needs this topic has it created.
+pub(crate) fn with_offsets_topic<T: Send + 'static>(
+    state: &Arc<State>,
+    handle: impl FnOnce(&Arc<State>) -> HandlerResponse<T> + Send + 'static,
+) -> HandlerResponse<T> {
+    if state.image().topic_by_name(OFFSETS_TOPIC).is_some() {
+        return handle(state);
+    }
+    let state = state.clone();
+    HandlerResponse::Later(Box::pin(async move {
+        // If it cannot be created, the handler does not find it, and responds with COORDINATOR_NOT_AVAILABLE.
+        state.controller.auto_create(vec![OFFSETS_TOPIC.into()], &state.config.fixed).await;
+        handle(&state).ready().await
+    }))
+}
+
+/// Decodes a request. Like Kafka, it ignores bytes behind the request: librdkafka (at least up to 2.16) sends three of them in a flexible
+/// Metadata request for all topics.
+pub(crate) fn decode<T: Message>(mut reader: Reader, version: i16) -> Result<T, String> {
+    let request = T::read(&mut reader, version);
+    match reader.check() {
+        Ok(()) => Ok(request),
+        Err(error) => Err(format!("invalid {} request, version {version}: {error}", T::NAME)),
+    }
+}

@@ -1,0 +1,16 @@
+//! DescribeUserScramCredentials: lists the SCRAM mechanisms for which users have passwords.
+
+use ottla_cluster::controller::describe_user_scram_credentials;
+use ottla_protocol::generated::describe_user_scram_credentials::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
+
+use crate::api::request::Context;
+
+/// Answers DescribeUserScramCredentials.
+pub(crate) fn handle(
+    Context { state, .. }: &Context,
+    request: &DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
+    describe_user_scram_credentials(&state.image(), request)
+}

@@ -1,0 +1,79 @@
+//! SaslAuthenticate: exchanges the messages of a login. After a failed login the response is delayed, and the client has to reconnect for
+//! another attempt.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame};
+
+use crate::api::call::Call;
+use crate::api::request::RawRequest;
+use crate::api::request::decode;
+use crate::api::state::State;
+use crate::security::authentication::LoginReply;
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let request = decode(raw.reader, raw.call.version)?;
+    Ok(handle(raw.state, raw.call, request, raw.connection))
+}
+
+/// Answers SaslAuthenticate.
+pub(crate) fn handle(
+    state: &Arc<State>,
+    call: Call,
+    request: SaslAuthenticateRequest,
+    connection: &Arc<ConnectionInfo>,
+) -> Reply {
+    let heard = handle_message(state.clone(), connection.clone(), request.auth_bytes);
+    Reply::hold(async move {
+        call.frame(&match heard.await {
+            // Clients treat an error response as final, but retry after a closed connection.
+            Err((ErrorCode::ThrottlingQuotaExceeded, text)) => return Answer::Close(text.into()),
+            Ok(LoginReply { answer, lifetime }) => SaslAuthenticateResponse {
+                auth_bytes: answer,
+                session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
+                ..Default::default()
+            },
+            Err((code, text)) => SaslAuthenticateResponse {
+                error_code: code.code(),
+                error_message: Some(text.into()),
+                ..Default::default()
+            },
+        })
+    })
+}
+
+/// Answers a login message that is a frame of its own. After a failure the connection is closed without a response.
+pub(crate) fn handle_bare(state: &Arc<State>, message: Bytes, connection: &Arc<ConnectionInfo>) -> Reply {
+    let heard = handle_message(state.clone(), connection.clone(), message);
+    Reply::hold(async move {
+        match heard.await {
+            Ok(heard) => Answer::Frame(ReplyFrame::new(heard.answer)),
+            Err((_, text)) => Answer::Close(text.into()),
+        }
+    })
+}
+
+/// Checks a login message. This is immediate, except after failed logins.
+async fn handle_message(
+    state: Arc<State>,
+    connection: Arc<ConnectionInfo>,
+    message: Bytes,
+) -> Result<LoginReply, (ErrorCode, String)> {
+    let authentication = &state.authentication;
+    let heard = match authentication.login_delay(&connection, &message) {
+        Ok(wait) => {
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
+            authentication.handle_message(&connection, &message, &state.image())
+        }
+        Err(refused) => Err(refused),
+    };
+    if heard.is_err() {
+        tokio::time::sleep(authentication.failure_delay()).await;
+    }
+    heard
+}

@@ -1,0 +1,192 @@
+//! One row for each API: the rights that it needs, whether it takes long, and its handler. The rights are those of Kafka's documentation
+//! ("Operations and Resources on Protocols"); `docs/security.md` shows the same table.
+
+use ottla_cluster::acl::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Write,
+};
+use ottla_cluster::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
+use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
+use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
+use ottla_protocol::generated::create_partitions::CreatePartitionsRequest;
+use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
+use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
+use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
+use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
+use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
+use ottla_transport::server::Reply;
+
+use super::request::{RawRequest, hold_next_requests};
+use super::{cluster, groups, records, security, topics};
+use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
+use crate::security::authorization::Right;
+use Long::{Above, Always, IfLargeOrManyPartitions, Never};
+
+pub(crate) struct Api {
+    key: ApiKey,
+    /// The rights that its guard checks. The guard decides which of them a request needs, and what each of them allows. If a type is
+    /// listed twice, the first right is the one that the request itself needs.
+    pub rights: &'static [Right],
+    long: Long,
+    pub serve: Serve,
+}
+
+type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
+
+/// When a request may occupy a thread for long, and has to wait for its client's turn on another thread than its connection's.
+#[derive(Clone, Copy)]
+enum Long {
+    Never,
+    /// With more bytes than this, since it can name a million things.
+    Above(usize),
+    /// Also where this broker has many partitions, since a few bytes may request all topics.
+    IfLargeOrManyPartitions,
+    /// It reads all things of a kind, or names things with long answers. Only administrators send it, and they can wait.
+    Always,
+}
+
+const LARGE: Long = Above(REQUEST_BYTES_INLINE_MAX);
+
+const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
+    Api { key, rights, long, serve }
+}
+
+/// The most frequent ones come first.
+#[rustfmt::skip]
+const TABLE: &[Api] = &[
+    // Batches of records have limits of their own.
+    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve),
+    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve),
+    // It must not wait, because it releases acknowledgements.
+    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve),
+    row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),
+    row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
+        IfLargeOrManyPartitions, topics::metadata::serve),
+    row(ApiKey::OffsetCommit, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_commit::handle)),
+    // Every consumer requests the offsets of its partitions. The handler recognizes short requests for all offsets of a group.
+    row(ApiKey::OffsetFetch, &[(Group, Describe), (Topic, Describe)], Above(OFFSET_FETCH_BYTES_INLINE_MAX), groups::offset_fetch::serve),
+    row(ApiKey::FindCoordinator, &[(Group, Describe), (TransactionalId, Describe), (Cluster, ClusterAction)],
+        LARGE, groups::find_coordinator::serve),
+    row(ApiKey::JoinGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::join_group::handle)),
+    row(ApiKey::Heartbeat, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::heartbeat::handle)),
+    row(ApiKey::LeaveGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::leave_group::handle)),
+    row(ApiKey::SyncGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::sync_group::handle)),
+    row(ApiKey::DescribeGroups, &[(Group, Describe)], Always, |raw| raw.via_group(groups::describe_groups::handle)),
+    row(ApiKey::ListGroups, &[(Cluster, Describe), (Group, Describe)], Always, |raw| raw.now(groups::list_groups::handle)),
+    row(ApiKey::SaslHandshake, &[], LARGE, security::sasl_handshake::serve),
+    row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve),
+    row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)],
+        LARGE, |raw| raw.later(topics::create_topics::handle)),
+    row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
+        LARGE, |raw| raw.later(topics::delete_topics::handle)),
+    row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
+    row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
+        LARGE, |raw| raw.later(records::init_producer_id::handle)),
+    row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
+        LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
+    row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::describe_acls::handle)),
+    row(ApiKey::CreateAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::create_acls::handle)),
+    row(ApiKey::DeleteAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::delete_acls::handle)),
+    row(ApiKey::DescribeConfigs, &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)],
+        Always, |raw| raw.now(topics::describe_configs::handle)),
+    row(ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
+        LARGE, |raw| raw.forward::<AlterConfigsRequest>()),
+    row(ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)],
+        LARGE, |raw| raw.later(cluster::alter_replica_log_dirs::handle).map(hold_next_requests)),
+    row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)],
+        LARGE, |raw| raw.later(cluster::describe_log_dirs::handle).map(hold_next_requests)),
+    row(ApiKey::SaslAuthenticate, &[], LARGE, security::sasl_authenticate::serve),
+    row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.forward::<CreatePartitionsRequest>()),
+    row(ApiKey::DeleteGroups, &[(Group, Delete)], LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
+    row(ApiKey::ElectLeaders, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<ElectLeadersRequest>()),
+    row(ApiKey::IncrementalAlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
+        LARGE, |raw| raw.later(topics::incremental_alter_configs::handle)),
+    row(ApiKey::AlterPartitionReassignments, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterPartitionReassignmentsRequest>()),
+    // This broker's metadata could be older than a move that another broker has already confirmed.
+    row(ApiKey::ListPartitionReassignments, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<ListPartitionReassignmentsRequest>()),
+    row(ApiKey::OffsetDelete, &[(Group, Delete), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_delete::handle)),
+    row(ApiKey::DescribeClientQuotas, &[(Cluster, DescribeConfigs)],
+        LARGE, |raw| raw.now(|_, request| cluster::describe_client_quotas::handle(request))),
+    row(ApiKey::DescribeUserScramCredentials, &[(Cluster, Describe)],
+        Always, |raw| raw.now(security::describe_user_scram_credentials::handle)),
+    row(ApiKey::AlterUserScramCredentials, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::alter_user_scram_credentials::handle)),
+    row(ApiKey::DescribeQuorum, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<DescribeQuorumRequest>()),
+    row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
+    row(ApiKey::DescribeCluster, &[(Cluster, Describe)], LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
+    row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
+    row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(topics::list_config_resources::handle)),
+    row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
+    row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),
+    row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()),
+    row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
+    row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
+];
+
+pub(crate) fn find(key: ApiKey) -> Option<&'static Api> {
+    TABLE.iter().find(|api| api.key == key)
+}
+
+#[cfg(test)]
+pub(crate) fn rights(key: ApiKey) -> &'static [Right] {
+    find(key).expect("an API that is served").rights
+}
+
+/// Whether the request in `frame` may occupy a thread for long, on a broker with so many partitions.
+pub(crate) fn takes_long(frame: &[u8], partition_count: usize) -> bool {
+    let key = frame.first_chunk().and_then(|key| ApiKey::from_i16(i16::from_be_bytes(*key)));
+    match key.and_then(find).map_or(Never, |api| api.long) {
+        Never => false,
+        Above(bytes) => frame.len() > bytes,
+        IfLargeOrManyPartitions => {
+            frame.len() > REQUEST_BYTES_INLINE_MAX || partition_count > PARTITIONS_INLINE_MAX
+        }
+        Always => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_apis_that_are_served_have_one_row_each() {
+        for key in ApiKey::ALL {
+            let rows = TABLE.iter().filter(|api| api.key == *key).count();
+            assert_eq!(rows, usize::from(key.served_versions().is_some()), "{}", key.name());
+        }
+    }
+
+    #[test]
+    fn the_documentation_shows_the_same_table() {
+        let page = include_str!("../../../../docs/security.md");
+        for api in ApiKey::ALL.iter().filter(|api| api.served_versions().is_some()) {
+            let rights = rights(*api).iter();
+            let shown: Vec<String> =
+                rights.map(|(kind, operation)| format!("{operation:?} on {kind:?}")).collect();
+            let shown = if shown.is_empty() { "everybody".to_owned() } else { shown.join(", ") };
+            let row = format!("| {} | {shown} |\n", api.name());
+            assert!(page.contains(&row), "docs/security.md lacks\n{row}");
+        }
+    }
+
+    #[test]
+    fn what_names_much_or_looks_through_all_takes_long() {
+        let takes_long = |key: ApiKey, bytes: usize| {
+            let mut frame = vec![0; bytes];
+            frame[..2].copy_from_slice(&key.code().to_be_bytes());
+            takes_long(&frame, PARTITIONS_INLINE_MAX)
+        };
+        assert!(takes_long(ApiKey::ListGroups, 20));
+        assert!(takes_long(ApiKey::DescribeConfigs, 20) && takes_long(ApiKey::ExplainGroups, 20));
+        assert!(!takes_long(ApiKey::Metadata, REQUEST_BYTES_INLINE_MAX));
+        assert!(takes_long(ApiKey::Metadata, REQUEST_BYTES_INLINE_MAX + 1));
+        assert!(!takes_long(ApiKey::Produce, REQUEST_BYTES_INLINE_MAX + 1));
+        assert!(!takes_long(ApiKey::OffsetFetch, OFFSET_FETCH_BYTES_INLINE_MAX));
+        assert!(takes_long(ApiKey::OffsetFetch, OFFSET_FETCH_BYTES_INLINE_MAX + 1));
+        let of_many = |key: ApiKey| super::takes_long(&key.code().to_be_bytes(), PARTITIONS_INLINE_MAX + 1);
+        assert_eq!([ApiKey::Metadata, ApiKey::Heartbeat].map(of_many), [true, false]);
+    }
+}

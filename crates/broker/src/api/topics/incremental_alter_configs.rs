@@ -1,0 +1,123 @@
+//! IncrementalAlterConfigs: sets and removes single settings, and changes settings that are lists.
+
+use std::sync::Arc;
+
+use ottla_cluster::config::{Status, broker_key, concerns_listeners};
+use ottla_cluster::controller::{error_text, named_twice};
+use ottla_cluster::image::Resource;
+use ottla_process::logging::loggers;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::incremental_alter_configs::{
+    AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
+use ottla_protocol::ids::BrokerId;
+
+use crate::admission::budget::ClientKey;
+use crate::api::request::Context;
+use crate::api::state::State;
+use crate::membership::controller_client::ControllerClient;
+
+/// `AlterableConfig::config_operation`: sets the value.
+const SET: i8 = 0;
+
+/// Changes this broker's log levels, and has the controller change everything else.
+pub(crate) async fn handle(
+    context: Context,
+    mut request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let (controller, client, state) = (context.controller(), context.client(), context.state);
+    let of_loggers = loggers::alter(BrokerId(state.config.node_id), &mut request);
+    let mut response = forward(state, controller, client, request).await;
+    response.responses.extend(of_loggers);
+    response
+}
+
+/// Forwards the request to the controller, and responds when this broker has applied the decision. Changes to this broker's listeners are
+/// checked here first, in the client's turn: only this broker has access to its files and ports.
+async fn forward(
+    state: Arc<State>,
+    controller: ControllerClient,
+    client: ClientKey,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    if !is_about_listeners(&request) {
+        let accepted = accepted(&request);
+        let response = controller.decide(&request).await;
+        if let Some((name, why)) = accepted
+            && response.responses.iter().all(|resource| resource.error_code == 0)
+        {
+            tracing::warn!(name, why, "accepted a setting that has no effect");
+        }
+        return response;
+    }
+    let looking = state.clone();
+    let look = move || admitted(&looking, request);
+    let (request, refused) = state.work_queues.requests.run_blocking(client, look).await;
+    let mut response = controller.decide(&request).await;
+    state.security.applied(state.image().index()).await;
+    response.responses.extend(refused);
+    response
+}
+
+/// The first setting in the request that is accepted only for the sake of Kafka's tools, and why it has no effect.
+fn accepted(request: &IncrementalAlterConfigsRequest) -> Option<(&'static str, &'static str)> {
+    let changes = request.resources.iter().flat_map(|resource| &resource.configs);
+    let set = changes.filter(|change| change.config_operation == SET);
+    set.filter_map(|change| broker_key(&change.name)).find_map(|key| match key.status {
+        Status::NotUsed(why) if key.accepted => Some((key.name, why)),
+        _ => None,
+    })
+}
+
+fn is_about_listeners(request: &IncrementalAlterConfigsRequest) -> bool {
+    let mut changes = request.resources.iter().flat_map(|resource| &resource.configs);
+    changes.any(|config| concerns_listeners(&config.name))
+}
+
+/// The request without the resources that this broker refuses, and the responses for those.
+fn admitted(
+    state: &State,
+    mut request: IncrementalAlterConfigsRequest,
+) -> (IncrementalAlterConfigsRequest, Vec<AlterConfigsResourceResponse>) {
+    let (image, is_alone, mut refused) = (state.image(), state.controller.is_alone(), Vec::new());
+    let named = |it: &AlterConfigsResource| Resource::from_wire(it.resource_type, &it.resource_name);
+    let twice = named_twice(request.resources.iter().filter_map(named));
+    request.resources.retain_mut(|resource| {
+        let admitted = match named(resource).is_some_and(|it| twice.contains(&it)) {
+            // The controller returns the same error, but this check comes before private keys are decrypted, which may be expensive.
+            true => Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned())),
+            false => state.security.admit(&image, &state.authentication, resource, is_alone),
+        };
+        let Err((code, text)) = admitted else { return true };
+        refused.push(AlterConfigsResourceResponse {
+            error_code: code.code(),
+            error_message: Some(error_text(&text)),
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            ..Default::default()
+        });
+        false
+    });
+    (request, refused)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::generated::incremental_alter_configs::AlterableConfig;
+
+    use super::*;
+
+    #[test]
+    fn it_is_told_of_throttles_that_there_are_none() {
+        let told = |name: &str, config_operation| {
+            let configs = vec![AlterableConfig { name: name.into(), config_operation, ..Default::default() }];
+            let resources = vec![AlterConfigsResource { resource_type: 4, configs, ..Default::default() }];
+            accepted(&IncrementalAlterConfigsRequest { resources, ..Default::default() })
+        };
+        let rate = "leader.replication.throttled.rate";
+        assert_eq!(told(rate, SET), Some((rate, "quotas are not supported yet")));
+        assert_eq!(told(rate, 1), None, "the setting is removed");
+        assert_eq!(told("log.retention.ms", SET), None);
+    }
+}

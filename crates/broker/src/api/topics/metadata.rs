@@ -1,0 +1,230 @@
+//! Metadata: lists brokers, and topics with their partitions and leaders. Creates topics on first use where that is allowed.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
+use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
+use ottla_process::audit::ClientIdentity;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::metadata::{
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
+    MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::wire::Str;
+use ottla_transport::server::ConnectionInfo;
+use ottla_transport::server::Reply;
+
+use crate::api::leaders::LeaderView;
+use crate::api::request::RawRequest;
+use crate::api::state::{NodeEndpoint, State};
+use crate::handler_response::HandlerResponse;
+use crate::partitions::topics::ServedTopic;
+use crate::security::authorized_operations;
+
+/// First version in which topics may be requested by id.
+const TOPIC_IDS_SINCE: i16 = 10;
+/// First version that distinguishes a leader without the client's listener from a missing leader.
+const LISTENER_NOT_FOUND_SINCE: i16 = 6;
+
+/// The requested topics that must be created first.
+fn wants_creation(state: &State, image: &MetadataImage, request: &MetadataRequest) -> Vec<Str> {
+    let allowed = state.config.auto_create_topics_enable && request.allow_auto_topic_creation;
+    let Some(topics) = request.topics.as_ref().filter(|_| allowed) else { return Vec::new() };
+    let by_name =
+        topics.iter().filter(|topic| topic.topic_id.is_zero()).filter_map(|topic| topic.name.as_ref());
+    by_name.filter(|name| image.topic_by_name(name).is_none() && is_made_on_use(name)).cloned().collect()
+}
+
+/// Whether a topic is created on first use. Those for the state of transactions and share groups are not: they need partitions and settings
+/// of their own, and will exist when these features are served.
+fn is_made_on_use(name: &str) -> bool {
+    validate_topic_name(name).is_ok() && (name == OFFSETS_TOPIC || !is_internal(name))
+}
+
+/// Checks the client's rights by the same metadata image that the response is made from. A newer image may lack a topic, and a client that
+/// may only describe it would cause it to be created again.
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    raw.check_not_stale()?;
+    let (state, version, connection) = (raw.state, raw.call.version, raw.connection);
+    let image = state.image();
+    raw.respond_as_of(&image, |request| handle(state, &image, request, version, connection))
+}
+
+/// Answers Metadata, immediately unless topics must be created. `image` is the one by which the client's rights were checked: with a newer
+/// one, a topic that was deleted since would be created again without a right to do so.
+pub(crate) fn handle(
+    state: &Arc<State>,
+    image: &MetadataImage,
+    request: MetadataRequest,
+    version: i16,
+    connection: &Arc<ConnectionInfo>,
+) -> HandlerResponse<MetadataResponse> {
+    let missing = wants_creation(state, image, &request);
+    if missing.is_empty() {
+        return HandlerResponse::Now(describe(state, image, &request, version, connection));
+    }
+    let answer = create_and_answer(state.clone(), request, missing, version, connection.clone());
+    HandlerResponse::Later(Box::pin(answer))
+}
+
+/// Creates `missing` with the broker's defaults, then responds. As in Kafka, a topic that could not be created is reported as unknown,
+/// whatever the controller's error: clients retry after that code, while some fail after others.
+async fn create_and_answer(
+    state: Arc<State>,
+    request: MetadataRequest,
+    missing: Vec<Str>,
+    version: i16,
+    connection: Arc<ConnectionInfo>,
+) -> MetadataResponse {
+    state
+        .controller
+        .on_behalf_of(ClientIdentity::of(&connection))
+        .auto_create(missing, &state.config.fixed)
+        .await;
+    describe(&state, &state.image(), &request, version, &connection)
+}
+
+fn describe(
+    state: &State,
+    image: &MetadataImage,
+    request: &MetadataRequest,
+    version: i16,
+    connection: &ConnectionInfo,
+) -> MetadataResponse {
+    let mut topics: Vec<_> = match &request.topics {
+        None => image.topics().map(|topic| found(state, image, topic)).collect(),
+        Some(topics) => {
+            // As in Kafka, a topic that is named repeatedly is described once: otherwise a few bytes could request any number of copies. If
+            // there is an id, the name is ignored.
+            let mut seen = HashSet::new();
+            let distinct = topics.iter().filter(|asked| {
+                let name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
+                seen.insert((name, asked.topic_id))
+            });
+            distinct.map(|asked| look_up(state, image, asked, version)).collect()
+        }
+    };
+    if request.include_topic_authorized_operations {
+        for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
+            topic.topic_authorized_operations = authorized_operations::TOPIC;
+        }
+    }
+    let brokers = state.endpoints(image, connection.listener());
+    leave_out_unreachable(&mut topics, &brokers, version);
+    let controller_id = state.told_controller(&brokers);
+    MetadataResponse {
+        brokers: brokers
+            .into_iter()
+            .map(|broker| MetadataResponseBroker {
+                node_id: broker.id.0,
+                host: broker.host.into(),
+                port: broker.port,
+                rack: broker.rack.map(Into::into),
+                ..Default::default()
+            })
+            .collect(),
+        cluster_id: Some(state.cluster_id.as_str().into()),
+        controller_id,
+        cluster_authorized_operations: authorized_operations::if_asked(
+            request.include_cluster_authorized_operations,
+            authorized_operations::CLUSTER,
+        ),
+        topics,
+        ..Default::default()
+    }
+}
+
+/// Removes leaders that do not have the client's listener, which may happen while a listener is added to one broker after the other. The
+/// error code tells the reason.
+fn leave_out_unreachable(topics: &mut [MetadataResponseTopic], brokers: &[NodeEndpoint], version: i16) {
+    let code = match version {
+        LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
+        _ => ErrorCode::LeaderNotAvailable,
+    };
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        let leader = BrokerId(partition.leader_id);
+        // The brokers are sorted by id.
+        if leader.0 >= 0 && brokers.binary_search_by_key(&leader, |broker| broker.id).is_err() {
+            (partition.leader_id, partition.error_code) = (-1, code.code());
+        }
+    }
+}
+
+fn look_up(
+    state: &State,
+    image: &MetadataImage,
+    asked: &MetadataRequestTopic,
+    version: i16,
+) -> MetadataResponseTopic {
+    if version >= TOPIC_IDS_SINCE && !asked.topic_id.is_zero() {
+        return match image.topic_by_id(&asked.topic_id) {
+            Some(topic) => found(state, image, topic),
+            None => MetadataResponseTopic {
+                error_code: ErrorCode::UnknownTopicId.code(),
+                topic_id: asked.topic_id,
+                // Versions below 12 have no null here.
+                name: (version < 12).then(Str::default),
+                ..Default::default()
+            },
+        };
+    }
+    let name = asked.name.clone().unwrap_or_default();
+    match image.topic_by_name(&name) {
+        Some(topic) => found(state, image, topic),
+        None => {
+            let error_code = code_of_unknown(&name).code();
+            MetadataResponseTopic { error_code, name: Some(name), ..Default::default() }
+        }
+    }
+}
+
+fn found(state: &State, image: &MetadataImage, topic: &TopicImage) -> MetadataResponseTopic {
+    let served = state.partitions.topics.get(topic.id);
+    let partitions = (0..).zip(&topic.partitions);
+    let partitions =
+        partitions.map(|(index, partition)| described(state, image, served.as_deref(), index, partition));
+    MetadataResponseTopic {
+        name: Some((&*topic.name).into()),
+        topic_id: topic.id,
+        is_internal: is_internal(&topic.name),
+        partitions: partitions.collect(),
+        ..Default::default()
+    }
+}
+
+/// Kafka's internal topics.
+#[must_use]
+pub(crate) fn is_internal(name: &str) -> bool {
+    INTERNAL_TOPICS.contains(&name)
+}
+
+/// The error code for a topic that does not exist.
+#[must_use]
+pub(crate) fn code_of_unknown(name: &str) -> ErrorCode {
+    match validate_topic_name(name) {
+        Ok(()) => ErrorCode::UnknownTopicOrPartition,
+        Err(_) => ErrorCode::InvalidTopicException,
+    }
+}
+
+fn described(
+    state: &State,
+    image: &MetadataImage,
+    served: Option<&ServedTopic>,
+    index: i32,
+    partition: &PartitionImage,
+) -> MetadataResponsePartition {
+    let leader = LeaderView::new(state, image, served, index, partition);
+    MetadataResponsePartition {
+        error_code: leader.code.code(),
+        partition_index: index,
+        leader_id: leader.id,
+        leader_epoch: partition.leader_epoch.0,
+        replica_nodes: partition.replicas.iter().map(|id| id.0).collect(),
+        isr_nodes: partition.isr.iter().map(|id| id.0).collect(),
+        offline_replicas: leader.offline,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,588 @@
+//! Manages the broker's log directories: placement of partitions, opening of logs, grouped syncs, checkpoints, and removal of deleted
+//! partitions.
+
+mod fencing;
+#[cfg(test)]
+pub(crate) mod fixtures;
+mod opening;
+mod placing;
+mod removing;
+mod strays;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use ottla_cluster::replica::{Following, Proposal};
+use ottla_partition::error::Fault;
+use ottla_partition::partition::{Observer, SyncUrgency};
+use ottla_partition::{Partition, PartitionKey};
+use ottla_protocol::ids::{Offset, Uuid};
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_storage::flusher::{Flusher, FlusherConfig, Urgency};
+use ottla_storage::log::{RecoveryReport, is_no_space, is_passing};
+use ottla_storage::names::TopicPartition;
+use tokio::sync::Notify;
+
+use crate::disks::directories::AbsentDirectory;
+use crate::disks::outbox::Outbox;
+use crate::limits::REPLY_FILES_SHARE;
+use crate::metrics::{DirectorySpace, Metrics};
+
+use fencing::WriteWatch;
+use removing::Removals;
+
+/// Files of one owner that are synced simultaneously, over all directories.
+const SYNCS_OF_ONE_MAX: usize = 2;
+/// How long syncs that nobody waits for are gathered. More delays consumers of acks=1 data, less costs CPU.
+const FLUSH_GATHER: Duration = Duration::from_millis(10);
+
+/// Logs closed simultaneously at the stop: each waits for the disk, and simultaneous syncs share the file system's journal.
+const CLOSE_THREADS: usize = 16;
+/// A full directory accepts writes again when it has at least this much space beside its reserve.
+const ROOM_BYTES_MIN: u64 = 1 << 20;
+
+/// All log directories.
+pub(crate) struct Logs {
+    directories: Vec<DirectoryState>,
+    descriptors: Arc<Descriptors>,
+    flusher: Flusher,
+    metrics: Arc<Metrics>,
+    /// Messages of partitions to other brokers and to the controller.
+    pub outbox: Arc<Outbox>,
+    /// Directory of each partition that has one or got one assigned. Guards nothing else.
+    places: Mutex<HashMap<TopicPartition, usize>>,
+    /// The directories for replicas that are not here, in case they come: by topic and index. May be taken while `places` is held.
+    preferred: Mutex<HashMap<String, HashMap<i32, usize>>>,
+    /// Sizes that were requested of logs while they were not open, kept until they are. Guards nothing else.
+    closed_sizes: Mutex<HashMap<PartitionKey, u64>>,
+    /// Directories with a second log of a partition in `places`, until it is known which one is valid. Guards nothing else.
+    duplicates: Mutex<Vec<(TopicPartition, usize)>>,
+    /// Directories that could not be opened at the start.
+    absent: Vec<AbsentDirectory>,
+    /// Partitions with unsynced bytes for which nobody waits, each once.
+    later: Mutex<Vec<Arc<Partition>>>,
+    /// Notified when the first partition is added to `later`.
+    noted: Notify,
+    /// Held while checkpoints are gathered and written and while directories are renamed: a deleted partition's offsets must not be written
+    /// for a new partition of the same name. Taken before `places` and before any partition's lock.
+    upkeep: Mutex<()>,
+    /// Notified when a directory becomes full or fails, for the disk monitor.
+    trouble: Notify,
+    /// Running flushes, at most one per flusher thread. Guards nothing else.
+    flushes: Mutex<Vec<RunningFlush>>,
+    /// Partitions that are written to. Taken while a partition's lock is held, so no partition's lock may be taken under it.
+    written: Mutex<Vec<WriteWatch>>,
+    /// Partitions whose damaged end was cut, to be reported to the controller. Guards nothing else.
+    mended: Mutex<Vec<(Uuid, i32)>>,
+    /// When a lack of file descriptors for logs was last logged. Guards nothing else.
+    out_of_files: Mutex<Option<Instant>>,
+}
+
+/// A running flush.
+struct RunningFlush {
+    key: PartitionKey,
+    since: Instant,
+    /// Bytes that it syncs, once that is known.
+    size_bytes: u64,
+}
+
+/// One log directory and its state.
+struct DirectoryState {
+    directory: Arc<LogDirectory>,
+    removals: Arc<Removals>,
+    /// Number of partitions in it.
+    partitions: AtomicUsize,
+    /// A log in it could not be opened or closed. The stop is then not marked as clean, so that the next start recovers.
+    is_unclean: AtomicBool,
+    /// Partitions found after an unclean stop that have not been opened since. If this stop were marked as clean, the next start would not
+    /// recover them. Guards nothing else.
+    unrecovered: Mutex<BTreeSet<TopicPartition>>,
+    /// Size of the largest write that was refused since the directory became full.
+    refused_bytes: AtomicU64,
+    /// When it was last seen full; `None` when that is long ago. Guards nothing else.
+    full_at: Mutex<Option<Instant>>,
+}
+
+impl DirectoryState {
+    fn unrecovered(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.unrecovered.lock().expect("no code panics while it holds the names")
+    }
+
+    /// Whether the next start may skip recovery.
+    fn is_clean(&self) -> bool {
+        let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !self.unrecovered().is_empty();
+        !is_doubtful && self.directory.fenced().is_none()
+    }
+}
+
+/// A log directory as clients see it.
+#[derive(Clone, Debug)]
+pub(crate) struct DirectoryView {
+    /// Its path.
+    pub path: PathBuf,
+    /// It is offline.
+    pub failed: bool,
+    /// Size of its file system, -1 when unknown.
+    pub total_bytes: i64,
+    /// Free space, -1 when unknown.
+    pub usable_bytes: i64,
+}
+
+impl Logs {
+    /// Takes over opened directories. `found` lists the partitions in each directory.
+    ///
+    /// # Errors
+    /// When the flusher's threads cannot be started.
+    pub(crate) fn new(
+        directories: Vec<LogDirectory>,
+        found: &[Vec<TopicPartition>],
+        descriptors: Arc<Descriptors>,
+        metrics: Arc<Metrics>,
+    ) -> std::io::Result<Self> {
+        let config = FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER };
+        let (places, duplicates) = placing::found_places(found);
+        let directories = directories.into_iter().zip(found).map(|(directory, found)| {
+            let unrecovered = if directory.was_clean() { &[][..] } else { found };
+            DirectoryState {
+                unrecovered: Mutex::new(unrecovered.iter().cloned().collect()),
+                directory: Arc::new(directory),
+                removals: Arc::default(),
+                partitions: AtomicUsize::new(found.len()),
+                is_unclean: AtomicBool::new(false),
+                refused_bytes: AtomicU64::new(0),
+                full_at: Mutex::default(),
+            }
+        });
+        Ok(Self {
+            places: Mutex::new(places),
+            preferred: Mutex::default(),
+            closed_sizes: Mutex::default(),
+            duplicates: Mutex::new(duplicates),
+            absent: Vec::new(),
+            directories: directories.collect(),
+            descriptors,
+            flusher: Flusher::start("flush", config)?,
+            metrics,
+            outbox: Arc::default(),
+            later: Mutex::default(),
+            noted: Notify::new(),
+            upkeep: Mutex::new(()),
+            trouble: Notify::new(),
+            flushes: Mutex::default(),
+            written: Mutex::default(),
+            mended: Mutex::default(),
+            out_of_files: Mutex::default(),
+        })
+    }
+
+    fn places(&self) -> MutexGuard<'_, HashMap<TopicPartition, usize>> {
+        self.places.lock().expect("no code panics while it holds the places")
+    }
+
+    fn closed_sizes(&self) -> MutexGuard<'_, HashMap<PartitionKey, u64>> {
+        self.closed_sizes.lock().expect("no code panics while it holds the sizes")
+    }
+
+    /// Most partitions whose records one reply to a consumer may contain: each may keep a file open until the client has read the reply.
+    #[must_use]
+    pub(crate) fn files_of_reply_max(&self) -> usize {
+        self.descriptors.lent_max() / REPLY_FILES_SHARE
+    }
+
+    /// Names of partitions that have a directory.
+    #[must_use]
+    pub(crate) fn known(&self) -> Vec<TopicPartition> {
+        self.places().keys().cloned().collect()
+    }
+
+    /// The directories as DescribeLogDirs shows them.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = DirectoryView> {
+        let opened = self.directories.iter().map(|DirectoryState { directory, .. }| {
+            let DirectorySpace { total_bytes, usable_bytes, .. } = DirectorySpace::of(directory.path());
+            let failed = directory.fenced().is_some();
+            DirectoryView { path: directory.path().to_owned(), failed, total_bytes, usable_bytes }
+        });
+        opened.chain(self.absent.iter().map(AbsentDirectory::view))
+    }
+
+    /// Per directory: the partitions that need recovery because its last stop was not clean.
+    #[must_use]
+    pub(crate) fn unclean(&self) -> Vec<Vec<TopicPartition>> {
+        let mut unclean = vec![Vec::new(); self.directories.len()];
+        for (name, &place) in self.places().iter() {
+            if !self.directories[place].directory.was_clean() {
+                unclean[place].push(name.clone());
+            }
+        }
+        unclean
+    }
+
+    /// Writes the checkpoints of all open logs. `partitions` is called once no deletion can come between. Returns false when a directory
+    /// could not be written.
+    pub(crate) fn checkpoint(&self, partitions: impl FnOnce() -> Vec<Arc<Partition>>) -> bool {
+        let _upkeep = self.upkeep.lock().expect("no code panics during upkeep");
+        let stamps: Vec<_> = self.directories.iter().map(|place| place.directory.begin_gathering()).collect();
+        let mut per_directory: Vec<Vec<(TopicPartition, CheckpointOffsets)>> =
+            vec![Vec::new(); self.directories.len()];
+        for partition in partitions() {
+            let Some(place) = self.directory_of(partition.key()) else { continue };
+            let progress = partition.observe(|log, high_watermark| CheckpointOffsets {
+                high_watermark: Some(high_watermark).filter(|known| known.0 > 0),
+                recovery_point: log.recovery_point(),
+                log_start_offset: Some(log.start_offset()).filter(|start| start.0 > 0),
+                cleaned_to: Some(log.cleaned_to()).filter(|cleaned_to| cleaned_to.0 > 0),
+            });
+            if let Some(progress) = progress {
+                per_directory[place].push((name_of(partition.key()), progress));
+            }
+        }
+        let mut all_written = true;
+        for ((place, progress), stamp) in self.directories.iter().zip(per_directory).zip(stamps) {
+            if place.directory.fenced().is_some() {
+                continue;
+            }
+            if let Err(error) = place.directory.write_gathered(stamp, progress) {
+                let directory = place.directory.path().display();
+                tracing::error!(%directory, %error, "could not write the checkpoints");
+                self.on_error(&place.directory, &format!("cannot write the checkpoints: {error}"), &error);
+                all_written = false;
+            }
+        }
+        all_written
+    }
+
+    /// Renames the directories of deleted partitions, and removes them in the background. The logs must be closed.
+    pub(crate) fn delete(&self, keys: &[PartitionKey]) {
+        let _upkeep = self.upkeep.lock().expect("no code panics during upkeep");
+        let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
+        {
+            let (mut places, mut sizes) = (self.places(), self.closed_sizes());
+            for key in keys {
+                let name = name_of(key);
+                sizes.remove(key);
+                if let Some(place) = places.remove(&name) {
+                    self.directories[place].partitions.fetch_sub(1, Ordering::Relaxed);
+                    per_directory[place].push(name);
+                }
+            }
+        }
+        for (place, names) in self.directories.iter().zip(per_directory) {
+            let directory = &place.directory;
+            if names.is_empty() {
+                continue;
+            }
+            if directory.fenced().is_some() {
+                // The next start sets these partitions aside, since the metadata does not know them.
+                tracing::warn!(directory = %directory.path().display(), partitions = names.len(), "cannot delete partitions in an offline log directory");
+                continue;
+            }
+            match directory.rename_for_deletion(&names) {
+                Ok(renamed) => {
+                    place.unrecovered().retain(|name| !names.contains(name));
+                    place.removals.add(directory, renamed);
+                }
+                Err(error) => {
+                    tracing::error!(directory = %directory.path().display(), %error, "could not delete partitions");
+                    // Their logs were not closed in order, and a partition may be assigned to this broker again.
+                    place.is_unclean.store(true, Ordering::Relaxed);
+                    self.on_error(directory, &format!("cannot rename deleted partitions: {error}"), &error);
+                }
+            }
+        }
+    }
+
+    /// Removes directories that earlier deletions left behind.
+    pub(crate) fn remove_leftovers(&self, leftovers: Vec<Vec<PathBuf>>) {
+        for (DirectoryState { directory, removals, .. }, paths) in self.directories.iter().zip(leftovers) {
+            removals.add(directory, paths);
+        }
+    }
+
+    /// Sets aside directories of partitions that the metadata does not know, so that a new topic of the same name starts empty. Removes
+    /// nothing: that is the operator's decision.
+    pub(crate) fn set_aside(&self, names: Vec<TopicPartition>) {
+        let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
+        for name in names {
+            if let Some(place) = self.places().remove(&name) {
+                per_directory[place].push(name);
+            }
+        }
+        let somewhere = per_directory.iter().enumerate().filter(|(_, names)| !names.is_empty());
+        somewhere.for_each(|(place, names)| self.set_aside_in(place, names));
+    }
+
+    fn set_aside_in(&self, place: usize, names: &[TopicPartition]) {
+        let place = &self.directories[place];
+        place.partitions.fetch_sub(names.len(), Ordering::Relaxed);
+        match place.directory.set_aside(names) {
+            Ok(moved) => {
+                names.iter().for_each(|name| _ = place.unrecovered().remove(name));
+                for path in moved {
+                    let moved_to = path.display();
+                    tracing::warn!(%moved_to, "set aside a partition that the cluster does not have in this log directory; remove it if its data are not needed");
+                }
+            }
+            Err(error) => tracing::error!(partitions = names.len(), %error, "could not set partitions aside"),
+        }
+    }
+
+    /// Syncs and closes all logs, and marks their directories as clean.
+    pub(crate) fn close(&self, partitions: &[Arc<Partition>], broker_epoch: i64) {
+        self.flusher.stop();
+        // They are flushed below with all others. A partition left in this list would keep its directory locked.
+        self.later.lock().expect("no code panics while it holds the list").clear();
+        let next = AtomicUsize::new(0);
+        let close_some = || {
+            while let Some(partition) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
+                partition.flush_now();
+                // The next start has to recover logs that are still damaged or could not be opened.
+                let mut is_doubtful = partition.has_failed() || partition.is_damaged();
+                if let Some(Err(error)) = partition.with_open_log(|log| log.close()) {
+                    tracing::error!(partition = %partition.key(), %error, "could not close a log");
+                    is_doubtful = true;
+                }
+                if is_doubtful {
+                    self.note_unclean(partition.key());
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..CLOSE_THREADS.min(partitions.len()) {
+                scope.spawn(close_some);
+            }
+        });
+        self.checkpoint(|| partitions.to_vec());
+        for place in &self.directories {
+            let directory = &place.directory;
+            let path = directory.path().display();
+            if !place.is_clean() {
+                tracing::warn!(directory = %path, "this was not a clean shutdown: the next start will recover the logs");
+            } else if let Err(error) = directory.close_clean(broker_epoch) {
+                tracing::error!(directory = %path, %error, "could not record the clean shutdown: the next start will recover the logs");
+            }
+        }
+    }
+
+    /// Takes the directory offline after a failed write or sync. If only space is lacking, it is marked as full instead; a lack of file
+    /// descriptors changes nothing.
+    fn on_error(&self, directory: &Arc<LogDirectory>, why: &str, error: &std::io::Error) {
+        if is_no_space(error) {
+            self.no_room(directory, 0);
+        } else if !is_passing(error) {
+            directory.fence(why);
+            self.trouble.notify_one();
+        }
+    }
+
+    /// Keeps the partition's directory from being marked as clean at the stop.
+    fn note_unclean(&self, key: &PartitionKey) {
+        if let Some(place) = self.directory_of(key) {
+            self.directories[place].is_unclean.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn flushes(&self) -> MutexGuard<'_, Vec<RunningFlush>> {
+        self.flushes.lock().expect("no code panics while it holds the flushes")
+    }
+
+    fn written(&self) -> MutexGuard<'_, Vec<WriteWatch>> {
+        self.written.lock().expect("no code panics while it holds the list")
+    }
+
+    /// Waits until a directory becomes full or fails. Cancel-safe.
+    pub(crate) async fn trouble(&self) {
+        self.trouble.notified().await;
+    }
+
+    /// Index, path and reason of each offline directory.
+    pub(crate) fn offline(&self) -> impl Iterator<Item = (usize, &Path, &str)> {
+        self.directories
+            .iter()
+            .enumerate()
+            .filter_map(|(i, place)| Some((i, place.directory.path(), place.directory.fenced()?)))
+    }
+
+    /// Ids of the offline directories.
+    pub(crate) fn offline_ids(&self) -> Vec<Uuid> {
+        let offline = self.directories.iter().filter(|place| place.directory.fenced().is_some());
+        offline.map(|place| place.directory.meta().directory_id).collect()
+    }
+
+    /// Paths of the full directories.
+    pub(crate) fn full(&self) -> impl Iterator<Item = &Path> {
+        self.directories.iter().filter(|place| place.directory.is_full()).map(|place| place.directory.path())
+    }
+
+    /// Number of log directories, including those that could not be opened.
+    #[must_use]
+    pub(crate) fn directory_count(&self) -> usize {
+        self.directories.len() + self.absent.len()
+    }
+
+    /// Lets full directories accept writes again when they have space for at least the largest refused write.
+    pub(crate) fn look_for_room(&self) {
+        for DirectoryState { directory, refused_bytes, .. } in &self.directories {
+            if !directory.is_full() || directory.fenced().is_some() {
+                continue;
+            }
+            let path = directory.path().display();
+            match directory.has_room_again(refused_bytes.load(Ordering::Relaxed).max(ROOM_BYTES_MIN)) {
+                Ok(true) => {
+                    refused_bytes.store(0, Ordering::Relaxed);
+                    tracing::info!(directory = %path, "there is free space again: writes are accepted");
+                }
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::error!(directory = %path, %error, "cannot determine the free space")
+                }
+            }
+        }
+    }
+
+    /// Requests a sync of `partition` together with others that are gathered.
+    pub(crate) fn flush_soon(&self, partition: &Arc<Partition>) {
+        self.request(partition, Urgency::Soon);
+    }
+
+    /// Notes that `partition` has bytes to sync for which nobody waits.
+    fn flush_later(&self, partition: &Arc<Partition>) {
+        if !partition.note_for_flush() {
+            return;
+        }
+        let mut later = self.later.lock().expect("no code panics while it holds the list");
+        later.push(partition.clone());
+        if later.len() == 1 {
+            self.noted.notify_one();
+        }
+    }
+
+    /// Waits until a partition has unsynced bytes for which nobody waits. Cancel-safe.
+    pub(crate) async fn flush_wanted_later(&self) {
+        self.noted.notified().await;
+    }
+
+    /// Requests a sync of all partitions that were noted since the last call because nobody waits for them.
+    pub(crate) fn flush_noted(&self) {
+        let noted = std::mem::take(&mut *self.later.lock().expect("no code panics while it holds the list"));
+        for partition in noted {
+            partition.forget_note_for_flush();
+            self.flush_soon(&partition);
+        }
+    }
+
+    fn request(&self, partition: &Arc<Partition>, urgency: Urgency) {
+        self.flusher.request_of(partition, urgency);
+    }
+}
+
+fn name_of(key: &PartitionKey) -> TopicPartition {
+    TopicPartition::new(&key.topic, key.index)
+}
+
+impl Observer for Logs {
+    fn flush_begins(&self, key: &PartitionKey) {
+        self.flushes().push(RunningFlush { key: key.clone(), since: Instant::now(), size_bytes: 0 });
+    }
+
+    fn sync_begins(&self, key: &PartitionKey, size_bytes: u64) {
+        if let Some(flush) = self.flushes().iter_mut().find(|flush| flush.key == *key) {
+            flush.size_bytes = size_bytes;
+        }
+    }
+
+    fn flush_ends(&self, key: &PartitionKey) {
+        self.flushes().retain(|flush| flush.key != *key);
+    }
+
+    fn watch_writes(&self, partition: &Arc<Partition>) {
+        self.written().push(WriteWatch::new(partition));
+    }
+
+    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
+        self.outbox.propose(partition, proposal);
+    }
+
+    fn wants_ticks(&self, partition: &Arc<Partition>) {
+        self.outbox.tick(partition);
+    }
+
+    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
+        self.outbox.report(key, following, durable);
+    }
+
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        match urgency {
+            SyncUrgency::Now => self.request(partition, Urgency::Now),
+            SyncUrgency::Soon => self.request(partition, Urgency::Soon),
+            SyncUrgency::Later => self.flush_later(partition),
+        }
+    }
+
+    fn synced(&self, took: Duration) {
+        self.metrics.fdatasync.observe(took);
+    }
+
+    fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
+        if let Some(damage) = &report.damage {
+            tracing::warn!(
+                partition = %key,
+                %damage,
+                cut_bytes = report.cut_bytes,
+                "truncated a damaged log; the missing records are fetched from the leader"
+            );
+        } else if report.cut_bytes > 0 {
+            tracing::warn!(
+                partition = %key,
+                cut_bytes = report.cut_bytes,
+                cut_at = ?report.cut_at,
+                "truncated an incomplete write at the end of a log; none of it had been acknowledged as durable"
+            );
+        }
+    }
+
+    fn damaged(&self, key: &PartitionKey, why: &str) {
+        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica fetches the damaged records again");
+        self.trouble.notify_one();
+    }
+
+    fn mended(&self, key: &PartitionKey, end: Offset) {
+        tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
+        self.mended.lock().expect("no code panics while it holds the list").push((key.topic_id, key.index));
+        self.trouble.notify_one();
+    }
+
+    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
+        match fault {
+            Fault::Open => tracing::error!(
+                partition = %key,
+                reason,
+                "partition is offline, others are not affected; it is repaired automatically when another replica leads. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
+            ),
+            Fault::Write => {
+                tracing::error!(partition = %key, reason, "partition is offline: a write failed");
+                if let Some(place) = self.directory_of(key) {
+                    self.directories[place].directory.fence(reason);
+                }
+            }
+        }
+        self.trouble.notify_one();
+    }
+
+    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+        if let Some(place) = self.directories.iter().find(|place| Arc::ptr_eq(&place.directory, directory)) {
+            place.refused_bytes.fetch_max(size_bytes as u64, Ordering::Relaxed);
+        }
+        if directory.mark_full() {
+            let path = directory.path().display();
+            tracing::error!(directory = %path, "no space left: writes are refused until there is free space; reads and deletions still work");
+            if let Err(error) = directory.release_reserve() {
+                tracing::error!(directory = %path, %error, "cannot release the reserved space");
+            }
+            self.trouble.notify_one();
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Log directories in memory, for tests.
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{Identity, LogDirectory};
+use ottla_storage::files::faulty::FaultyFiles;
+use ottla_storage::names::TopicPartition;
+
+use super::Logs;
+use crate::metrics::Metrics;
+
+/// Path and id of a directory, for a test that needs just one.
+pub(crate) const DIRECTORY: (&str, Uuid) = ("/data", Uuid([5; 16]));
+
+/// The logs of broker 1 in new directories with these paths and ids, as if each contained the partitions `found`.
+pub(crate) fn logs(files: &FaultyFiles, directories: &[(&str, Uuid)], found: &[TopicPartition]) -> Arc<Logs> {
+    let open = |(path, new_directory_id): &(&str, Uuid)| {
+        let (node_id, new_directory_id) = (BrokerId(1), *new_directory_id);
+        let identity = Identity { cluster_id: "c".to_owned(), node_id, new_directory_id };
+        LogDirectory::open(files.shared(), path.into(), &identity).unwrap().0
+    };
+    let (opened, found) = (directories.iter().map(open).collect(), vec![found.to_vec(); directories.len()]);
+    let descriptors = Descriptors::new(files.shared(), 10);
+    Arc::new(Logs::new(opened, &found, descriptors, Arc::new(Metrics::new())).unwrap())
+}

@@ -1,0 +1,263 @@
+//! Determines in which log directory a partition is, and chooses one for new partitions.
+
+use std::collections::HashMap;
+use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
+
+use ottla_cluster::controller::LOST_DIRECTORY;
+use ottla_cluster::image::MetadataImage;
+use ottla_partition::PartitionKey;
+use ottla_protocol::ids::{BrokerId, Offset, Uuid};
+use ottla_storage::names::TopicPartition;
+
+use super::{Logs, name_of};
+use crate::disks::directories::AbsentDirectory;
+
+/// The directory of each partition that was found, and the directories with another log of a partition.
+pub(super) fn found_places(
+    found: &[Vec<TopicPartition>],
+) -> (HashMap<TopicPartition, usize>, Vec<(TopicPartition, usize)>) {
+    let (mut places, mut duplicates) = (HashMap::new(), Vec::new());
+    for (place, found) in found.iter().enumerate() {
+        for name in found {
+            duplicates.extend(places.insert(name.clone(), place).map(|other| (name.clone(), other)));
+        }
+    }
+    (places, duplicates)
+}
+
+impl Logs {
+    /// Adds directories that could not be opened, and notifies the disk monitor of them.
+    #[must_use]
+    pub(crate) fn without(self, absent: Vec<AbsentDirectory>) -> Self {
+        if !absent.is_empty() {
+            self.trouble.notify_one();
+        }
+        Self { absent, ..self }
+    }
+
+    /// Directories that could not be opened at the start.
+    #[must_use]
+    pub(crate) fn absent(&self) -> &[AbsentDirectory] {
+        &self.absent
+    }
+
+    /// Resolves partitions that are in two directories. This happens when one directory was absent for a while, and the partition was
+    /// filled again in another. The log that the controller knows is valid; the other is set aside.
+    pub(crate) fn settle_duplicates(&self, image: &MetadataImage, me: BrokerId) {
+        let duplicates =
+            std::mem::take(&mut *self.duplicates.lock().expect("no code panics while it holds them"));
+        for (name, other) in duplicates {
+            let known = image.topic_by_name(&name.topic).and_then(|topic| {
+                let partition = topic.partition(name.partition)?;
+                let slot = partition.replicas.iter().position(|replica| *replica == me)?;
+                partition.directories.get(slot).copied()
+            });
+            let is_known =
+                |place: usize| Some(self.directories[place].directory.meta().directory_id) == known;
+            let mut places = self.places();
+            let spare = match places.get_mut(&name) {
+                Some(place) if is_known(other) && !is_known(*place) => std::mem::replace(place, other),
+                Some(_) | None => other,
+            };
+            drop(places);
+            self.set_aside_in(spare, &[name]);
+        }
+    }
+
+    /// Warns of partitions without a leader whose logs are here. The controller knows them in a directory that no longer exists, and cannot
+    /// distinguish them from empty ones.
+    pub(crate) fn tell_moved(&self, image: &MetadataImage, me: BrokerId) {
+        let moved = self.moved(image, me);
+        if !moved.is_empty() {
+            tracing::warn!(
+                partitions = moved.join(", "),
+                "partitions have no leader, because their logs were moved here from a directory that is no longer in log.dirs: start the broker once with both directories in log.dirs"
+            );
+        }
+    }
+
+    fn moved(&self, image: &MetadataImage, me: BrokerId) -> Vec<String> {
+        // The logs may be in an absent directory.
+        if !self.absent.is_empty() {
+            return Vec::new();
+        }
+        let is_here = |id: Uuid| self.directories.iter().any(|at| at.directory.meta().directory_id == id);
+        let is_moved = |name: &TopicPartition| {
+            let topic = image.topic_by_name(&name.topic);
+            topic.and_then(|topic| topic.partition(name.partition)).is_some_and(|partition| {
+                let known = partition.directory_on(me);
+                partition.isr == [me] && !known.is_zero() && known != LOST_DIRECTORY && !is_here(known)
+            })
+        };
+        self.known().iter().filter(|name| is_moved(name)).map(ToString::to_string).collect()
+    }
+
+    /// Index of the partition's directory; `None` while it has none.
+    #[must_use]
+    pub(crate) fn directory_of(&self, key: &PartitionKey) -> Option<usize> {
+        self.places().get(&name_of(key)).copied()
+    }
+
+    /// Free bytes in the partition's directory; `None` if unknown.
+    #[must_use]
+    pub(crate) fn available_bytes(&self, key: &PartitionKey) -> Option<u64> {
+        self.directories[self.directory_of(key)?].directory.available_bytes().ok()
+    }
+
+    /// Size of a partition's log that is not open, determined by its files. 0 in a failed directory.
+    #[must_use]
+    pub(crate) fn closed_size_bytes(&self, key: &PartitionKey) -> u64 {
+        let Some(place) = self.directory_of(key) else { return 0 };
+        let directory = &self.directories[place].directory;
+        if directory.fenced().is_some() {
+            return 0;
+        }
+        if let Some(size_bytes) = self.closed_sizes().get(key) {
+            return *size_bytes;
+        }
+        let size_bytes = directory.log_size_bytes(&name_of(key));
+        self.closed_sizes().insert(key.clone(), size_bytes);
+        size_bytes
+    }
+
+    /// The last checkpointed high watermark of a log that is not open; 0 if there is none, and in a failed directory.
+    #[must_use]
+    pub(crate) fn noted_high_watermark(&self, key: &PartitionKey) -> Offset {
+        let place = self.directory_of(key).map(|place| &self.directories[place].directory);
+        let usable = place.filter(|directory| directory.fenced().is_none());
+        usable.map(|directory| directory.high_watermark(&name_of(key))).unwrap_or_default()
+    }
+
+    /// Id of the partition's directory, if that has failed.
+    #[must_use]
+    pub(crate) fn failed_directory_of(&self, key: &PartitionKey) -> Option<Uuid> {
+        let directory = &self.directories[self.directory_of(key)?].directory;
+        directory.fenced().map(|_| directory.meta().directory_id)
+    }
+
+    /// Whether the partition has a directory that has not failed.
+    #[must_use]
+    pub(crate) fn is_in_good_directory(&self, key: &PartitionKey) -> bool {
+        self.directory_of(key).is_some_and(|place| self.directories[place].directory.fenced().is_none())
+    }
+
+    fn preferred(&self) -> MutexGuard<'_, HashMap<String, HashMap<i32, usize>>> {
+        self.preferred.lock().expect("no code panics while it holds the preferences")
+    }
+
+    /// Chooses the directory for a replica that is not here, in case it comes before the process ends.
+    pub(crate) fn prefer(&self, key: &PartitionKey, place: usize) {
+        if self.directories.len() > 1 {
+            self.preferred().entry(key.topic.to_string()).or_default().insert(key.index, place);
+        }
+    }
+
+    /// Forgets the directories that were chosen for the replicas of a deleted topic.
+    pub(crate) fn forget_preferences(&self, topic: &str) {
+        self.preferred().remove(topic);
+    }
+
+    /// The directory for a partition: the one it has, otherwise a healthy one, if possible with space: the preferred one, or else that
+    /// with the fewest partitions.
+    pub(super) fn place(&self, name: &TopicPartition) -> usize {
+        self.place_in(name, None)
+    }
+
+    /// The directory that the partition has, otherwise `wanted`, otherwise the choice of [`Logs::place`].
+    fn place_in(&self, name: &TopicPartition, wanted: Option<usize>) -> usize {
+        let mut places = self.places();
+        if let Some(&place) = places.get(name) {
+            return place;
+        }
+        let preferred =
+            self.preferred().get_mut(&*name.topic).and_then(|topic| topic.remove(&name.partition));
+        let healthy =
+            (0..self.directories.len()).filter(|&i| self.directories[i].directory.fenced().is_none());
+        let rank = |&i: &usize| {
+            let place = &self.directories[i];
+            (place.directory.is_full(), preferred != Some(i), place.partitions.load(Ordering::Relaxed))
+        };
+        let place = wanted.or_else(|| healthy.min_by_key(rank)).unwrap_or(0);
+        self.directories[place].partitions.fetch_add(1, Ordering::Relaxed);
+        places.insert(name.clone(), place);
+        place
+    }
+
+    /// Id of a replica's directory. The controller assumes the replica in `known`, or zero if it does not know. A replica without a
+    /// directory gets one: `known` if it is here, otherwise any. `None` if the replica must not be placed because its data are in a missing
+    /// directory, or if its directory has failed.
+    pub(crate) fn place_as_known(&self, key: &PartitionKey, known: Uuid) -> Option<Uuid> {
+        let name = name_of(key);
+        let at =
+            |id: Uuid| self.directories.iter().position(|place| place.directory.meta().directory_id == id);
+        let wanted = at(known);
+        if wanted.is_none() && !known.is_zero() && self.directory_of(key).is_none() {
+            return None;
+        }
+        let place = self.place_in(&name, wanted);
+        let directory = &self.directories[place].directory;
+        directory.fenced().is_none().then(|| directory.meta().directory_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use ottla_cluster::image::{MetadataDelta, MetadataRecord};
+    use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
+    use ottla_storage::files::Files as _;
+    use ottla_storage::files::faulty::FaultyFiles;
+
+    use super::*;
+    use crate::disks::logs::fixtures;
+    use crate::disks::logs::fixtures::DIRECTORY;
+
+    const TOPIC: Uuid = Uuid([7; 16]);
+
+    /// Metadata with a partition on brokers 2 and 1, one of them in sync. The controller assumes the replica of broker 1 in `known`.
+    fn image(known: Uuid, in_sync: i32) -> MetadataImage {
+        let topic = TopicRecord { name: "t".into(), topic_id: TOPIC, ..TopicRecord::default() };
+        let partition = PartitionRecord {
+            partition_id: 0,
+            topic_id: TOPIC,
+            replicas: vec![2, 1],
+            isr: vec![in_sync],
+            leader: in_sync,
+            directories: vec![Uuid([1; 16]), known],
+            ..PartitionRecord::default()
+        };
+        let mut image = MetadataImage::default();
+        for record in [MetadataRecord::from(topic), MetadataRecord::from(partition)] {
+            image.apply(&record, &mut MetadataDelta::default()).unwrap();
+        }
+        image
+    }
+
+    #[test]
+    fn of_two_logs_the_one_counts_that_the_controller_knows() {
+        for known in [0, 1] {
+            let files = FaultyFiles::new();
+            let directories = [("/a", Uuid([5; 16])), ("/b", Uuid([6; 16]))];
+            let logs = fixtures::logs(&files, &directories, &[TopicPartition::new("t", 0)]);
+            let partitions = ["/a/t-0", "/b/t-0"].map(Path::new);
+            partitions.iter().for_each(|path| files.create_dir_all(path).unwrap());
+            logs.settle_duplicates(&image(directories[known].1, 2), BrokerId(1));
+            let key = PartitionKey { topic: "t".into(), topic_id: TOPIC, index: 0 };
+            assert_eq!(logs.directory_of(&key), Some(known));
+            let there = partitions.map(|path| files.exists(path).unwrap());
+            assert_eq!(there, [known == 0, known == 1], "the other is set aside");
+        }
+    }
+
+    #[test]
+    fn a_log_was_moved_if_the_controller_knows_it_where_no_directory_is() {
+        let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[TopicPartition::new("t", 0)]);
+        let moved = |known, in_sync| logs.moved(&image(known, in_sync), BrokerId(1));
+        let gone = Uuid([9; 16]);
+        assert_eq!(moved(gone, 1), ["t-0"]);
+        assert!(moved(gone, 2).is_empty(), "another broker leads, and refills the log");
+        assert!([DIRECTORY.1, Uuid::ZERO, LOST_DIRECTORY].iter().all(|known| moved(*known, 1).is_empty()));
+    }
+}

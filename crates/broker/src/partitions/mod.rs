@@ -1,0 +1,90 @@
+//! This broker's replicas: reconciling them with the metadata, replication and upkeep.
+
+pub(crate) mod cleaner;
+pub(crate) mod directory_assignments;
+pub(crate) mod disk_monitor;
+pub(crate) mod maintenance;
+pub(crate) mod produce_rules;
+pub(crate) mod reconciler;
+pub(crate) mod recovery;
+pub(crate) mod replication;
+pub(crate) mod scrubber;
+pub(crate) mod topics;
+
+use std::sync::Arc;
+
+use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_partition::Partition;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::ids::BrokerId;
+use tokio::sync::watch;
+
+use crate::config::BrokerConfig;
+use crate::disks::logs::Logs;
+use crate::metrics::Metrics;
+use topics::{ServedTopic, Topics};
+
+/// This broker's replicas, with what is needed to look after them.
+pub(crate) struct Partitions {
+    pub config: Arc<BrokerConfig>,
+    pub metrics: Arc<Metrics>,
+    pub topics: Arc<Topics>,
+    pub logs: Arc<Logs>,
+    /// The metadata image that this broker has applied, for tasks that wait for the next one. Others call [`Partitions::image`].
+    pub images: watch::Receiver<Arc<MetadataImage>>,
+}
+
+impl Partitions {
+    /// The metadata image that this broker has applied.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        self.images.borrow().clone()
+    }
+
+    /// See [`MetadataImage::serving_epoch`]. Reads the current image even for callers that hold a partition's lock: when a broker begins to
+    /// serve, its earlier reports are evaluated again, and later ones must not be judged by an older image. So nobody may wait for a
+    /// partition while borrowing the image.
+    #[must_use]
+    pub(crate) fn serving_epoch(&self, id: BrokerId) -> Option<i64> {
+        self.images.borrow().serving_epoch(id)
+    }
+
+    /// The partitions of the image's topic that this broker has.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER when the reconciler has not created the topic here yet, or has removed it already: the client retries.
+    pub(crate) fn served(&self, topic: &TopicImage) -> Result<Arc<ServedTopic>, ErrorCode> {
+        self.topics.get(topic.id).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// A partition by its topic's name.
+    ///
+    /// # Errors
+    /// UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.
+    pub(crate) fn partition_by_name(
+        &self,
+        image: &MetadataImage,
+        name: &str,
+        index: i32,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        let topic = image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.partition(topic, index)
+    }
+
+    /// A partition of a topic.
+    ///
+    /// # Errors
+    /// UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.
+    pub(crate) fn partition(&self, topic: &TopicImage, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        self.served(topic)?.partition(index).cloned()
+    }
+
+    /// Writes the checkpoints of all open logs. Returns false when a directory could not be written.
+    pub(crate) fn checkpoint(&self) -> bool {
+        self.logs.checkpoint(|| self.topics.partitions())
+    }
+
+    /// Syncs and closes all logs, and marks their directories as clean.
+    pub(crate) fn close(&self, broker_epoch: i64) {
+        self.logs.close(&self.topics.partitions(), broker_epoch);
+    }
+}

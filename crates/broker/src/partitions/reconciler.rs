@@ -1,0 +1,244 @@
+//! Applies the metadata to this broker's partitions. Nothing else creates, leads, configures or deletes a partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_cluster::config::TopicConfig;
+use ottla_cluster::groups::DeletedTopics;
+use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
+use ottla_cluster::replica::{Following, Leadership};
+use ottla_partition::partition::{Observer, OpenLog};
+use ottla_partition::{Partition, PartitionKey, TopicSettings};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
+use ottla_protocol::wire::Str;
+
+use crate::clock::now_ms;
+use crate::config::{BrokerConfig, effective};
+use crate::disks::logs::Logs;
+use crate::partitions::produce_rules::ProduceRules;
+use crate::partitions::replication::Replication;
+use crate::partitions::topics::{ServedTopic, Topics};
+
+/// State that is kept in an internal topic, by the brokers that lead its partitions.
+pub(crate) trait InternalTopic: Send + Sync {
+    fn name(&self) -> &'static str;
+    /// This broker leads a partition of it, anew or still.
+    fn lead(&self, led: InternalPartition);
+    /// This broker does not lead a partition of it (any more).
+    fn resign(&self, index: i32);
+    /// The internal topic is deleted.
+    fn resign_all(&self);
+    /// Other topics are deleted, of which it may keep something.
+    fn delete_topics(&self, deleted: &DeletedTopics);
+}
+
+/// A partition of an internal topic that this broker leads.
+pub(crate) struct InternalPartition {
+    /// The partition.
+    pub partition: Arc<Partition>,
+    /// Epoch of the leadership.
+    pub epoch: LeaderEpoch,
+    /// Largest batch that it accepts.
+    pub batch_bytes_max: usize,
+}
+
+/// Applies changes of the metadata: creates, leads, configures and deletes partitions.
+pub(crate) struct Reconciler {
+    config: Arc<BrokerConfig>,
+    topics: Arc<Topics>,
+    logs: Arc<Logs>,
+    internal_topics: Vec<Arc<dyn InternalTopic>>,
+    replication: Arc<Replication>,
+}
+
+impl Reconciler {
+    #[must_use]
+    pub(crate) fn new(
+        config: Arc<BrokerConfig>,
+        topics: Arc<Topics>,
+        logs: Arc<Logs>,
+        internal_topics: Vec<Arc<dyn InternalTopic>>,
+        replication: Arc<Replication>,
+    ) -> Self {
+        Self { config, topics, logs, internal_topics, replication }
+    }
+
+    /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
+    pub(crate) fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
+        self.replication.note_brokers(image, delta);
+        let removed: Vec<Uuid> = delta.topics_removed.keys().copied().collect();
+        self.delete(&removed);
+        if !removed.is_empty() {
+            let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));
+            let deleted = deleted.collect();
+            self.internal_topics.iter().for_each(|internal| internal.delete_topics(&deleted));
+        }
+        for (id, affected) in self.affected(image, delta) {
+            if let Some(topic) = image.topic_by_id(&id) {
+                self.serve(image, topic, &affected);
+            }
+        }
+    }
+
+    /// New and changed partitions by topic, and all partitions of topics whose configuration has changed.
+    fn affected(&self, image: &MetadataImage, delta: &MetadataDelta) -> BTreeMap<Uuid, BTreeSet<i32>> {
+        let mut affected: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
+        for (id, index) in &delta.partitions_changed {
+            affected.entry(*id).or_default().insert(*index);
+        }
+        let mut add_all = |topic: &Arc<TopicImage>| {
+            affected.insert(topic.id, topic.partitions().map(|(index, _)| index).collect());
+        };
+        for resource in &delta.configs_changed {
+            match resource {
+                Resource::Topic(name) => image.topic_by_name(name).into_iter().for_each(&mut add_all),
+                Resource::Broker(id) if id.0 != self.config.node_id => {}
+                Resource::Broker(_) | Resource::Brokers => image.topics().for_each(&mut add_all),
+                Resource::Group(_) => {}
+            }
+        }
+        affected
+    }
+
+    fn serve(&self, image: &MetadataImage, topic: &TopicImage, affected: &BTreeSet<i32>) {
+        let config = effective::topic(&self.config, image, &topic.name);
+        let settings = Arc::new(settings(&config));
+        let before = self.topics.get(topic.id);
+        let me = BrokerId(self.config.node_id);
+        let mut gone = Vec::new();
+        let mut replicas = before.map_or_else(Vec::new, |before| before.replicas.clone());
+        replicas.resize(topic.partitions.len(), None);
+        for ((index, partition), slot) in topic.partitions().zip(&mut replicas) {
+            if !affected.contains(&index) {
+                continue;
+            }
+            if partition.replicas.contains(&me) {
+                let replica = slot.get_or_insert_with(|| self.create(topic, index, &settings));
+                replica.configure(settings.clone());
+                self.lead_or_follow(replica, partition, &config, me);
+            } else {
+                gone.extend(slot.take());
+            }
+            if let Some(internal) = self.internal_topic(&topic.name) {
+                self.coordinate(internal, index, partition, slot.as_ref(), &config);
+            }
+        }
+        let served = ServedTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            rules: ProduceRules::new(&config),
+            settings,
+            replicas,
+        };
+        self.topics.put(Arc::new(served));
+        // A reassignment that is rolled back names the directory that the replica was in, but only after the replica has come back.
+        for key in gone.iter().map(|partition| partition.key()) {
+            if let Some(place) = self.logs.directory_of(key) {
+                self.logs.prefer(key, place);
+            }
+        }
+        self.delete_replicas(&gone);
+    }
+
+    /// Deletes replicas that this broker should no longer have: other brokers have them, or their topic is deleted.
+    fn delete_replicas(&self, gone: &[Arc<Partition>]) {
+        for partition in gone {
+            self.replication.give_up(partition.key().topic_id, partition.key().index);
+            // This drops the log. Replies that are still being sent keep their segments open.
+            drop(partition.retire());
+        }
+        if !gone.is_empty() {
+            let keys: Vec<_> = gone.iter().map(|partition| partition.key().clone()).collect();
+            self.logs.delete(&keys);
+        }
+    }
+
+    fn internal_topic(&self, name: &str) -> Option<&dyn InternalTopic> {
+        self.internal_topics.iter().map(|internal| &**internal).find(|internal| internal.name() == name)
+    }
+
+    /// Makes this broker keep the state in a partition of an internal topic while it leads that partition.
+    fn coordinate(
+        &self,
+        internal: &dyn InternalTopic,
+        index: i32,
+        partition: &PartitionImage,
+        replica: Option<&Arc<Partition>>,
+        config: &TopicConfig,
+    ) {
+        match replica {
+            Some(replica) if partition.leader.0 == self.config.node_id => {
+                let batch_bytes_max = usize::try_from(config.max_message_bytes).unwrap_or(0);
+                let (partition, epoch) = (replica.clone(), partition.leader_epoch);
+                internal.lead(InternalPartition { partition, epoch, batch_bytes_max });
+            }
+            Some(_) | None => internal.resign(index),
+        }
+    }
+
+    fn create(&self, topic: &TopicImage, index: i32, settings: &Arc<TopicSettings>) -> Arc<Partition> {
+        let key = PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index };
+        let opener: Arc<dyn OpenLog> = self.logs.clone();
+        let observer: Arc<dyn Observer> = self.logs.clone();
+        let me = BrokerId(self.config.node_id);
+        let partition = Partition::new(key, me, settings.clone(), opener, observer);
+        partition.set_lag_limit(self.replication.lag_ms_max());
+        partition.set_topic_owner(topic.owner.as_deref());
+        partition
+    }
+
+    /// Makes a replica lead, or follow the partition's leader, as the metadata says.
+    fn lead_or_follow(
+        &self,
+        replica: &Arc<Partition>,
+        partition: &PartitionImage,
+        config: &TopicConfig,
+        me: BrokerId,
+    ) {
+        let key = replica.key();
+        replica.set_eligible(partition.eligible.contains(&me));
+        if partition.leader == me {
+            self.replication.leave(key.topic_id, key.index);
+            let min_insync_replicas = usize::try_from(config.min_insync_replicas).unwrap_or(1);
+            replica.lead(Leadership::of(partition, min_insync_replicas), now_ms());
+        } else if partition.leader.0 >= 0 {
+            let following = Following { leader: partition.leader, epoch: partition.leader_epoch };
+            let before = replica.following();
+            if partition.is_lost_on(me) {
+                if let Err(error) = replica.follow_and_mend(following, now_ms()) {
+                    tracing::error!(partition = %key, %error, "cannot truncate a damaged log; retrying");
+                }
+            } else {
+                replica.follow(following);
+            }
+            if before != Some(following) {
+                self.replication.follow(replica, partition.leader);
+            }
+        } else {
+            self.replication.leave(key.topic_id, key.index);
+            replica.unlead();
+        }
+    }
+
+    fn delete(&self, ids: &[Uuid]) {
+        let mut gone = Vec::new();
+        for id in ids {
+            let Some(topic) = self.topics.remove(*id) else { continue };
+            if let Some(internal) = self.internal_topic(&topic.name) {
+                internal.resign_all();
+            }
+            self.logs.forget_preferences(&topic.name);
+            gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
+        }
+        self.delete_replicas(&gone);
+    }
+}
+
+fn settings(config: &TopicConfig) -> TopicSettings {
+    TopicSettings {
+        log: effective::log_config(config),
+        durability: config.durability,
+        flush_messages: config.flush_messages.unwrap_or(i64::MAX),
+        flush_ms: config.flush_ms.unwrap_or(i64::MAX),
+    }
+}

@@ -1,0 +1,277 @@
+//! Fetches from one leader broker, with one connection and one task for all partitions that it leads. `ottla_partition::sessions::follower`
+//! decides what to request. The fetcher also reports to the leader what is on disk here.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_partition::sessions::follower::{FollowerSession, Notice};
+use ottla_protocol::generated::fetch::FetchResponse;
+use ottla_protocol::generated::report_durable::{ReportDurableRequest, ReportedPartition, ReportedTopic};
+use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
+use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_protocol::wire::{Message, Reader, Writer};
+use ottla_transport::client::{Client, ClientError, ClientOptions, PendingResponse};
+use tokio::time::Instant;
+
+use super::{FetcherCommand, Mailbox, Shared, clock};
+use crate::disks::outbox::Reports;
+
+/// Fetch version that followers use.
+const FETCH_VERSION: i16 = 17;
+/// How long one attempt to connect to a leader may take.
+const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// Minimum pause after a connection could not be renewed.
+const RENEW_PAUSE: Duration = Duration::from_secs(5);
+/// How long it may take to notify a leader that this broker no longer follows it.
+const LEAVE_MAX: Duration = Duration::from_secs(1);
+
+/// State of a fetcher's task.
+pub(super) struct Fetcher {
+    shared: Arc<Shared>,
+    leader: BrokerId,
+    mailbox: Arc<Mailbox>,
+    session: FollowerSession,
+    connection: Option<Connection>,
+    /// Consecutive errors.
+    failures: u32,
+}
+
+struct Connection {
+    client: Client,
+    /// Outstanding responses, by the numbers of their requests.
+    pending: VecDeque<(u64, PendingResponse)>,
+    /// When to replace the connection, if its login expires. It is replaced before that, so that nothing is lost.
+    renew_at: Option<Instant>,
+}
+
+/// Why a connection is closed.
+#[derive(Debug, thiserror::Error)]
+enum FetcherError {
+    #[error("the leader's address is not known")]
+    NoAddress,
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("cannot decode the response: {0}")]
+    Decode(ottla_protocol::wire::DecodeError),
+    #[error("the leader rejected the fetch: {0:?}")]
+    Refused(Option<ErrorCode>),
+}
+
+impl Fetcher {
+    pub(super) fn new(shared: Arc<Shared>, leader: BrokerId, mailbox: Arc<Mailbox>) -> Self {
+        let session = FollowerSession::new(leader, shared.config.limits());
+        Self { shared, leader, mailbox, session, connection: None, failures: 0 }
+    }
+
+    /// Runs until the stop.
+    pub(super) async fn run(mut self) {
+        let stop = self.shared.stop.clone();
+        tokio::select! {
+            () = self.shared.started.cancelled() => {}
+            () = stop.cancelled() => return,
+        }
+        loop {
+            self.take_changes();
+            if self.session.is_empty() {
+                self.notify_leave().await;
+                self.connection = None;
+                self.session.begin();
+                tokio::select! {
+                    () = self.mailbox.told.notified() => continue,
+                    () = stop.cancelled() => return,
+                }
+            }
+            // Every branch inside is cancel-safe, or loses only what belongs to the connection.
+            let outcome = tokio::select! {
+                outcome = self.step() => outcome,
+                () = stop.cancelled() => return,
+            };
+            if let Err(why) = outcome {
+                self.connection = None;
+                if let FetcherError::Client(ClientError::Closed(_) | ClientError::Connect { .. }) = &why {
+                    self.shared.outbox.note_lost(self.leader, std::time::Instant::now());
+                }
+                self.failures += 1;
+                if self.failures == 1 {
+                    tracing::warn!(leader = self.leader.0, %why, "cannot fetch from a leader; retrying");
+                }
+                let pause_ms =
+                    u64::try_from(self.shared.config.limits().pause_ms(self.failures)).unwrap_or(0);
+                tokio::select! {
+                    () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
+                    () = stop.cancelled() => return,
+                }
+            }
+        }
+    }
+
+    /// Notifies a leader that this broker no longer fetches from it, since the leader may not know that others lead.
+    async fn notify_leave(&mut self) {
+        let Some(connection) = self.connection.as_mut().filter(|_| self.session.has_left()) else { return };
+        connection.pending.clear();
+        // If this fails, the leader learns it from the metadata.
+        tokio::time::timeout(LEAVE_MAX, self.ask()).await.ok();
+    }
+
+    fn take_changes(&mut self) {
+        for change in self.mailbox.take() {
+            match change {
+                FetcherCommand::Follow(partition) => self.session.follow(partition),
+                FetcherCommand::Leave(key) => self.session.leave(key),
+                FetcherCommand::GiveUp(key) => self.session.give_up(key, clock::now()),
+            }
+        }
+    }
+
+    /// Connects if necessary, sends a request if there is one, and waits for the next event.
+    async fn step(&mut self) -> Result<(), FetcherError> {
+        let is_due = |connection: &Connection| connection.renew_at.is_some_and(|at| at <= Instant::now());
+        if self.connection.as_ref().is_none_or(is_due)
+            && let Err(why) = self.connect().await
+        {
+            // The old connection can be used until its login expires.
+            let Some(connection) = &mut self.connection else { return Err(why) };
+            connection.renew_at = renewal(&connection.client).max(Some(Instant::now() + RENEW_PAUSE));
+            tracing::debug!(leader = self.leader.0, %why, "cannot renew a connection; retrying");
+        }
+        self.ask().await?;
+        let due_ms = self.session.due_ms();
+        let reports = self.shared.outbox.reports_told(self.leader);
+        let connection = self.connection.as_mut().expect("there was one, or it was made above");
+        let Some((number, answer)) = connection.pending.front_mut() else {
+            tokio::select! {
+                () = self.mailbox.told.notified() => {}
+                () = sleep_until(due_ms) => {}
+            }
+            return Ok(());
+        };
+        tokio::select! {
+            frame = answer => {
+                let number = *number;
+                connection.pending.pop_front();
+                self.handle(number, frame?)
+            }
+            () = reports.notified() => self.report().await,
+            () = self.mailbox.told.notified() => Ok(()),
+            () = sleep_until(due_ms) => Ok(()),
+        }
+    }
+
+    async fn connect(&mut self) -> Result<(), FetcherError> {
+        let address = self.shared.address_of(self.leader).ok_or(FetcherError::NoAddress)?;
+        let options = ClientOptions {
+            client_id: Some(format!("broker-{}-fetcher", self.shared.me)),
+            connect_max: self.shared.config.request_max.min(CONNECT_MAX),
+            request_max: self.shared.config.request_max + self.shared.config.fetch_wait_max,
+            ..ClientOptions::default()
+        };
+        let client = Client::connect_with(address, options.with(&self.shared.credentials)).await?;
+        self.shared.outbox.note_found(self.leader);
+        let renew_at = renewal(&client);
+        self.connection = Some(Connection { client, pending: VecDeque::new(), renew_at });
+        self.session.begin();
+        Ok(())
+    }
+
+    /// Sends a fetch when there is something new to request, or when none is outstanding.
+    async fn ask(&mut self) -> Result<(), FetcherError> {
+        let broker_epoch = self.shared.broker_epoch();
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        let (me, under_way) = (self.shared.me, connection.pending.len());
+        let next = self.session.next_request(me, broker_epoch, under_way, clock::now());
+        let Some((number, request)) = next else { return Ok(()) };
+        let body = encoded(&request, FETCH_VERSION)?;
+        let pending = connection.client.send(ApiKey::Fetch, FETCH_VERSION, &body).await?;
+        connection.pending.push_back((number, pending));
+        Ok(())
+    }
+
+    fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
+        let mut reader = Reader::new(frame);
+        let _header = ResponseHeader::read(&mut reader, ApiKey::Fetch.response_header_version(FETCH_VERSION));
+        let response = FetchResponse::read(&mut reader, FETCH_VERSION);
+        reader.check().map_err(FetcherError::Decode)?;
+        self.session.handle(number, &response, clock::now(), &mut tell).map_err(FetcherError::Refused)?;
+        if self.failures > 0 {
+            tracing::info!(leader = self.leader.0, "fetching from a leader again");
+            self.failures = 0;
+        }
+        Ok(())
+    }
+
+    /// Reports to the leader what is on disk.
+    async fn report(&mut self) -> Result<(), FetcherError> {
+        let reports = self.shared.outbox.take_reports(self.leader);
+        reports.keys().for_each(|key| self.session.synced(*key));
+        let Some(connection) = &self.connection else { return Ok(()) };
+        if reports.is_empty() {
+            return Ok(());
+        }
+        let request = ReportDurableRequest {
+            broker_id: self.shared.me.0,
+            broker_epoch: self.shared.broker_epoch(),
+            topics: reported(reports),
+            ..ReportDurableRequest::default()
+        };
+        let body = encoded(&request, 0)?;
+        connection.client.send_one_way(ApiKey::ReportDurable, 0, &body).await?;
+        Ok(())
+    }
+}
+
+/// When to replace a connection: after half of its login's remaining lifetime, if that is limited.
+fn renewal(client: &Client) -> Option<Instant> {
+    let now = Instant::now();
+    client.login_ends().map(|end| now + end.saturating_duration_since(now) / 2)
+}
+
+fn tell(notice: Notice<'_>) {
+    match notice {
+        Notice::Refused(partition, code) => {
+            tracing::debug!(%partition, ?code, "a leader rejected the fetch of a partition");
+        }
+        Notice::Truncated { partition, end, lost: None } => {
+            tracing::info!(%partition, end = end.0, "truncated records that the leader does not have");
+        }
+        Notice::Truncated { partition, lost: Some((from, until)), .. } => tracing::error!(
+            %partition, from = from.0, until = until.0,
+            "committed records are lost: the leader does not have them after an unclean election"
+        ),
+        Notice::Failing(partition, error) => {
+            tracing::warn!(%partition, %error, "cannot replicate a partition; retrying");
+        }
+    }
+}
+
+fn reported(reports: Reports) -> Vec<ReportedTopic> {
+    let mut topics: BTreeMap<Uuid, ReportedTopic> = BTreeMap::new();
+    for ((topic_id, partition_index), (epoch, durable)) in reports {
+        let topic =
+            topics.entry(topic_id).or_insert_with(|| ReportedTopic { topic_id, ..Default::default() });
+        topic.partitions.push(ReportedPartition {
+            partition_index,
+            leader_epoch: epoch.0,
+            durable_offset: durable.0,
+            ..Default::default()
+        });
+    }
+    topics.into_values().collect()
+}
+
+fn encoded<T: Message>(message: &T, version: i16) -> Result<bytes::Bytes, FetcherError> {
+    let mut writer = Writer::new();
+    message.write(&mut writer, version);
+    let encoded = writer.finish_bytes();
+    Ok(encoded.map_err(|source| ClientError::Encode { message: T::NAME, version, source })?)
+}
+
+async fn sleep_until(due_ms: Option<i64>) {
+    match due_ms {
+        Some(due_ms) => {
+            let after_ms = u64::try_from(due_ms - clock::steady_ms()).unwrap_or(0);
+            tokio::time::sleep(Duration::from_millis(after_ms)).await;
+        }
+        None => std::future::pending().await,
+    }
+}

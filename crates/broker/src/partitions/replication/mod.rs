@@ -1,0 +1,218 @@
+//! Replication between brokers: fetchers for partitions that follow other brokers, fetch sessions of followers, and ISR proposals to the
+//! controller. This module does the I/O; the decisions are made by `ottla_cluster::replica` in `ottla_partition`.
+
+pub(crate) mod clock;
+mod fetcher;
+pub(crate) mod isr;
+pub(crate) mod leader;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_partition::Partition;
+use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_transport::client::Credentials;
+use ottla_transport::tls::ClientTls;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::config::replication::ReplicationConfig;
+use crate::disks::outbox::Outbox;
+use crate::partitions::topics::Topics;
+
+pub(crate) use isr::IsrController;
+
+/// All fetchers, and what they need. Only the reconciler changes them.
+pub(crate) struct Replication {
+    shared: Arc<Shared>,
+    /// Guards nothing else.
+    fetchers: Mutex<Fetchers>,
+    runtime: Handle,
+    tasks: TaskTracker,
+}
+
+#[derive(Default)]
+struct Fetchers {
+    by_leader: BTreeMap<BrokerId, Arc<Mailbox>>,
+    leader_of: HashMap<(Uuid, i32), BrokerId>,
+}
+
+/// State that all tasks share.
+struct Shared {
+    config: ReplicationConfig,
+    me: BrokerId,
+    listener: String,
+    credentials: Credentials,
+    broker_epoch: AtomicI64,
+    outbox: Arc<Outbox>,
+    image: watch::Receiver<Arc<MetadataImage>>,
+    /// Index of the last image with a change to a serving broker; -1 before the first.
+    served_anew_at: AtomicI64,
+    /// Cancelled when fetchers may start.
+    started: CancellationToken,
+    stop: CancellationToken,
+}
+
+/// Command to a fetcher.
+enum FetcherCommand {
+    /// Fetch this partition, or start anew with it.
+    Follow(Arc<Partition>),
+    /// Stop fetching it.
+    Leave((Uuid, i32)),
+    /// Stop fetching it, because its replica here is removed.
+    GiveUp((Uuid, i32)),
+}
+
+#[derive(Default)]
+struct Mailbox {
+    changes: Mutex<Vec<FetcherCommand>>,
+    told: Notify,
+}
+
+impl Mailbox {
+    fn put(&self, change: FetcherCommand) {
+        self.changes.lock().expect("no code panics while it holds a mailbox").push(change);
+        self.told.notify_one();
+    }
+
+    fn take(&self) -> Vec<FetcherCommand> {
+        std::mem::take(&mut self.changes.lock().expect("no code panics while it holds a mailbox"))
+    }
+}
+
+impl Shared {
+    fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::Relaxed)
+    }
+
+    /// The address at which a broker listens for other brokers.
+    fn address_of(&self, id: BrokerId) -> Option<String> {
+        let image = self.image.borrow();
+        Some(image.broker(id)?.endpoint(&self.listener)?.address())
+    }
+}
+
+impl Replication {
+    /// Starts without fetchers. `image` is the metadata that this broker has applied, `listener` the name of the inter-broker listener, and
+    /// `credentials` are those for that listener. Must be called inside the runtime in which the fetchers shall run.
+    #[must_use]
+    pub(crate) fn new(
+        config: ReplicationConfig,
+        me: BrokerId,
+        listener: String,
+        credentials: Credentials,
+        outbox: Arc<Outbox>,
+        image: watch::Receiver<Arc<MetadataImage>>,
+    ) -> Arc<Self> {
+        let (broker_epoch, served_anew_at) = (AtomicI64::new(-1), AtomicI64::new(-1));
+        let (started, stop) = (CancellationToken::new(), CancellationToken::new());
+        let shared = Shared {
+            config,
+            me,
+            listener,
+            credentials,
+            broker_epoch,
+            outbox,
+            image,
+            served_anew_at,
+            started,
+            stop,
+        };
+        Arc::new(Self {
+            shared: Arc::new(shared),
+            fetchers: Mutex::default(),
+            runtime: Handle::current(),
+            tasks: TaskTracker::new(),
+        })
+    }
+
+    /// Sets the epoch of this broker's registration. Must be called before anything is fetched, and after each registration.
+    pub(crate) fn set_broker_epoch(&self, epoch: i64) {
+        self.shared.broker_epoch.store(epoch, Ordering::Relaxed);
+    }
+
+    /// Notes whether a serving broker has changed. Must be called before `image` is published; after that, under-replicated partitions are
+    /// ticked. Comparing images would not suffice: a broker that was fenced briefly may be unfenced in all images that the ticking task
+    /// sees.
+    pub(crate) fn note_brokers(&self, image: &MetadataImage, delta: &MetadataDelta) {
+        if delta.brokers_changed.iter().any(|id| image.serving_epoch(*id).is_some()) {
+            self.shared.served_anew_at.store(image.index(), Ordering::Relaxed);
+        }
+    }
+
+    /// TLS configuration for connections to other brokers, if they use TLS.
+    #[must_use]
+    pub(crate) fn tls(&self) -> Option<&Arc<ClientTls>> {
+        self.shared.credentials.tls.as_ref()
+    }
+
+    /// `replica.lag.time.max.ms`.
+    #[must_use]
+    pub(crate) fn lag_ms_max(&self) -> i64 {
+        self.shared.config.lag_ms_max
+    }
+
+    /// Starts fetching and sending ISR proposals. To be called when the logs are recovered.
+    pub(crate) fn start(&self, controller: Arc<dyn IsrController>, topics: Arc<Topics>) {
+        self.shared.started.cancel();
+        self.tasks.spawn_on(isr::propose(self.shared.clone(), controller), &self.runtime);
+        self.tasks.spawn_on(isr::tick(self.shared.clone(), topics), &self.runtime);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Fetchers> {
+        self.fetchers.lock().expect("no code panics while it holds the fetchers")
+    }
+
+    /// Makes `partition` follow `leader`, or follow it in a new leader epoch.
+    pub(crate) fn follow(&self, partition: &Arc<Partition>, leader: BrokerId) {
+        let key = (partition.key().topic_id, partition.key().index);
+        let mut fetchers = self.lock();
+        let before = fetchers.leader_of.insert(key, leader);
+        if let Some(before) = before.filter(|before| *before != leader)
+            && let Some(mailbox) = fetchers.by_leader.get(&before)
+        {
+            mailbox.put(FetcherCommand::Leave(key));
+        }
+        let mailbox = fetchers.by_leader.entry(leader).or_insert_with(|| {
+            let mailbox = Arc::<Mailbox>::default();
+            let fetcher = fetcher::Fetcher::new(self.shared.clone(), leader, mailbox.clone());
+            self.tasks.spawn_on(fetcher.run(), &self.runtime);
+            mailbox
+        });
+        mailbox.put(FetcherCommand::Follow(partition.clone()));
+    }
+
+    /// Stops fetching a partition that no longer follows another broker.
+    pub(crate) fn leave(&self, topic_id: Uuid, index: i32) {
+        self.end((topic_id, index), FetcherCommand::Leave);
+    }
+
+    /// Stops fetching a partition whose replica here is removed.
+    pub(crate) fn give_up(&self, topic_id: Uuid, index: i32) {
+        self.end((topic_id, index), FetcherCommand::GiveUp);
+    }
+
+    fn end(&self, key: (Uuid, i32), change: impl FnOnce((Uuid, i32)) -> FetcherCommand) {
+        let mut fetchers = self.lock();
+        if let Some(leader) = fetchers.leader_of.remove(&key)
+            && let Some(mailbox) = fetchers.by_leader.get(&leader)
+        {
+            mailbox.put(change(key));
+        }
+    }
+
+    /// Stops all tasks.
+    pub(crate) fn stop(&self) {
+        self.shared.stop.cancel();
+        self.tasks.close();
+    }
+
+    /// Waits until all tasks have ended.
+    pub(crate) async fn stopped(&self) {
+        self.tasks.wait().await;
+    }
+}

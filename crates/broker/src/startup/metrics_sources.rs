@@ -1,0 +1,104 @@
+//! Connects the metrics with the parts of the broker that they read at a scrape.
+
+use std::sync::Arc;
+
+use ottla_cluster::image::TopicImage;
+use ottla_coordinator::CoordinatorHandle;
+use ottla_partition::PartitionKey;
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_transport::server::Server;
+
+use crate::api::state::State;
+use crate::config::effective;
+use crate::limits::METRICS_SERIES_MAX;
+use crate::metrics::cluster::replicas_behind;
+use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
+use crate::shell::Shell;
+
+/// Makes the process's health and metrics read the server, the groups, the metadata, the logs and the coordinator.
+pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle: &CoordinatorHandle) {
+    let stats = server.stats().clone();
+    shell.metrics.set_network(move || NetworkView {
+        received_bytes: stats.bytes_in(),
+        sent_bytes: stats.bytes_out(),
+        connections: stats.connections_now(),
+        connections_accepted: stats.connections_total(),
+        connections_refused: stats.connections_rejected(),
+        accept_errors: stats.accept_errors(),
+        request_memory_bytes: stats.request_bytes_now(),
+    });
+    // Weak references, since the state holds the metrics.
+    let groups = Arc::downgrade(&state.groups);
+    shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());
+    let (images, config) = (state.partitions.images.clone(), state.config.clone());
+    shell.metrics.set_cluster(move || {
+        let image = images.borrow().clone();
+        let min_isr = |topic: &TopicImage| {
+            let config = effective::topic(&config, &image, &topic.name);
+            usize::try_from(config.min_insync_replicas).unwrap_or(1)
+        };
+        ClusterView::of(&image, BrokerId(config.node_id), min_isr)
+    });
+    connect_health(shell, state, handle);
+    let state = Arc::downgrade(state);
+    shell.metrics.set_logs(move || {
+        let mut view = LogsView::default();
+        let Some(state) = state.upgrade() else { return view };
+        for topic in state.partitions.topics.all() {
+            let mut size = LogSize { topic: topic.name.to_string(), partitions: 0, size_bytes: 0 };
+            for (_, partition) in topic.partitions() {
+                size.partitions += 1;
+                let open = partition.with_open_log(|log| log.size_bytes());
+                size.size_bytes +=
+                    open.unwrap_or_else(|| state.partitions.logs.closed_size_bytes(partition.key()));
+                view.partitions_offline += u64::from(partition.has_failed());
+                if let Some((end, lags)) = partition.lead_view() {
+                    // The log has not been used since the start.
+                    let end = if end.0 > 0 {
+                        end
+                    } else {
+                        state.partitions.logs.noted_high_watermark(partition.key())
+                    };
+                    note_led(&mut view, partition.key(), (end, lags));
+                }
+            }
+            view.topics.push(size);
+        }
+        view.topics.sort_by(|a, b| a.topic.cmp(&b.topic));
+        for directory in state.partitions.logs.directories() {
+            view.log_dirs_offline += u64::from(directory.failed);
+            view.log_dirs.push(DirectorySpace {
+                path: directory.path.display().to_string(),
+                total_bytes: directory.total_bytes,
+                usable_bytes: directory.usable_bytes,
+            });
+        }
+        view.strays = state.partitions.logs.strays().collect();
+        view
+    });
+}
+
+/// Sets the check whether this process is in sync. If it is a broker and a coordinator, both have to be.
+fn connect_health(shell: &Shell, state: &State, handle: &CoordinatorHandle) {
+    let (images, me, handle) =
+        (state.partitions.images.clone(), BrokerId(state.config.node_id), handle.clone());
+    shell.health.set_sync_probe(move || {
+        let image = images.borrow().clone();
+        let behind = replicas_behind(&image, me);
+        if behind > 0 {
+            return Some(format!("{behind} replicas on this broker are not in sync"));
+        }
+        let lacks = "the coordinator in this process lacks entries of the metadata log, or does not vote yet";
+        (handle.is_local() && !handle.is_in_sync(true)).then(|| lacks.to_owned())
+    });
+}
+
+fn note_led(view: &mut LogsView, key: &PartitionKey, (end, lags): (Offset, Vec<(BrokerId, u64)>)) {
+    for (follower, records) in lags {
+        let most = view.follower_lag.entry(follower.0).or_default();
+        *most = records.max(*most);
+    }
+    if end.0 > 0 && view.led.len() < METRICS_SERIES_MAX {
+        view.led.push(LedPartition { topic: key.topic.to_string(), index: key.index, high_watermark: end.0 });
+    }
+}

@@ -1,0 +1,205 @@
+//! Runs the broker process: parses the command line, starts the broker and stops it in order.
+//!
+//! Threads: the main thread drives the control runtime (signals, HTTP, control traffic of the broker), one worker per core serves clients,
+//! and one thread writes the log output. Threads for blocking work are started on demand.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use clap::Parser as _;
+use ottla_coordinator::process::CoordinatorConfig;
+use ottla_coordinator::recover_quorum;
+use ottla_process::config::{Reader, Roles, quorum};
+use ottla_process::options::ConfigArgs;
+use ottla_process::runner::{self, RUNTIME_STOP_MAX, outcome};
+use ottla_process::{http, logging};
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+use crate::admission::connection_limits;
+use crate::config::BrokerConfig;
+use crate::limits::FATAL_STOP_MAX;
+use crate::metrics::Metrics;
+use crate::metrics::exposition;
+use crate::shell::Shell;
+use crate::startup::broker::Broker;
+use crate::startup::mending;
+use crate::startup::options::{Command, Options};
+use ottla_process::health;
+use ottla_process::health::{Health, State};
+use ottla_process::shutdown::{Reason, Shutdown, listen_for_signals};
+
+/// After polling this many tasks, a worker thread checks for I/O events. Where clients keep every thread busy, all other connections wait
+/// until then.
+const TURNS_PER_LOOK: u32 = 2;
+const PROGRAM: &str = "ottla-broker";
+/// Most threads for blocking work (flushes, cold reads). An idle one ends after ten seconds.
+const BLOCKING_THREADS_MAX: usize = 64;
+
+/// What `process.roles` makes of this process. As with Kafka, one program and one image serve all roles.
+enum Node {
+    Broker(Box<BrokerConfig>),
+    Coordinator(Box<CoordinatorConfig>),
+}
+
+/// Runs the process to its end.
+pub fn main() -> ExitCode {
+    let started = Instant::now();
+    let options = Options::parse();
+    let done = match &options.command {
+        None => serve(&options.sources, started),
+        Some(Command::Health(health)) => {
+            return health::ask(&health.args, || runner::gather(&options.sources.with(health)));
+        }
+        Some(Command::Check(check)) => {
+            configured(&options.sources.with(check)).and_then(|config| mending::check(&config, &check.args))
+        }
+        Some(Command::Mend(mend)) => {
+            configured(&options.sources.with(mend)).and_then(|config| mending::mend(&config, &mend.args))
+        }
+        Some(Command::RecoverQuorum(recover)) => runner::gather(&options.sources.with(recover))
+            .and_then(|settings| recover_quorum::run(&settings, &recover.args)),
+        Some(Command::PrintConfigDocs) => print_config_docs(),
+    };
+    runner::exit_code(PROGRAM, done)
+}
+
+fn print_config_docs() -> anyhow::Result<()> {
+    let mut stdout = std::io::stdout().lock();
+    stdout.write_all(ottla_cluster::config::docs::render().as_bytes()).context("writing to standard output")
+}
+
+fn configured(sources: &ConfigArgs) -> anyhow::Result<BrokerConfig> {
+    runner::configuration(sources, BrokerConfig::from_settings)
+}
+
+fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
+    let node = runner::configuration(sources, |settings| {
+        let both = Roles { broker: true, controller: true };
+        Ok(match quorum::roles(&Reader::new(&settings)?, both)?.broker {
+            true => Node::Broker(Box::new(BrokerConfig::from_settings(settings)?)),
+            false => Node::Coordinator(Box::new(CoordinatorConfig::from_settings(settings)?)),
+        })
+    })?;
+    let config = match node {
+        Node::Broker(config) => *config,
+        Node::Coordinator(config) => {
+            return ottla_coordinator::process::serve(*config, sources.file(), started);
+        }
+    };
+    logging::start(config.log_format);
+    runner::watch_panics();
+    announce(&config, sources.file());
+    runner::raise_descriptor_limit();
+    connection_limits::announce();
+    let control = runner::control_runtime()?;
+    let main = main_runtime().context("starting the main runtime")?;
+    let done = control.block_on(run(config, &main, started));
+    main.shutdown_timeout(RUNTIME_STOP_MAX);
+    control.shutdown_timeout(RUNTIME_STOP_MAX);
+    if done.is_ok() {
+        tracing::info!("stopped");
+    }
+    done
+}
+
+fn main_runtime() -> std::io::Result<Runtime> {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(cores)
+        .event_interval(TURNS_PER_LOOK)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .thread_name("ottla-main")
+        .enable_all()
+        .build()
+}
+
+async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::Result<()> {
+    let shutdown = Shutdown::new();
+    let signals = listen_for_signals(shutdown.clone()).context("installing the signal handlers")?;
+    let shell = Shell {
+        metrics: Arc::new(Metrics::new()),
+        health: Arc::new(Health::default()),
+        control: tokio::runtime::Handle::current(),
+        shutdown: shutdown.clone(),
+    };
+    shell.health.set_workers(main.handle().clone());
+    let metrics = shell.metrics.clone();
+    let content = http::Content {
+        program: PROGRAM,
+        health: shell.health.clone(),
+        metrics: Arc::new(move || exposition::text(&metrics)),
+    };
+    let http = http::start(config.http_listener, content).await?;
+    if let Some(http) = &http {
+        tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
+    }
+    let done = run_broker(config, main, &shell, started).await;
+    shell.health.set(State::Stopping);
+    if let Some(http) = http {
+        http.stop().await;
+    }
+    signals.abort();
+    done
+}
+
+/// Starts the broker on the main runtime, waits for a stop request, and stops it.
+async fn run_broker(
+    config: BrokerConfig,
+    main: &Runtime,
+    shell: &Shell,
+    started: Instant,
+) -> anyhow::Result<()> {
+    let mut starting = main.spawn(Broker::start(config, shell.clone()));
+    // Both branches are cancel-safe: the task continues until it is aborted.
+    let broker = tokio::select! {
+        broker = &mut starting => broker.context("the start of the broker panicked")??,
+        reason = shell.shutdown.requested() => {
+            // An aborted start is like a crash: the next start recovers from it.
+            starting.abort();
+            return outcome(reason);
+        }
+    };
+    shell.health.set_started();
+    tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
+    let reason = shell.shutdown.requested().await;
+    shell.health.set(State::Stopping);
+    let stopped = match &reason {
+        Reason::Signal(_) => main.spawn(broker.stop()).await,
+        Reason::Fatal(_) => {
+            broker.resign().await;
+            // The timeout runs on the control runtime: a disk that hangs may block all threads of the main one.
+            match timeout(FATAL_STOP_MAX, main.spawn(broker.stop_at_once())).await {
+                Ok(stopped) => stopped,
+                Err(_) => {
+                    tracing::error!(
+                        "the broker did not shut down in time: the next start will recover the logs"
+                    );
+                    Ok(())
+                }
+            }
+        }
+    };
+    stopped.context("the stop of the broker panicked")?;
+    outcome(reason)
+}
+
+/// Logs the version and the settings, with warnings about unusual ones.
+fn announce(config: &BrokerConfig, file: Option<&Path>) {
+    let join = |items: Vec<String>| items.join(",");
+    let listeners = join(config.listeners.iter().map(ToString::to_string).collect());
+    let advertised = join(config.advertised_listeners.iter().map(ToString::to_string).collect());
+    let log_dirs = join(config.log_dirs.iter().map(|dir| dir.display().to_string()).collect());
+    let version = env!("CARGO_PKG_VERSION");
+    tracing::info!(version, node_id = config.node_id, listeners, advertised, log_dirs, "{PROGRAM} starts");
+    let without_any = format!(
+        "data in {log_dirs}, listening on {listeners} for this machine only; see ottla-broker --help"
+    );
+    runner::announce_settings(&config.settings, file, &without_any);
+    runner::warn_of_open_listeners(config.listeners.iter().chain(&config.controller_listeners));
+    ottla_process::config::authorizer::announce(&config.settings);
+}

@@ -1,0 +1,57 @@
+//! Incremental fetch sessions (KIP-227) on the wire: after the first round only what has changed is asked for and told.
+
+use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ottla_storage::files::faulty::FaultyFiles;
+
+use crate::tests::hardening::support::{NONE, TestBroker, batch};
+
+/// One round: names partitions of `t` with the offset to go on at. Gives the session's id, and which partitions were told, with
+/// the size of their records.
+async fn round(
+    broker: &TestBroker,
+    (id, epoch): (i32, i32),
+    named: &[(i32, i64)],
+) -> (i32, Vec<(i32, usize)>) {
+    let partition = |(partition, fetch_offset): &(i32, i64)| FetchPartition {
+        partition: *partition,
+        fetch_offset: *fetch_offset,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let partitions: Vec<_> = named.iter().map(partition).collect();
+    let topic = FetchTopic { topic: "t".into(), partitions, ..Default::default() };
+    let request = FetchRequest {
+        max_bytes: 1 << 20,
+        session_id: id,
+        session_epoch: epoch,
+        topics: if named.is_empty() { Vec::new() } else { vec![topic] },
+        ..Default::default()
+    };
+    let response: FetchResponse = broker.client.call(&request, 12).await.unwrap();
+    assert_eq!(response.error_code, NONE);
+    let told = response.responses.iter().flat_map(|topic| &topic.partitions).map(|data| {
+        assert_eq!(data.error_code, NONE);
+        (data.partition_index, data.records.as_bytes().map_or(0, bytes::Bytes::len))
+    });
+    (response.session_id, told.collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_first_round_only_what_is_new_is_told() {
+    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    assert_eq!(broker.create("t", 2, &[]).await, NONE);
+    let produced = batch(3);
+    let produce = async |index| {
+        let answer = broker.try_produce(("t", index), produced.clone(), -1).await.unwrap();
+        assert_eq!(answer.error_code, NONE);
+    };
+    produce(0).await;
+    let (id, told) = round(&broker, (0, 0), &[(0, 0), (1, 0)]).await;
+    assert_ne!(id, 0);
+    assert_eq!(told, [(0, produced.len()), (1, 0)]);
+    // The consumer goes on behind what it got; of the other partition nothing is said any more.
+    assert_eq!(round(&broker, (id, 1), &[(0, 3)]).await, (id, vec![]));
+    produce(1).await;
+    assert_eq!(round(&broker, (id, 2), &[]).await, (id, vec![(1, produced.len())]));
+    broker.stop().await;
+}

@@ -1,0 +1,21 @@
+//! A broker whose disk fails, fills up or loses power, and whose topics are changed and deleted under load: in memory files
+//! that do so on demand, a real socket, our own client.
+
+mod administration;
+mod bounds;
+mod compaction;
+mod configs;
+mod deletion;
+mod directories;
+mod disks;
+mod fetch_sessions;
+mod gates;
+mod group_keys;
+mod group_requests;
+mod groups;
+mod logins;
+mod rights;
+mod rights_matrix;
+mod static_keys;
+mod support;
+mod transport_keys;

@@ -1,0 +1,227 @@
+//! Every version of every API that is advertised, asked by somebody without rights, and by somebody with just those that its row names:
+//! the one is refused in Kafka's words wherever the answer has room for it, and learns nothing of what exists; the other is not refused.
+//! Where the row names several, whoever lacks one of them is told of that one.
+
+mod requests;
+mod unguarded;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use crate::api::guard::Guarded;
+use ottla_cluster::acl::CLUSTER_NAME;
+use ottla_cluster::acl::Operation::{
+    ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Write,
+};
+use ottla_cluster::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use ottla_protocol::generated::ErrorCode::{
+    ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+    TransactionalIdAuthorizationFailed, UnknownTopicId,
+};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::ids::Uuid;
+use ottla_protocol::wire::{Message, Str};
+use ottla_transport::client::Client;
+
+use crate::api::table;
+use crate::security::authorization::Right;
+use crate::tests::hardening::rights::{allow, disallow, log_in, started};
+use crate::tests::hardening::support::{NONE, TestBroker, until};
+
+/// Names of things that exist and of things that do not, equally long.
+const THERE: &str = "secret";
+const NOT_THERE: &str = "absent";
+
+/// Where a row names several rights, those for want of which nothing here is refused.
+const SPARE: &[(ApiKey, Right)] = &[
+    // Another right of the row is enough.
+    (ApiKey::CreateTopics, (Cluster, Create)),
+    (ApiKey::CreateTopics, (Topic, Create)),
+    (ApiKey::DeleteTopics, (Cluster, Delete)),
+    (ApiKey::DeleteTopics, (Topic, Delete)),
+    (ApiKey::DeleteTopics, (Topic, Describe)),
+    (ApiKey::InitProducerId, (Cluster, IdempotentWrite)),
+    (ApiKey::InitProducerId, (Topic, Write)),
+    (ApiKey::ListGroups, (Cluster, Describe)),
+    (ApiKey::ListGroups, (Group, Describe)),
+    (ApiKey::OffsetForLeaderEpoch, (Topic, Describe)),
+    (ApiKey::OffsetForLeaderEpoch, (Cluster, ClusterAction)),
+    // It is for what is not asked here, such as followers and topics that are made, or for more in an answer.
+    (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
+    (ApiKey::ExplainGroups, (Topic, Describe)),
+    (ApiKey::Fetch, (Cluster, ClusterAction)),
+    (ApiKey::FindCoordinator, (TransactionalId, Describe)),
+    (ApiKey::FindCoordinator, (Cluster, ClusterAction)),
+    (ApiKey::Metadata, (Topic, Create)),
+    (ApiKey::Metadata, (Cluster, Create)),
+    (ApiKey::Metadata, (Cluster, Describe)),
+];
+
+/// What a request is about.
+struct Target {
+    name: Str,
+    id: Uuid,
+}
+
+impl Target {
+    /// The name, in versions before the first one with ids.
+    fn name_before(&self, ids_since: i16, version: i16) -> Str {
+        if version < ids_since { self.name.clone() } else { Str::default() }
+    }
+
+    /// The id, from that version on.
+    fn id_since(&self, ids_since: i16, version: i16) -> Uuid {
+        if version < ids_since { Uuid::ZERO } else { self.id }
+    }
+}
+
+struct Matrix<'a> {
+    broker: &'a TestBroker,
+    client: Client,
+    /// Who has the rights of each API's row while it is asked; `None` for a client that never has any.
+    allowed: Option<&'a str>,
+    there: Target,
+    tried: BTreeSet<(ApiKey, i16)>,
+    /// By which codes a version was refused to whom the row gives all rights but that one.
+    missed: BTreeMap<(ApiKey, i16, Right), BTreeSet<i16>>,
+}
+
+impl Matrix<'_> {
+    /// Asks in each version about something that exists and something that does not. `is_silent` says in which versions the answer has
+    /// no place for an error.
+    async fn each<Q: Guarded>(&mut self, is_silent: fn(i16) -> bool, request: impl Fn(i16, &Target) -> Q)
+    where
+        Q::Response: Debug,
+    {
+        self.each_answered::<Q, Q::Response>(is_silent, request).await;
+    }
+
+    /// [`Matrix::each`] of a request that the broker has no guard for.
+    async fn each_answered<Q: Message, R: Message + Debug>(
+        &mut self,
+        is_silent: fn(i16) -> bool,
+        request: impl Fn(i16, &Target) -> Q,
+    ) {
+        let api = Q::KEY.and_then(ApiKey::from_i16).unwrap();
+        let (first, last) = api.served_versions().unwrap();
+        if let Some(user) = self.allowed {
+            self.miss_each::<Q, R>(user, api, &request).await;
+            self.give(user, table::rights(api)).await;
+        }
+        for version in first..=last {
+            let reply = self.client.call(&request(version, &self.there), version).await;
+            let reply: R = reply.unwrap_or_else(|error| panic!("{} {version}: {error}", api.name()));
+            self.tried.insert((api, version));
+            let what = format!("{} {version}: {reply:?}", api.name());
+            let (mut denied, mut others) = (0, 0);
+            reply.error_codes(&mut |code| match code {
+                0 => {}
+                code if is_authorization(code) => denied += 1,
+                _ => others += 1,
+            });
+            if self.allowed.is_some() {
+                assert_eq!(denied, 0, "{what}");
+                continue;
+            }
+            assert_eq!((denied > 0, others), (!is_silent(version), 0), "{what}");
+            let absent = Target { name: NOT_THERE.into(), id: Uuid([7; 16]) };
+            let (id, other_id) = (self.there.id.to_string(), absent.id.to_string());
+            let absent: R = self.client.call(&request(version, &absent), version).await.unwrap();
+            let mut is_unknown_id = false;
+            absent.error_codes(&mut |code| is_unknown_id |= code == UnknownTopicId.code());
+            if is_unknown_id {
+                // Whoever knows an id may learn that it is one: nobody can guess it.
+                assert!(what.contains(&id), "{what}");
+                continue;
+            }
+            let absent = format!("{} {version}: {absent:?}", api.name());
+            let expected = what.replace(THERE, NOT_THERE).replace(&id, &other_id);
+            assert_eq!(expected, absent, "what exists shows");
+        }
+    }
+
+    /// Asks in each version with every right of the row but one, for each of several.
+    async fn miss_each<Q: Message, R: Message>(
+        &mut self,
+        user: &str,
+        api: ApiKey,
+        request: &impl Fn(i16, &Target) -> Q,
+    ) {
+        let (first, last) = api.served_versions().unwrap();
+        let row = table::rights(api);
+        for missing in row.iter().filter(|_| row.len() > 1) {
+            let others: Vec<Right> = row.iter().copied().filter(|right| right != missing).collect();
+            self.give(user, &others).await;
+            for version in first..=last {
+                let reply: R = self.client.call(&request(version, &self.there), version).await.unwrap();
+                let codes = self.missed.entry((api, version, *missing)).or_default();
+                reply.error_codes(&mut |code| codes.extend(is_authorization(code).then_some(code)));
+            }
+        }
+    }
+
+    /// Gives the user these rights and no others.
+    async fn give(&self, user: &str, rights: &[Right]) {
+        disallow(self.broker, user).await;
+        for (kind, operation) in rights {
+            let name = if *kind == Cluster { CLUSTER_NAME } else { THERE };
+            allow(self.broker, user, *operation, *kind, name).await;
+        }
+    }
+}
+
+/// What Kafka tells whoever lacks a right to something of that kind.
+fn refusal(kind: ResourceType) -> ErrorCode {
+    match kind {
+        Topic => TopicAuthorizationFailed,
+        Group => GroupAuthorizationFailed,
+        TransactionalId => TransactionalIdAuthorizationFailed,
+        _ => ClusterAuthorizationFailed,
+    }
+}
+
+fn is_authorization(code: i16) -> bool {
+    [
+        TopicAuthorizationFailed,
+        GroupAuthorizationFailed,
+        ClusterAuthorizationFailed,
+        TransactionalIdAuthorizationFailed,
+    ]
+    .iter()
+    .any(|known| known.code() == code)
+}
+
+async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
+    let allowed = is_allowed.then_some(user);
+    let client = log_in(broker, user).await;
+    let there = Target { name: THERE.into(), id: broker.topic_id(THERE).await };
+    let (tried, missed) = (BTreeSet::new(), BTreeMap::new());
+    let mut matrix = Matrix { broker, client, allowed, there, tried, missed };
+    requests::ask(&mut matrix).await;
+    matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);
+    assert_eq!(matrix.tried, unguarded::advertised(), "every version of every API was tried");
+    for ((api, version, missing), codes) in matrix.missed {
+        let is_needed = !SPARE.contains(&(api, missing));
+        let expected: BTreeSet<i16> = is_needed.then_some(refusal(missing.0).code()).into_iter().collect();
+        assert_eq!(codes, expected, "{} {version} without {missing:?}", api.name());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_rights_everything_is_refused_and_nothing_shows() {
+    let broker = started(&[]).await;
+    broker.create(THERE, 1, &[]).await;
+    until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;
+    walk(&broker, "eve", false).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rights_of_its_row_are_enough_for_an_api_and_each_is_needed() {
+    let broker = started(&[]).await;
+    broker.create(THERE, 1, &[]).await;
+    // Of a group that is still loaded nothing else is told.
+    until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;
+    walk(&broker, "alice", true).await;
+    broker.stop().await;
+}

@@ -1,0 +1,9 @@
+//! Whole brokers in this process, with real sockets and files in memory.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(unreachable_pub, reason = "verdict.rs is shared with a crate that exports it")]
+
+mod authorization;
+mod hardening;
+mod replicas;
+#[path = "../../../../integration-tests/src/verdict.rs"]
+mod verdict;

@@ -1,0 +1,488 @@
+//! Brokers in this process, each on a file system in memory and a port of its own, and a controller without consensus: its decisions
+//! are the real ones, its log is a list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::admission::work_queues::WorkQueues;
+use crate::api::dispatch::Dispatch;
+use crate::api::old_clients::OldClients;
+use crate::api::records::early_batches::EarlyBatches;
+use crate::api::records::fetch_sessions::FetchSessions;
+use crate::api::state::State;
+use crate::config::BrokerConfig;
+use crate::config::StaticSettings;
+use crate::disks::logs::Logs;
+use crate::membership::controller_client::ControllerClient;
+use crate::membership::lifecycle::Lifecycle;
+use crate::membership::producer_ids::ProducerIds;
+use crate::membership::registration;
+use crate::metrics::Metrics;
+use crate::partitions::reconciler::Reconciler;
+use crate::partitions::replication::Replication;
+use crate::partitions::replication::isr::{IsrAnswer, IsrController};
+use crate::partitions::topics::Topics;
+use crate::security::authentication::{Authentication, ReservedNames};
+use crate::security::authorization::Authorization;
+use crate::security::listener_security::ListenerSecurity;
+use crate::shards::groups::Groups;
+use ottla_cluster::config::ConfigMap;
+use ottla_cluster::controller::{Context, Controller, Outcome, Settings, SoftState};
+use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
+use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions};
+use ottla_partition::Partition;
+use ottla_process::shutdown::Shutdown;
+use ottla_protocol::generated::alter_partition::AlterPartitionRequest;
+use ottla_protocol::generated::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
+use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{DirContents, Identity, LogDirectory};
+use ottla_storage::files::faulty::{FaultyFiles, Survival};
+use ottla_transport::client::{Client, Credentials};
+use ottla_transport::server::{Listener, ListenerOptions, Server, ServerOptions};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::partitions::Partitions;
+use crate::tests::replicas::support::{DEADLINE, pause, until};
+
+pub const CLUSTER: &str = "replicas";
+
+type Entry = (i64, Arc<Vec<MetadataRecord>>);
+
+/// The controller: decides, and hands what it decided to every broker in order.
+pub struct Metadata {
+    inner: Mutex<Inner>,
+    settings: Settings,
+}
+
+struct Inner {
+    image: MetadataImage,
+    soft_state: SoftState,
+    now_ms: i64,
+    draws: u64,
+    log: Vec<Arc<Vec<MetadataRecord>>>,
+    feeds: BTreeMap<i32, mpsc::UnboundedSender<Entry>>,
+    /// Feeds that are open, and tell nothing.
+    silent: Vec<mpsc::UnboundedSender<Entry>>,
+}
+
+impl Metadata {
+    fn new() -> Arc<Self> {
+        let fixed = ConfigMap::from([("auto.leader.rebalance.enable".to_owned(), "false".to_owned())]);
+        let settings = Settings::new(CLUSTER.to_owned(), fixed);
+        let image = MetadataImage::default();
+        let soft_state = SoftState::new(&image, &settings, 0);
+        let (log, feeds, silent) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let inner = Inner { image, soft_state, now_ms: 0, draws: 1, log, feeds, silent };
+        Arc::new(Self { inner: Mutex::new(inner), settings })
+    }
+
+    fn decide<R>(
+        &self,
+        decide: impl FnOnce(&mut Controller<'_>, &mut SoftState, i64, &mut Context<'_>) -> Outcome<R>,
+    ) -> R {
+        let mut inner = self.inner.lock().unwrap();
+        let Inner { image, soft_state, now_ms, draws, log, feeds, .. } = &mut *inner;
+        let mut entropy = || {
+            *draws = draws.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
+            *draws
+        };
+        let mut controller = Controller::new(image.clone(), &self.settings);
+        let index = i64::try_from(log.len()).unwrap();
+        let outcome =
+            decide(&mut controller, soft_state, *now_ms, &mut Context { index, entropy: &mut entropy });
+        if !outcome.records.is_empty() {
+            *image = controller.into_image();
+            image.set_index(index);
+            let records = Arc::new(outcome.records);
+            log.push(records.clone());
+            feeds.retain(|_, feed| feed.send((index, records.clone())).is_ok());
+        }
+        outcome.response
+    }
+
+    /// Everything from the beginning, and then what comes.
+    fn feed(&self, id: i32) -> mpsc::UnboundedReceiver<Entry> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let mut inner = self.inner.lock().unwrap();
+        for (index, records) in (0..).zip(&inner.log) {
+            sender.send((index, records.clone())).unwrap();
+        }
+        inner.feeds.insert(id, sender);
+        receiver
+    }
+
+    /// Nothing that is decided from now on comes to this broker.
+    pub fn cut_off(&self, id: i32) {
+        let mut inner = self.inner.lock().unwrap();
+        let feed = inner.feeds.remove(&id);
+        inner.silent.extend(feed);
+    }
+
+    pub fn index(&self) -> i64 {
+        self.inner.lock().unwrap().image.index()
+    }
+
+    /// Registers a broker, which is fenced then; gives its epoch.
+    fn admit(&self, request: &BrokerRegistrationRequest) -> i64 {
+        let response = self.decide(|controller, soft_state, now, context| {
+            controller.admit_broker(request, soft_state, now, context)
+        });
+        assert_eq!(response.error_code, 0);
+        response.broker_epoch
+    }
+
+    fn heartbeat(&self, id: i32, broker_epoch: i64) {
+        let current_metadata_offset = self.index();
+        let request = BrokerHeartbeatRequest {
+            broker_id: id,
+            broker_epoch,
+            current_metadata_offset,
+            ..BrokerHeartbeatRequest::default()
+        };
+        self.decide(|controller, soft_state, now, context| {
+            controller.broker_heartbeat(&request, soft_state, now, context)
+        });
+    }
+
+    /// So much time passes for the controller, while it hears of those brokers only: the others are fenced when it is long.
+    pub fn pass(&self, ms: i64, heard: &[&Node]) {
+        for _ in 0..10 {
+            self.inner.lock().unwrap().now_ms += ms / 10;
+            heard.iter().for_each(|node| self.heartbeat(node.id, node.epoch));
+            self.decide(|controller, soft_state, now, context| controller.tick(soft_state, now, context));
+        }
+    }
+
+    pub fn create(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
+        let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
+            name: (*name).into(),
+            value: Some((*value).into()),
+            ..CreatableTopicConfig::default()
+        });
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: partitions,
+            replication_factor: i16::try_from(self.inner.lock().unwrap().image.brokers().count()).unwrap(),
+            configs: configs.collect(),
+            ..CreatableTopic::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+        let response = self.decide(|controller, _, _, context| controller.create_topics(&request, context));
+        assert_eq!(response.topics[0].error_code, 0);
+    }
+
+    pub fn delete(&self, name: &str) {
+        let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
+        let response = self.decide(|controller, _, _, _| controller.delete_topics(&request));
+        assert_eq!(response.responses[0].error_code, 0);
+    }
+
+    /// Moves the first partition to brokers that have it already: the others lose it.
+    pub fn keep_on(&self, topic: &str, ids: &[i32]) {
+        let partition = ReassignablePartition { replicas: Some(ids.to_vec()), ..Default::default() };
+        let topic =
+            ReassignableTopic { name: topic.into(), partitions: vec![partition], ..Default::default() };
+        let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
+        let response = self.decide(|controller, _, _, _| controller.alter_partition_reassignments(&request));
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    }
+
+    pub fn partition(&self, topic: &str) -> PartitionImage {
+        self.inner.lock().unwrap().image.topic_by_name(topic).unwrap().partitions[0].as_ref().clone()
+    }
+
+    pub fn isr(&self, topic: &str) -> BTreeSet<i32> {
+        self.partition(topic).isr.iter().map(|id| id.0).collect()
+    }
+}
+
+impl IsrController for Metadata {
+    fn alter_partition(&self, request: AlterPartitionRequest) -> IsrAnswer<'_> {
+        Box::pin(std::future::ready(Ok(
+            self.decide(|controller, _, _, _| controller.alter_partition(&request))
+        )))
+    }
+}
+
+/// All of them.
+pub struct Cluster {
+    pub metadata: Arc<Metadata>,
+    pub nodes: BTreeMap<i32, Node>,
+    settings: &'static [&'static str],
+    /// What handlers need that ask the controller; no broker here does.
+    pub handle: CoordinatorHandle,
+    coordinator: Coordinator,
+}
+
+/// One broker.
+pub struct Node {
+    pub id: i32,
+    pub epoch: i64,
+    pub lifecycle: Arc<Lifecycle>,
+    pub state: Arc<State>,
+    pub address: std::net::SocketAddr,
+    pub files: FaultyFiles,
+    replication: Arc<Replication>,
+    server: Arc<Server>,
+    feeding: JoinHandle<()>,
+    stop: CancellationToken,
+}
+
+impl Cluster {
+    pub async fn start(brokers: i32) -> Self {
+        Self::start_with(brokers, &[]).await
+    }
+
+    /// With these settings of all brokers.
+    pub async fn start_with(brokers: i32, settings: &'static [&'static str]) -> Self {
+        let files = FaultyFiles::new().shared();
+        let options =
+            CoordinatorOptions::new(files, "/meta".into(), Some(CLUSTER.to_owned()), 99, Uuid([9; 16]));
+        let (coordinator, handle) = Coordinator::start(options).unwrap();
+        let (metadata, nodes) = (Metadata::new(), BTreeMap::new());
+        let mut cluster = Self { metadata, nodes, settings, handle, coordinator };
+        for id in 1..=brokers {
+            cluster.start_node(id, FaultyFiles::new()).await;
+        }
+        cluster
+    }
+
+    /// Starts a broker on these files, and waits until it is not fenced.
+    pub async fn start_node(&mut self, id: i32, files: FaultyFiles) {
+        let node =
+            Node::start(config(id, self.settings), files, self.metadata.clone(), self.handle.clone()).await;
+        self.nodes.insert(id, node);
+    }
+
+    /// Ends a broker at once. What it leaves on its disk is what was synced.
+    pub async fn kill(&mut self, id: i32) -> FaultyFiles {
+        let node = self.nodes.remove(&id).unwrap();
+        let left = node.files.crash_image(node.files.operation_count(), Survival::SyncedOnly, 7);
+        node.stop().await;
+        left
+    }
+
+    /// Ends a broker in order. What it leaves on its disk says so.
+    pub async fn stop_node(&mut self, id: i32) -> FaultyFiles {
+        let node = self.nodes.remove(&id).unwrap();
+        let files = node.files.clone();
+        node.stop().await;
+        files.crash_image(files.operation_count(), Survival::All, 0)
+    }
+
+    /// Makes a topic of one partition, and waits until its leader has heard of it.
+    pub async fn create(&self, topic: &str, configs: &[(&str, &str)]) {
+        self.metadata.create(topic, 1, configs);
+        until("a leader", || self.leader(topic).state.image().topic_by_name(topic).is_some()).await;
+    }
+
+    /// The leader that the metadata names.
+    pub fn leader(&self, topic: &str) -> &Node {
+        &self.nodes[&self.metadata.partition(topic).leader.0]
+    }
+
+    pub fn partition(&self, id: i32, topic: &str) -> Option<Arc<Partition>> {
+        let state = &self.nodes[&id].state;
+        state.partitions.partition_by_name(&state.image(), topic, 0).ok()
+    }
+
+    /// Waits until so many replicas are in sync.
+    pub async fn until_in_sync(&self, topic: &str, count: usize) {
+        let deadline = Instant::now() + DEADLINE;
+        while self.metadata.isr(topic).len() < count {
+            assert!(
+                Instant::now() < deadline,
+                "{:#?}\n{}",
+                self.metadata.partition(topic),
+                self.describe(topic)
+            );
+            pause().await;
+        }
+    }
+
+    /// What the replicas know, for a failure's message.
+    fn describe(&self, topic: &str) -> String {
+        let mut text = String::new();
+        for (id, node) in &self.nodes {
+            let fenced = node.state.image().broker(BrokerId(*id)).map(|broker| broker.fenced);
+            writeln!(text, "broker {id}, epoch {}, fenced: {fenced:?}", node.epoch).unwrap();
+            let Some(partition) = self.partition(*id, topic) else { continue };
+            let ends = partition.with_open_log(|log| (log.end_offset(), log.durable_offset()));
+            let (following, report) = (partition.following(), partition.durable_report());
+            let high_watermark = partition.high_watermark();
+            writeln!(text, "  {following:?} {report:?} {ends:?} {high_watermark} {:?}", partition.failure())
+                .unwrap();
+        }
+        text
+    }
+
+    pub async fn stop(mut self) {
+        while let Some((_, node)) = self.nodes.pop_first() {
+            node.stop().await;
+        }
+        let coordinator = self.coordinator;
+        tokio::task::spawn_blocking(move || coordinator.stop()).await.unwrap().unwrap();
+    }
+}
+
+fn authentication(config: &BrokerConfig, authorization: &Authorization) -> Authentication {
+    Authentication::new(&config.sasl, ReservedNames::default(), authorization.audit.clone())
+}
+
+impl Node {
+    async fn start(
+        config: Arc<BrokerConfig>,
+        files: FaultyFiles,
+        metadata: Arc<Metadata>,
+        handle: CoordinatorHandle,
+    ) -> Self {
+        let id = config.node_id;
+        let listener =
+            Listener::bind(&ListenerOptions::new("PLAINTEXT", "127.0.0.1:0".parse().unwrap())).unwrap();
+        let address = listener.local_address();
+        let (directory, found) = open_directory(id, &files);
+        let listening = [("PLAINTEXT".to_owned(), address)];
+        let directories = [directory.meta().directory_id];
+        let epoch = metadata.admit(&registration::request(&config, CLUSTER, &directories, None, &listening));
+        let metrics = Arc::new(Metrics::new());
+        let descriptors = Descriptors::new(files.shared(), 100);
+        let logs = Logs::new(vec![directory], &[found.partitions], descriptors, metrics.clone()).unwrap();
+        let (logs, topics) = (Arc::new(logs), Arc::new(Topics::default()));
+        let (publish, images) = watch::channel(Arc::new(MetadataImage::default()));
+        let (authorization, lifecycle) = (Authorization::new(&config), Lifecycle::new(BrokerId(id), epoch));
+        let groups =
+            Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
+        let replication = replication(&config, &logs, images.clone());
+        replication.set_broker_epoch(epoch);
+        let reconciler = Reconciler::new(
+            config.clone(),
+            topics.clone(),
+            logs.clone(),
+            vec![groups.clone()],
+            replication.clone(),
+        );
+        let state = Arc::new(State {
+            authentication: Arc::new(authentication(&config, &authorization)),
+            security: Arc::new(ListenerSecurity::new(&config, &logs, &[], None)),
+            authorization,
+            controller: ControllerClient::new(handle, images.clone(), id, lifecycle.clone(), Shutdown::new()),
+            groups,
+            followers: Arc::default(),
+            sessions: FetchSessions::new(10, 1_000_000, 1),
+            early_batches: EarlyBatches::default(),
+            old_clients: OldClients::default(),
+            work_queues: WorkQueues::default(),
+            producer_ids: ProducerIds::default(),
+            metrics: metrics.clone(),
+            cluster_id: CLUSTER.to_owned(),
+            partitions: Arc::new(Partitions { config: config.clone(), metrics, topics, logs, images }),
+            config,
+        });
+        let (stop, service) = (CancellationToken::new(), Dispatch::new(state.clone()));
+        let server = Server::start(ServerOptions::default(), vec![listener], service, stop.child_token());
+        let server = Arc::new(server.unwrap());
+        let feeding = tokio::spawn(follow(metadata.feed(id), reconciler, publish, epoch));
+        let reached = metadata.index();
+        state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
+        state.groups.start();
+        replication.start(metadata.clone(), state.partitions.topics.clone());
+        metadata.heartbeat(id, epoch);
+        Self { id, epoch, lifecycle, state, address, files, replication, server, feeding, stop }
+    }
+
+    /// Waits until this broker has applied all that was decided so far.
+    pub async fn catch_up(&self, metadata: &Metadata) {
+        let reached = metadata.index();
+        self.state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
+    }
+
+    pub async fn client(&self) -> Client {
+        Client::connect(self.address).await.unwrap()
+    }
+
+    async fn stop(self) {
+        self.stop.cancel();
+        self.feeding.abort();
+        self.state.groups.stop();
+        self.replication.stop();
+        self.replication.stopped().await;
+        if let Some(server) = Arc::into_inner(self.server) {
+            server.join().await;
+        }
+        self.state.groups.stopped().await;
+        let (state, epoch) = (self.state, self.epoch);
+        tokio::task::spawn_blocking(move || state.partitions.close(epoch)).await.unwrap();
+    }
+}
+
+fn replication(
+    config: &BrokerConfig,
+    logs: &Logs,
+    image: watch::Receiver<Arc<MetadataImage>>,
+) -> Arc<Replication> {
+    let credentials = Credentials { login: config.sasl.inter_broker.clone(), tls: None };
+    let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
+    Replication::new(config.replication, me, listener, credentials, logs.outbox.clone(), image)
+}
+
+fn open_directory(id: i32, files: &FaultyFiles) -> (LogDirectory, DirContents) {
+    let identity = Identity {
+        cluster_id: CLUSTER.into(),
+        node_id: BrokerId(id),
+        new_directory_id: ottla_process::random::id(),
+    };
+    LogDirectory::open(files.shared(), PathBuf::from("/data"), &identity).unwrap()
+}
+
+pub fn config(id: i32, settings: &[&str]) -> Arc<BrokerConfig> {
+    let mut overrides = vec![
+        "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
+        format!("node.id={id}"),
+        "log.dirs=/data".to_owned(),
+        "replica.lag.time.max.ms=1500".to_owned(),
+        "group.initial.rebalance.delay.ms=0".to_owned(),
+    ];
+    overrides.extend(settings.iter().map(ToString::to_string));
+    let settings = StaticSettings::gather(None, [], &overrides).unwrap();
+    Arc::new(BrokerConfig::from_settings(settings).unwrap())
+}
+
+/// Applies what the controller decided. A process takes no part in what was before its own registration.
+async fn follow(
+    mut feed: mpsc::UnboundedReceiver<Entry>,
+    reconciler: Reconciler,
+    publish: watch::Sender<Arc<MetadataImage>>,
+    epoch: i64,
+) {
+    let reconciler = Arc::new(reconciler);
+    let mut image = MetadataImage::default();
+    while let Some((index, records)) = feed.recv().await {
+        let mut delta = MetadataDelta::default();
+        for record in &*records {
+            image.apply(record, &mut delta).unwrap();
+        }
+        image.set_index(index);
+        if index < epoch {
+            continue;
+        }
+        if index == epoch {
+            delta = MetadataDelta::everything(&image);
+        }
+        let (applied, reconciler) = (Arc::new(image.clone()), reconciler.clone());
+        let shown = applied.clone();
+        tokio::task::spawn_blocking(move || reconciler.apply(&shown, &delta)).await.unwrap();
+        publish.send_replace(applied);
+    }
+}

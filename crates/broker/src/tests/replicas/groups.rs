@@ -1,0 +1,266 @@
+//! Groups move with the leader of their partition.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
+use crate::shards::groups::partition_of;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
+};
+use ottla_protocol::generated::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
+};
+use ottla_protocol::ids::BrokerId;
+use ottla_transport::client::Client;
+
+use crate::tests::replicas::cluster::Cluster;
+use crate::tests::replicas::support::{DEADLINE, pause, until};
+use crate::tests::verdict;
+
+const OFFSETS: &str = "__consumer_offsets";
+
+async fn commit(client: &Client, offset: i64) -> ErrorCode {
+    commit_of(client, "g", offset).await
+}
+
+async fn commit_of(client: &Client, group: &str, offset: i64) -> ErrorCode {
+    let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
+    let topic =
+        OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
+    let request = OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
+    let response: OffsetCommitResponse = client.call(&request, 7).await.unwrap();
+    ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
+}
+
+async fn commit_in_time(client: &Client, offset: i64) {
+    let deadline = Instant::now() + DEADLINE;
+    while commit(client, offset).await != ErrorCode::None {
+        assert!(Instant::now() < deadline, "{offset}");
+        pause().await;
+    }
+}
+
+/// The last committed offset, as who only looks is told it.
+async fn committed(client: &Client) -> (ErrorCode, i64) {
+    fetched(client, false).await
+}
+
+async fn fetched(client: &Client, require_stable: bool) -> (ErrorCode, i64) {
+    let topic =
+        OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
+    let topics = Some(vec![topic]);
+    let request = OffsetFetchRequest { group_id: "g".into(), topics, require_stable, ..Default::default() };
+    let response: OffsetFetchResponse = client.call(&request, 7).await.unwrap();
+    let told = response.topics.first().map(|topic| &topic.partitions[0]);
+    let code = told.map_or(response.error_code, |partition| partition.error_code);
+    (ErrorCode::from_code(code).unwrap(), told.map_or(-1, |partition| partition.committed_offset))
+}
+
+/// A consumer goes on here, once the groups are loaded.
+async fn assert_committed(client: &Client, expected: i64) {
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        match fetched(client, true).await {
+            (ErrorCode::None, offset) => return verdict::remembered(|| assert_eq!(offset, expected)),
+            (code, _) => assert!(Instant::now() < deadline, "{code:?}"),
+        }
+        pause().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_offsets_are_there_on_the_next_leader() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
+    for round in 0..3 {
+        commit_in_time(&cluster.leader(OFFSETS).client().await, 40 + round).await;
+        let leader = cluster.leader(OFFSETS).id;
+        let disk = cluster.kill(leader).await;
+        cluster.metadata.pass(20_000, &[&cluster.nodes[&(3 - leader)]]);
+        let client = cluster.leader(OFFSETS).client().await;
+        assert_committed(&client, 40 + round).await;
+        cluster.start_node(leader, disk).await;
+        cluster.until_in_sync(OFFSETS, 2).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_stay_loaded_where_another_replica_goes_and_the_leader_stays() {
+    let cluster = Cluster::start(3).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
+    let leader = cluster.leader(OFFSETS);
+    let client = leader.client().await;
+    commit_in_time(&client, 40).await;
+    let shard = || leader.state.groups.shard_of(&leader.state.image(), "g").unwrap();
+    cluster.until_in_sync(OFFSETS, 3).await;
+    let (before, epoch) = (shard(), cluster.metadata.partition(OFFSETS).leader_epoch);
+    cluster.metadata.keep_on(OFFSETS, &[leader.id, leader.id % 3 + 1]);
+    assert!(cluster.metadata.partition(OFFSETS).leader_epoch > epoch);
+    leader.catch_up(&cluster.metadata).await;
+    assert!(Arc::ptr_eq(&before, &shard()));
+    assert_eq!(committed(&client).await, (ErrorCode::None, 40));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_replica_in_sync_tells_offsets_though_it_can_commit_no_more() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
+    commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
+    let last = cluster.leader(OFFSETS).id;
+    cluster.kill(3 - last).await;
+    cluster.metadata.pass(20_000, &[&cluster.nodes[&last]]);
+    // It comes back without knowing how far its log was committed.
+    let disk = cluster.kill(last).await;
+    cluster.metadata.pass(20_000, &[]);
+    cluster.start_node(last, disk).await;
+    let client = cluster.leader(OFFSETS).client().await;
+    assert_committed(&client, 40).await;
+    assert_eq!(commit(&client, 41).await, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(committed(&client).await, (ErrorCode::None, 40));
+    cluster.stop().await;
+}
+
+/// What was on its way when the other replica died is never committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_is_stuck_holds_up_neither_others_nor_a_stop() {
+    let settings = &["replica.lag.time.max.ms=600000", "offsets.commit.timeout.ms=600000"];
+    let mut cluster = Cluster::start_with(2, settings).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
+    commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
+    let last = cluster.leader(OFFSETS).id;
+    cluster.kill(3 - last).await;
+    let client = cluster.nodes[&last].client().await;
+    let stuck = tokio::spawn(async move { commit(&client, 41).await });
+    let partition = cluster.partition(last, OFFSETS).unwrap();
+    let is_open = || partition.with_open_log(|log| log.end_offset()) > Some(partition.high_watermark());
+    until("a commit that nobody acknowledges", is_open).await;
+    cluster.metadata.pass(20_000, &[&cluster.nodes[&last]]);
+    until("the other to leave the ISR", || partition.is_under_replicated()).await;
+    let client = cluster.nodes[&last].client().await;
+    let refused = tokio::time::timeout(DEADLINE, commit(&client, 42)).await;
+    assert_eq!(refused.unwrap(), ErrorCode::CoordinatorNotAvailable);
+    tokio::time::timeout(DEADLINE, cluster.stop()).await.unwrap();
+    assert_eq!(stuck.await.unwrap(), ErrorCode::NotCoordinator);
+}
+
+/// Its client has been told that it failed, starts anew, and would read on from where it had been before.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_asks_again_while_a_commit_is_stuck_and_who_looks_is_told_the_one_before() {
+    let settings = &["replica.lag.time.max.ms=600000", "offsets.commit.timeout.ms=200"];
+    let mut cluster = Cluster::start_with(2, settings).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
+    commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
+    let leader = cluster.leader(OFFSETS).id;
+    cluster.kill(3 - leader).await;
+    let client = cluster.nodes[&leader].client().await;
+    assert_eq!(commit(&client, 41).await, ErrorCode::CoordinatorNotAvailable);
+    let client = cluster.nodes[&leader].client().await;
+    assert_eq!(committed(&client).await, (ErrorCode::None, 40));
+    assert_eq!(fetched(&client, true).await, (ErrorCode::UnstableOffsetCommit, 40));
+    let all =
+        OffsetFetchRequest { group_id: "g".into(), topics: None, require_stable: true, ..Default::default() };
+    let response: OffsetFetchResponse = client.call(&all, 7).await.unwrap();
+    assert_eq!(response.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+    // The other one leaves the ISR.
+    cluster.metadata.pass(20_000, &[&cluster.nodes[&leader]]);
+    assert_committed(&client, 41).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_has_failed_and_is_in_the_log_nevertheless_is_seen_at_once() {
+    let settings = &["replica.lag.time.max.ms=600000", "offsets.commit.timeout.ms=600000"];
+    let mut cluster = Cluster::start_with(2, settings).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
+    commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
+    let leader = cluster.leader(OFFSETS).id;
+    cluster.kill(3 - leader).await;
+    let client = cluster.nodes[&leader].client().await;
+    let stuck = tokio::spawn(async move { commit(&client, 41).await });
+    let partition = cluster.partition(leader, OFFSETS).unwrap();
+    let is_open = || partition.with_open_log(|log| log.end_offset()) > Some(partition.high_watermark());
+    until("a commit that nobody acknowledges", is_open).await;
+    partition.handle_left(BrokerId(3 - leader), cluster.metadata.partition(OFFSETS).leader_epoch);
+    assert_eq!(stuck.await.unwrap(), ErrorCode::NotCoordinator);
+    assert_eq!(cluster.nodes[&leader].state.groups.view().shards_loading, 1);
+    // Nobody else came to lead, and it goes on alone.
+    cluster.metadata.pass(20_000, &[&cluster.nodes[&leader]]);
+    assert_committed(&cluster.nodes[&leader].client().await, 41).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_cannot_hear_that_another_coordinates_tells_no_old_offsets() {
+    let cluster = Cluster::start(3).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
+    let old = cluster.leader(OFFSETS);
+    let client = old.client().await;
+    commit_in_time(&client, 40).await;
+    cluster.metadata.cut_off(old.id);
+    let others: Vec<_> = cluster.nodes.values().filter(|node| node.id != old.id).collect();
+    cluster.metadata.pass(20_000, &others);
+    let partition = cluster.partition(old.id, OFFSETS).unwrap();
+    until("its followers to leave", || partition.is_stale_leader()).await;
+    assert_eq!(committed(&client).await.0, ErrorCode::NotCoordinator);
+    cluster.stop().await;
+}
+
+/// As many as may be loaded at once wait for a follower that says nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_that_cannot_be_loaded_hold_up_no_others() {
+    let mut cluster = Cluster::start_with(2, &["replica.lag.time.max.ms=600000"]).await;
+    cluster.metadata.create("t", 1, &[]);
+    cluster.metadata.create(OFFSETS, 6, &[("cleanup.policy", "compact")]);
+    let state = cluster.nodes[&1].state.clone();
+    until("the topic to be there", || state.image().topic_by_name(OFFSETS).is_some()).await;
+    let image = state.image();
+    let topic = image.topic_by_name(OFFSETS).unwrap();
+    let led = topic.partitions().filter(|(_, partition)| partition.leader.0 == 1);
+    let led: Vec<_> = led.map(|(index, partition)| (index, partition.leader_epoch)).collect();
+    let named = |of: i32| (0..).map(|n| format!("g{n}")).find(|name| partition_of(name, 6) == of).unwrap();
+    let client = cluster.nodes[&1].client().await;
+    for (index, _) in &led {
+        let deadline = Instant::now() + DEADLINE;
+        while commit_of(&client, &named(*index), 1).await != ErrorCode::None {
+            assert!(Instant::now() < deadline, "nothing is committed in {index}");
+            pause().await;
+        }
+    }
+
+    cluster.kill(2).await;
+    let (stuck, last) = led.split_at(led.len() - 1);
+    assert!(stuck.len() >= 2, "{led:?}");
+    let partition = |index: i32| state.partitions.partition_by_name(&image, OFFSETS, index).unwrap();
+    for (index, _) in stuck {
+        let (client, group) = (cluster.nodes[&1].client().await, named(*index));
+        tokio::spawn(async move { commit_of(&client, &group, 2).await });
+        let partition = partition(*index);
+        let is_open = || partition.with_open_log(|log| log.end_offset()) > Some(partition.high_watermark());
+        until("a commit that nobody acknowledges", is_open).await;
+    }
+    for (index, epoch) in stuck.iter().chain(last) {
+        state.groups.resign(*index);
+        state.groups.lead(InternalPartition {
+            partition: partition(*index),
+            epoch: *epoch,
+            batch_bytes_max: 1 << 20,
+        });
+    }
+    let read = |index: i32| state.groups.shard_of(&image, &named(index)).unwrap().read(|_| ());
+    until("the others to be loaded", || read(last[0].0).is_ok()).await;
+    for (index, _) in stuck {
+        assert_eq!(read(*index), Err(ErrorCode::CoordinatorLoadInProgress));
+    }
+    cluster.stop().await;
+}

@@ -1,0 +1,149 @@
+//! Handlers by themselves: how much they do on a connection's thread, and whose metadata they go by.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+
+use crate::admission::budget::ClientKey;
+use crate::api::cluster::describe_log_dirs;
+use crate::api::groups::offset_fetch;
+use crate::api::records::produce;
+use crate::api::records::produce::ProduceReply;
+use crate::api::topics::metadata;
+use crate::handler_response::HandlerResponse;
+use crate::limits::{DECOMPRESSED_INLINE_BYTES, DESCRIPTIONS_MAX, REQUEST_INLINE_BYTES_MAX};
+use bytes::Bytes;
+use ottla_cluster::groups::Client;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::describe_log_dirs::DescribeLogDirsRequest;
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::generated::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_protocol::generated::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::ids::Uuid;
+use ottla_protocol::records::{Builder, Compression};
+use ottla_protocol::wire::Records;
+use ottla_transport::server::ConnectionInfo;
+
+use crate::api::request::Context;
+use crate::tests::replicas::cluster::Cluster;
+use crate::tests::replicas::support::until;
+
+/// So many compressed batches of one record for partition 0 of `t`, or of the topic with that id.
+fn batches(topic_id: Uuid, count: usize) -> ProduceRequest {
+    let mut builder = Builder::new(Compression::Lz4);
+    builder.append(crate::clock::now_ms(), None, Some(b"v"), &[]).unwrap();
+    let records = Records::Bytes(Bytes::from(builder.finish().unwrap()));
+    let partition_data = vec![PartitionProduceData { records, ..Default::default() }; count];
+    let topic = TopicProduceData { name: "t".into(), topic_id, partition_data, ..Default::default() };
+    ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() {
+    let cluster = Cluster::start(1).await;
+    cluster.create("t", &[]).await;
+    let state = &cluster.nodes[&1].state;
+    let handle = |count| produce::handle(state, state.image(), batches(Uuid::ZERO, count), 12, None);
+    let few = usize::try_from(REQUEST_INLINE_BYTES_MAX / DECOMPRESSED_INLINE_BYTES.start()).unwrap();
+    assert!(matches!(handle(few), Ok(ProduceReply::Now(_))));
+    let Err(deferred) = handle(few + 1) else { panic!("the last one is no less work than the others") };
+    let client = ClientKey::Network([10, 0, 0, 1].into());
+    let ProduceReply::Now(response) = deferred.finish(client).await else {
+        panic!("acks=1 waits for nobody")
+    };
+    let answers = response.responses[0].partition_responses.iter();
+    let offsets: Vec<_> = answers.map(|answer| usize::try_from(answer.base_offset).unwrap()).collect();
+    assert_eq!(offsets, (few..=2 * few).collect::<Vec<_>>());
+    cluster.stop().await;
+}
+
+/// Each takes a thread of those that read from the disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn few_log_directories_are_described_at_once() {
+    let cluster = Cluster::start(1).await;
+    let state = &cluster.nodes[&1].state;
+    let address = ([10, 0, 0, 1], 1).into();
+    let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()));
+    let context = Context { state: state.clone(), connection, version: 4 };
+    let mut permits = Vec::new();
+    for _ in 0..DESCRIPTIONS_MAX {
+        permits.push(state.work_queues.descriptions.acquire(context.client()).await);
+    }
+    let describing = describe_log_dirs::handle(context, DescribeLogDirsRequest::default());
+    let mut describing = pin!(describing);
+    tokio::select! {
+        biased;
+        _ = &mut describing => panic!("it has no turn"),
+        () = std::future::ready(()) => {}
+    }
+    drop(permits);
+    assert_eq!(describing.await.results.len(), 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_offsets_of_a_group_are_told_aside_and_some_at_once() {
+    let cluster = Cluster::start(1).await;
+    let (state, address) = (&cluster.nodes[&1].state, SocketAddr::from(([127, 0, 0, 1], 1)));
+    let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()));
+    let handle =
+        |request, version| offset_fetch::handle(state, &connection, &Client::default(), request, version);
+    let old = |topics| OffsetFetchRequest { group_id: "g".into(), topics, ..Default::default() };
+    let new = |topics| {
+        let group = OffsetFetchRequestGroup { group_id: "g".into(), topics, ..Default::default() };
+        OffsetFetchRequest { groups: vec![group], ..Default::default() }
+    };
+    for (request, version) in [(old(Some(Vec::new())), 7), (new(Some(Vec::new())), 8)] {
+        assert!(matches!(handle(request, version), HandlerResponse::Now(_)), "version {version}");
+    }
+    for (request, version) in [(old(None), 7), (new(None), 8)] {
+        let HandlerResponse::Held(answer) = handle(request, version) else { panic!("version {version}") };
+        assert_eq!(answer.await.groups.len(), usize::from(version == 8));
+    }
+    cluster.stop().await;
+}
+
+/// As where a listener was added to one broker, and not yet to the others.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_the_clients_listener_is_none_for_it() {
+    let cluster = Cluster::start(1).await;
+    cluster.create("t", &[]).await;
+    let (state, address) = (&cluster.nodes[&1].state, SocketAddr::from(([127, 0, 0, 1], 1)));
+    for (listener, version, leader, code) in [
+        ("PLAINTEXT", 12, 1, ErrorCode::None),
+        ("ADDED", 12, -1, ErrorCode::ListenerNotFound),
+        ("ADDED", 5, -1, ErrorCode::LeaderNotAvailable),
+    ] {
+        let connection = Arc::new(ConnectionInfo::new(1, address, address, listener.into()));
+        let request = MetadataRequest { topics: None, ..Default::default() };
+        let answered = metadata::handle(state, &state.image(), request, version, &connection);
+        let HandlerResponse::Now(response) = answered else { panic!("there is nothing to make") };
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.leader_id, partition.error_code), (leader, code.code()), "{listener}");
+    }
+    cluster.stop().await;
+}
+
+/// A broker may learn of a topic, or of its end, between the two.
+#[tokio::test(flavor = "multi_thread")]
+async fn topics_are_looked_up_where_rights_were_judged() {
+    let cluster = Cluster::start(2).await;
+    cluster.metadata.cut_off(2);
+    cluster.metadata.create("t", 1, &[]);
+    let (with, without) = (&cluster.nodes[&1].state, &cluster.nodes[&2].state);
+    until("the topic", || with.image().topic_by_name("t").is_some()).await;
+    let topic_id = with.image().topic_by_name("t").unwrap().id;
+
+    let produced = produce::handle(with, without.image(), batches(topic_id, 1), 13, None);
+    let Ok(ProduceReply::Now(response)) = produced else { panic!("acks=1 waits for nobody") };
+    let answer = &response.responses[0].partition_responses[0];
+    assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code(), "nobody has judged a right to it");
+
+    let address = SocketAddr::from(([127, 0, 0, 1], 1));
+    let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()));
+    let topics = Some(vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }]);
+    let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
+    let answered = metadata::handle(without, &with.image(), request, 12, &connection);
+    assert!(matches!(answered, HandlerResponse::Now(_)), "nobody has judged a right to make it");
+    cluster.stop().await;
+}

@@ -1,0 +1,11 @@
+//! Several brokers in one process that replicate over sockets: what producers, consumers and groups see of it.
+
+mod cluster;
+mod failover;
+mod groups;
+mod handlers;
+mod leaders;
+mod lifecycle;
+mod replication;
+mod settings;
+mod support;
