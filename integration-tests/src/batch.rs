@@ -3,7 +3,6 @@
 
 /// A batch to be encoded. [`Batch::of`] returns a valid one, which tests can then make invalid.
 #[derive(Clone)]
-#[allow(missing_docs, reason = "the fields of the format by their usual names")]
 pub struct Batch {
     pub base_offset: i64,
     pub leader_epoch: i32,

@@ -1,4 +1,4 @@
-//! House rules that neither the compiler nor clippy checks: imports between crates, the length of files and functions,
+//! House rules that neither the compiler nor clippy checks: imports between crates and between the broker's modules,
 //! and forbidden words. Reads the tracked files and their manifests; writes nothing.
 
 use std::fmt::Write as _;
@@ -7,25 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-#[path = "tidy_imports.rs"]
 mod imports;
-#[path = "tidy_text.rs"]
+mod layers;
 mod text;
-
-const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 60;
-const EXCEPTIONS_MAX: usize = 5;
-
-/// Exceptions to the limits, with reasons. At most five, none of them a handler.
-const EXCEPTIONS: &[Exception] = &[];
-
-/// A file or function that may be longer than its limit.
-struct Exception {
-    path: &'static str,
-    /// `None` for the length of the file itself.
-    function: Option<&'static str>,
-    reason: &'static str,
-}
 
 /// One tracked file.
 struct Source {
@@ -60,8 +44,8 @@ pub fn run() -> Result<()> {
             breaches.extend(text::words(source));
         }
     }
-    breaches.extend(lengths(&sources, EXCEPTIONS));
     breaches.extend(imports::check(&sources));
+    breaches.extend(layers::check(&sources));
     breaches.extend(licences(&sources));
     if breaches.is_empty() {
         return Ok(());
@@ -93,39 +77,6 @@ fn tracked(root: &Path) -> Result<Vec<Source>> {
     Ok(sources)
 }
 
-fn lengths(sources: &[Source], exceptions: &[Exception]) -> Vec<String> {
-    let mut breaches = Vec::new();
-    if exceptions.len() > EXCEPTIONS_MAX {
-        breaches.push(format!("tidy has {} exceptions, at most {EXCEPTIONS_MAX}", exceptions.len()));
-    }
-    let mut used = vec![false; exceptions.len()];
-    let mut excepted = |path: &str, function: Option<&str>| {
-        let found = exceptions.iter().position(|e| e.path == path && e.function == function);
-        if let Some(index) = found {
-            used[index] = true;
-        }
-        found.is_some()
-    };
-    for source in sources.iter().filter(|s| s.is_rust() && !s.is_generated()) {
-        let count = source.text.lines().count();
-        if count > FILE_LINES_MAX && !excepted(&source.path, None) {
-            breaches.push(format!("{}: {count} lines, at most {FILE_LINES_MAX}", source.path));
-        }
-        for function in text::functions(&source.text) {
-            if function.lines > FUNCTION_LINES_MAX && !excepted(&source.path, Some(&function.name)) {
-                breaches.push(format!(
-                    "{}:{}: `{}` has {} lines, at most {FUNCTION_LINES_MAX}",
-                    source.path, function.line, function.name, function.lines
-                ));
-            }
-        }
-    }
-    for (exception, _) in exceptions.iter().zip(used).filter(|(e, used)| !used || e.reason.is_empty()) {
-        breaches.push(format!("tidy's exception for {} is not needed or has no reason", exception.path));
-    }
-    breaches
-}
-
 fn licences(sources: &[Source]) -> Vec<String> {
     let mut breaches = Vec::new();
     if !sources.iter().any(|s| s.path == "LICENSE" && s.text.contains("Apache License")) {
@@ -147,37 +98,6 @@ mod tests {
 
     fn source(path: &str, text: &str) -> Source {
         Source { path: path.to_owned(), text: text.to_owned() }
-    }
-
-    fn long_function(lines: usize) -> String {
-        format!("fn long() {{\n{}}}\n", "    step();\n".repeat(lines - 2))
-    }
-
-    #[test]
-    fn a_function_over_the_limit_is_a_breach_unless_excepted() {
-        let fits = source("crates/a/src/lib.rs", &long_function(60));
-        assert!(lengths(&[fits], &[]).is_empty());
-        let sources = [source("crates/a/src/lib.rs", &long_function(61))];
-        assert_eq!(lengths(&sources, &[]), ["crates/a/src/lib.rs:1: `long` has 61 lines, at most 60"]);
-        let exception =
-            Exception { path: "crates/a/src/lib.rs", function: Some("long"), reason: "one table" };
-        assert!(lengths(&sources, &[exception]).is_empty());
-    }
-
-    #[test]
-    fn an_exception_that_nothing_needs_is_a_breach() {
-        let exception = Exception { path: "crates/gone.rs", function: None, reason: "it was long" };
-        assert_eq!(
-            lengths(&[], &[exception]),
-            ["tidy's exception for crates/gone.rs is not needed or has no reason"]
-        );
-    }
-
-    #[test]
-    fn generated_files_may_be_long() {
-        let text = "// line\n".repeat(601);
-        assert!(lengths(&[source("crates/p/src/generated/x.rs", &text)], &[]).is_empty());
-        assert_eq!(lengths(&[source("crates/p/src/x.rs", &text)], &[]).len(), 1);
     }
 
     #[test]

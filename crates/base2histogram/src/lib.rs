@@ -93,7 +93,6 @@ fn least(index: usize) -> u64 {
 
 /// Percentiles of a [`Histogram`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the percentile of its name")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,

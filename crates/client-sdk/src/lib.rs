@@ -31,6 +31,7 @@
 //!
 //! Structs that describe answers of brokers are `#[non_exhaustive]`, since later versions may add fields. Your tests can
 //! create most of them with `default()`.
+#![warn(missing_docs)]
 
 mod admin;
 mod client;

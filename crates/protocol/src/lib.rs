@@ -1,5 +1,6 @@
 //! The wire protocol: messages, frames, record batches, compression, error codes and the schema tables. Everything here is
 //! generated from `protocol-spec`, or written by hand beside it, and is independent of sockets, files and clocks.
+#![warn(missing_docs)]
 
 pub mod acl;
 pub mod frame;

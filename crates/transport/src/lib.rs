@@ -2,6 +2,7 @@
 //!
 //! A frame is a 4-byte big-endian length, followed by that many bytes. This crate owns sockets, buffers and their limits. It does
 //! not interpret requests.
+#![warn(missing_docs)]
 
 pub mod client;
 pub mod limits;

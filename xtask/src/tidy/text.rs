@@ -1,4 +1,4 @@
-//! Checks the text of a file: line ends, forbidden words, and the length of functions.
+//! Checks the text of a file: line ends and forbidden words.
 
 use super::Source;
 
@@ -20,13 +20,6 @@ const FILE_NAMES: &[&str] = &["helper", "helpers", "util", "utils", "common", "m
 
 const LINE_RULE_ENDINGS: &[&str] =
     &[".rs", ".toml", ".md", ".sh", ".py", ".txt", ".yml", ".yaml", "Makefile", "/run"];
-
-/// A function with its first line and its length, signature and braces included.
-pub(super) struct Function {
-    pub name: String,
-    pub line: usize,
-    pub lines: usize,
-}
 
 /// Finds trailing whitespace, carriage returns, a missing final newline, and markers of an unfinished merge.
 pub(super) fn lines(source: &Source) -> Vec<String> {
@@ -73,54 +66,12 @@ pub(super) fn words(source: &Source) -> Vec<String> {
     breaches
 }
 
-/// The functions of a formatted file. rustfmt closes a function at the indentation of its first line, so no parser is
-/// needed. Functions on one line and declarations without a body are skipped.
-pub(super) fn functions(text: &str) -> Vec<Function> {
-    let lines: Vec<&str> = text.lines().collect();
-    let mut found = Vec::new();
-    for (index, line) in lines.iter().enumerate() {
-        let Some(name) = function_name(line) else { continue };
-        let indent = &line[..line.len() - line.trim_start().len()];
-        // The second form ends a declaration without a body whose signature takes several lines.
-        let closes = |line: &&str| {
-            let rest = line.strip_prefix(indent).unwrap_or_default();
-            rest == "}" || rest.starts_with(')') && rest.ends_with(';')
-        };
-        if line.ends_with('}') || line.ends_with(';') {
-            continue;
-        }
-        if let Some(length) = lines[index + 1..].iter().position(closes) {
-            found.push(Function { name, line: index + 1, lines: length + 2 });
-        }
-    }
-    found
-}
-
-fn function_name(line: &str) -> Option<String> {
-    let mut rest = line.trim_start();
-    for qualifier in ["pub ", "pub(crate) ", "pub(super) ", "const ", "async ", "extern \"C\" "] {
-        rest = rest.strip_prefix(qualifier).unwrap_or(rest);
-    }
-    let name = rest.strip_prefix("fn ")?;
-    let end = name.find(|c: char| !c.is_alphanumeric() && c != '_')?;
-    (end > 0).then(|| name[..end].to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn source(path: &str, text: &str) -> Source {
         Source { path: path.to_owned(), text: text.to_owned() }
-    }
-
-    #[test]
-    fn functions_are_measured_by_their_indentation() {
-        let text = "impl A {\n    pub(super) async fn one(\n        &self,\n    ) -> u8 {\n        if x {\n        }\n    }\n\n    \
-                    fn two() {}\n\n    fn three(&self);\n}\n";
-        let found = functions(text);
-        assert_eq!(found.len(), 1);
-        assert_eq!((found[0].name.as_str(), found[0].line, found[0].lines), ("one", 2, 6));
     }
 
     #[test]

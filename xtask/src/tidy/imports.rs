@@ -166,7 +166,7 @@ fn forbidden_words(file: &Source, row: &Row) -> Vec<String> {
 }
 
 /// Whether a file contains only tests, which may do anything.
-fn is_test_file(path: &str) -> bool {
+pub(super) fn is_test_file(path: &str) -> bool {
     path.ends_with("/tests.rs") || path.contains("/tests/") || path.ends_with("_tests.rs")
 }
 
