@@ -1,6 +1,7 @@
 //! Checks what a node's data directories reveal about its past when there is no metadata log in the configured place. A node whose
 //! settings were changed, or whose log was lost, should return to its cluster. A new cluster would know none of the partitions, and have
-//! all of them set aside.
+//! all of them set aside. The place of the log depends on settings, by default on the order of `log.dirs`. So nothing is founded while one
+//! of the other directories cannot be read.
 
 use std::io;
 use std::path::{Path, PathBuf};

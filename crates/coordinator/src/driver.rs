@@ -457,7 +457,8 @@ impl Driver {
 }
 
 /// Sends a heartbeat for a broker in this process that does not send any yet. It requests to be fenced as soon as another broker could
-/// serve, since this one may still be recovering its logs.
+/// serve, since this one may still be recovering its logs. Otherwise it would become the leader of new partitions without answering
+/// anybody.
 fn heartbeat_for_local_broker(scope: &mut DecisionScope<'_>) -> Vec<MetadataRecord> {
     let Some(local_broker) = *scope.local_broker else { return Vec::new() };
     let heartbeat = BrokerHeartbeatRequest {

@@ -5,6 +5,10 @@
 //! entries that it lacks, and it will decide something else in their place. So its log continues far beyond the end of theirs: a node
 //! that returns with an old log is behind, and gets the whole metadata instead. All of this takes effect with one write of
 //! `quorum-state`: after an interruption the node is either the old voter or the new one.
+//!
+//! The jump in the log is needed because the Raft library assumes that whatever a follower has committed is also in the leader's log. The
+//! new id is needed because this node cannot keep a majority of the old voters from electing a leader among themselves: a node that
+//! addresses it by the old id is told to end (`LocalNode::leave`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read as _, Write as _};

@@ -186,7 +186,8 @@ impl Partition {
 
     /// Like [`Partition::follow`], when the controller has removed this replica from the ISR because of its damage: in the new
     /// leadership, the log is cut where it is known to be damaged, and fetched again from there. Returns the log's end then, or
-    /// `None` if nothing was damaged.
+    /// `None` if nothing was damaged. A new leader epoch is needed first, since within one epoch a leader never accepts that a follower has
+    /// less than before.
     ///
     /// # Errors
     /// A failed log, or one that cannot be cut now: this is retried before anything is fetched from the leader.

@@ -334,8 +334,8 @@ impl Partition {
         lowered.map_err(|error| PartitionError::Storage(format!("cannot write the recovery point: {error}")))
     }
 
-    /// Deletes what the leader has deleted. The leader is notified once that is on disk. A flush takes care of this, so that no
-    /// fetch waits for it.
+    /// Deletes what the leader has deleted. The leader is notified once that is on disk. A flush takes care of this, so that no fetch waits
+    /// for it. The flush is requested here, since an idle log may not be synced for long.
     fn raise_start(&self, inner: &mut Inner, leaders: Offset, now_ms: i64) -> Result<(), PartitionError> {
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let to = leaders.min(replica.high_watermark()).min(log.end_offset());

@@ -93,6 +93,8 @@ impl Partition {
 
     /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
     /// immediately that another replica leads: the metadata may take long to say so if only the connection to the coordinators is cut.
+    /// Without this report, clients that ask this broker for metadata would be sent to it again. While all coordinators are down nobody
+    /// leaves, and the leader continues.
     pub fn handle_left(&self, follower: BrokerId, epoch: LeaderEpoch) {
         let mut inner = self.lock();
         if inner.replica.handle_left(follower, epoch) {

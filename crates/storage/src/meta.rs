@@ -112,8 +112,9 @@ impl MetaProperties {
     }
 }
 
-/// The topic that a partition's directory belongs to (`partition.metadata`, version 0). A topic that is deleted and made again has
-/// another id, and old data must not come back under its name.
+/// The topic that a partition's directory belongs to (`partition.metadata`, version 0). A topic that is deleted and made again has another
+/// id, and old data must not come back under its name. For a broker that was down meanwhile, only this id tells the old records from new
+/// ones. So the file is written before the first record, and synced with the first sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
     /// The topic's id.

@@ -2,6 +2,10 @@
 //! unclean stop, everything from the recovery point on is read and its checksums are verified. A bad batch is a torn end, and is
 //! cut off, if no whole batch follows it or if a page was never written there. Anything else is damage, which is cut off only on
 //! request. A read error is neither.
+//!
+//! After a power loss, a later page of a file may be on disk while an earlier one is missing. No fdatasync has covered what follows the
+//! missing page, so the log ends there. The checksum of a batch covers neither its base offset nor its leader epoch: the offset is judged by
+//! the neighbouring batches.
 
 pub(crate) mod batch_scanner;
 mod missing;

@@ -47,7 +47,8 @@ impl LeaderView {
 }
 
 /// Whether a leader cannot serve, as far as this broker knows. `replica` is this broker's replica of the partition. A broker that was lost
-/// just now counts: clients without a leader retry soon, while those that are sent to a dead broker lose a second or two.
+/// just now counts: clients without a leader retry soon, while those that are sent to a dead broker lose a second or two. The controller
+/// needs half a second to notice a death, and librdkafka then asks again only after a second.
 fn is_gone(state: &State, leader: BrokerId, replica: Option<&Arc<Partition>>) -> bool {
     if leader.0 == state.config.node_id {
         replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())

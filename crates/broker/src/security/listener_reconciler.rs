@@ -1,5 +1,6 @@
 //! Opens and closes listeners while the broker runs, as the setting `listeners` in the metadata says, and updates the broker's
-//! registration. A listener is registered only when it is open.
+//! registration. A listener is registered only when it is open. The broker keeps its epoch. `ControllerListeners` opens and closes those of
+//! the coordinator in this process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,9 @@
 //! The life cycle of a group member: find the coordinator, join, get partitions, send heartbeats, and start over when
 //! the group changes.
+//!
+//! Java's members rebalance when their program polls; this one does so in the background, while the program processes a record. If
+//! partitions were revoked immediately, that record would not be committed, and another member would read it again. So they are revoked
+//! when the program requests the next record.
 
 mod leader;
 mod start_positions;

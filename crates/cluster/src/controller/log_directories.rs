@@ -121,7 +121,9 @@ impl Controller<'_> {
     }
 
     /// The disk of a replica is full: it leaves the ISR and no longer leads, until its broker reports a directory for it again. Nothing
-    /// changes if no other replica could lead, or if too few would remain in sync to commit anything: its records can still be read.
+    /// changes if no other replica could lead, or if too few would remain in sync to commit anything: its records can still be read. The
+    /// mark in the metadata is needed because such a replica lacks nothing on an idle partition: it would join the ISR and lead again, and
+    /// the next write would fail.
     fn handle_full(
         &self,
         id: BrokerId,

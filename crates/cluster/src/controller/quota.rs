@@ -1,4 +1,5 @@
-//! Quotas for what clients may store in the metadata, since every node holds all of it.
+//! Quotas for what clients may store in the metadata, since every node holds all of it. They also limit what one request changes: an entry
+//! that is too large for the other nodes could never be committed.
 
 use ottla_protocol::generated::ErrorCode;
 

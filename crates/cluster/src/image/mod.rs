@@ -322,7 +322,8 @@ impl MetadataImage {
     }
 
     /// The leader epoch that new partitions begin with: 0, or higher than any epoch of a deleted partition. Some clients remember epochs
-    /// by topic name, and ignore metadata with a lower one.
+    /// by topic name, and ignore metadata with a lower one. librdkafka would not learn the leaders of a topic that was deleted and created
+    /// again before it is restarted.
     #[must_use]
     pub fn first_leader_epoch(&self) -> LeaderEpoch {
         self.first_leader_epoch

@@ -94,7 +94,8 @@ impl Leadership {
     }
 
     /// Whether acks=all is accepted and records can be committed. False while there are eligible replicas, even if this broker's own
-    /// `min.insync.replicas` is lower than the controller's: an eligible replica could become leader without these records.
+    /// `min.insync.replicas` is lower than the controller's: an eligible replica could become leader without these records. The setting may
+    /// be lower because of the broker's `server.properties`, or because the broker has not read the last change.
     #[must_use]
     pub fn has_enough_replicas(&self) -> bool {
         self.isr.len() >= self.min_insync_replicas && self.eligible.is_empty()
@@ -154,7 +155,8 @@ impl Replica {
     }
 
     /// Whether this replica has led without interruption since `epoch`, so that its log still has everything it had then. The same leader
-    /// begins a new epoch when another replica is removed.
+    /// begins a new epoch when another replica is removed. Requests that wait for a commit then continue to wait: if they were told that
+    /// the leader has changed, producers would send the records again.
     #[must_use]
     pub fn has_led_since(&self, epoch: LeaderEpoch) -> bool {
         self.leadership().is_some_and(|now| (self.leads_since..=now.epoch).contains(&epoch))

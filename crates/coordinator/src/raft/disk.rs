@@ -1,5 +1,8 @@
 //! The one thread that accesses the metadata log and the vote. Requests are processed one at a time, so that a read sees earlier appends
 //! only once they are on disk: entries that this node has sent to others can never be lost here.
+//!
+//! That is needed because the Raft library sends entries before they are on the leader's own disk, and lets a restarted leader continue in
+//! its term. A leader that crashed in between could write another entry with the same index and term.
 
 use std::collections::VecDeque;
 use std::io;

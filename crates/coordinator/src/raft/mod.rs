@@ -1,6 +1,10 @@
 //! Consensus on the metadata log: connects the Raft library to our types, files, state and network. Nothing outside this module knows the
 //! library. What the library appends is on disk before it is notified ([`disk`]), and what it applies becomes the image that everybody
 //! reads ([`state_machine`]).
+//!
+//! The library ends after any disk error, and then the driver ends, too (`Quorum::fenced`). But a full disk must refuse requests, not end
+//! the process. So entries are staged before they are proposed, a snapshot is written before the library is asked to make one, and a
+//! snapshot from another node is accepted only if there is space.
 
 mod connections;
 pub(crate) mod disk;

@@ -179,7 +179,8 @@ impl Quorum {
 
     /// The term in which this node leads; `None` if it does not lead, or has not yet applied the entries that were in its log before.
     /// Entries of earlier leaders precede the first one of its own term. But a restarted leader may continue in its old term: then its
-    /// own entries from before the restart may not have been applied yet.
+    /// own entries from before the restart may not have been applied yet. The library reports a leader earlier. Deciding on that image
+    /// could create a topic twice, which no node can apply: the quorum would be stopped for good.
     pub(crate) fn term_led(&self) -> Option<i32> {
         let term = self.raft.as_leader().ok()?.term();
         let applied = self.raft.metrics().borrow_watched().last_applied?;

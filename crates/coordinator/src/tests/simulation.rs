@@ -1,6 +1,11 @@
 //! Tests of the whole coordinator in simulated time: founding, wire format, server, consensus, driver and feed of several nodes in one
 //! process, with a network in memory and disks that lose unsynced data. A seed determines the faults. The Raft library's random numbers
 //! and the order of simultaneously ready tasks differ in each run, so that a seed that has failed may take several runs to fail again.
+//!
+//! It runs on tokio's paused clock and `ottla_transport::network` (whose two ends are `Listener::given` and `ClientOptions::network`), not
+//! on turmoil. So time jumps to the next event instead of passing tick by tick, the disks are those of the crash tests, and the release
+//! build needs no replaceable socket types. The election timeouts are not seeded, because the library's seeded source (`DeterministicRng`)
+//! panics in tasks that were started without it. For the order of tasks, tokio accepts a seed only with `tokio_unstable`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -99,7 +99,8 @@ struct FollowedPartition {
 
 impl FollowedPartition {
     /// Whether to tell the leader, by another request, that what it has deleted is deleted here, too: that is on disk now, and was
-    /// not at the last request.
+    /// not at the last request. DeleteRecords waits for this, and a leader learns a follower's log start only from fetches. So the request
+    /// is sent even without new records, and even if retention has raised the start long ago.
     fn has_new_start(&self) -> bool {
         let told = self.asked.map(|(asked, _)| asked.log_start_offset);
         self.is_start_due && told.is_some() && self.partition.durable_start() > told

@@ -28,7 +28,7 @@ const RESERVED_FROM_BYTES: u64 = 8 * RESERVED_BYTES;
 
 /// A write is padded with filler to the next multiple of this. Batches begin anywhere, and without filler the page cache uses small pages
 /// for each. With it the pages are large, and batches of 16 KiB cost the broker a quarter less. Readers know where the log ends, recovery
-/// takes filler for the end, and a closed segment has none.
+/// takes filler for the end, and a closed segment has none. Small pages make writes and syncs up to twice as expensive.
 const FILLER_BLOCK_BYTES: usize = 64 << 10;
 static FILLER_BLOCK: [u8; FILLER_BLOCK_BYTES] = [FILLER; FILLER_BLOCK_BYTES];
 /// The first and the last 1/128 of a segment get no filler. Many small partitions should take no more space than their records, and
@@ -124,7 +124,7 @@ impl Log {
     }
 
     /// Files with unsynced data stay open, so their number is limited. At the limit a log without such files has to wait until
-    /// others are synced.
+    /// others are synced. The limit is well below that of the process, since a sync needs descriptors, too, for directories.
     fn check_descriptors(&self) -> Result<(), LogError> {
         let Unsynced { rolled, data, .. } = &self.unsynced;
         let has_some = data.is_some() || !rolled.is_empty() || !self.in_flight.is_empty();
@@ -326,8 +326,9 @@ impl Log {
         Ok(())
     }
 
-    /// Gives a log without files its first segment, unless it begins at 0. Only that file's name tells the next opening where the
-    /// log begins, and there may be no records for a long time. The next sync makes it durable.
+    /// Gives a log without files its first segment, unless it begins at 0. Only that file's name tells the next opening where the log
+    /// begins, and there may be no records for a long time. The next sync makes it durable. Without that file, the replica would assign
+    /// offsets from 0 again as a leader.
     ///
     /// # Errors
     /// `Failed`. `NoSpace`, and `Io` if too many files are open: no segment was made.

@@ -2,7 +2,7 @@
 //!
 //! Appending writes at the end of the active segment. Syncing runs beside it, by tickets, the oldest segment first. A segment that
 //! begins before the previous one is synced has a marker file until then, so that recovery can tell a hole between them from data
-//! loss.
+//! loss. A roll does not sync, since it is on the hot path.
 
 mod append;
 mod clean;
@@ -221,7 +221,8 @@ impl Log {
     }
 
     /// The recovery point to checkpoint. Recovery learns leader epochs from the segments that it reads, which begin at the recovery
-    /// point. So this point must not pass a segment with an epoch that is not in the epoch file.
+    /// point. So this point must not pass a segment with an epoch that is not in the epoch file. An epoch is missing there after a full
+    /// disk, or a crash before the next roll; if it were lost, replicas would truncate at different offsets.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
         if self.epochs == self.epochs_on_disk {

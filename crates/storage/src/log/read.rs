@@ -46,7 +46,8 @@ impl LogSlice {
     }
 
     /// Whether compaction has removed all records of the first batch. Some clients advance only by the records that they get: if
-    /// they got only such batches, they would fetch the same offset forever. [`first_records`] finds what follows.
+    /// they got only such batches, they would fetch the same offset forever. [`first_records`] finds what follows. Such clients are
+    /// kafkajs, and Sarama before 1.46. So consumers get these batches only if no records follow; followers always get them.
     #[must_use]
     pub fn begins_empty(&self) -> bool {
         self.begins_empty

@@ -349,7 +349,8 @@ impl Log {
         if end < self.start_offset {
             return self.truncate_all_and_start_at(offset.min(self.start_offset), now_ms);
         }
-        // Damage in the remaining part is found here, before anything is changed.
+        // Damage in the remaining part is found here, before anything is changed. The replica may be in the ISR, so that others rely on
+        // what it has.
         let (producers, snapshot_at) = crate::recovery::producers_before(self, end, now_ms)?;
         self.truncations += 1;
         self.is_changed = true;

@@ -1,4 +1,13 @@
 //! OffsetFetch: returns the committed offsets of one group (up to version 7) or several (from version 8).
+//!
+//! Kafka processes a connection's requests one after the other, and clients rely on that: Java's consumer commits without waiting for the
+//! response, and then requests the offset to continue from. Here later requests are processed while a commit is being written, so
+//! OffsetFetch waits for it; no other request does.
+//!
+//! A commit that was answered with an error may still be in the log, and take effect when the replicas are back. A consumer that continued
+//! from the previous offset, or from the end if there was none, would skip or repeat records. So while it is stuck, requests for stable
+//! offsets get UNSTABLE_OFFSET_COMMIT for each partition that it changes, upon which clients ask again. librdkafka's consumers would not if
+//! they were told to look for the coordinator. Other requests get the previous offset.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

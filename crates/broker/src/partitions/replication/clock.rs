@@ -1,4 +1,5 @@
-//! The monotonic clock by which followers are judged: setting the system's time does not affect it.
+//! The monotonic clock by which followers are judged: setting the system's time does not affect it. With the wall clock, setting it would
+//! remove all followers from the ISR.
 
 use std::sync::OnceLock;
 use std::time::Instant;
