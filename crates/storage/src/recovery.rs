@@ -4,8 +4,8 @@
 //! request. A read error is neither.
 //!
 //! After a power loss, a later page of a file may be on disk while an earlier one is missing. No fdatasync has covered what follows the
-//! missing page, so the log ends there. The checksum of a batch covers neither its base offset nor its leader epoch: the offset is judged by
-//! the neighbouring batches.
+//! missing page, so the log ends there. The checksum of a batch covers neither its base offset nor its leader epoch: the offset is judged
+//! by the neighbouring batches.
 
 pub(crate) mod batch_scanner;
 mod missing;
