@@ -2,7 +2,7 @@
 //! annotated text and JSON, and contains a proxy that records connections.
 //!
 //! Messages are decoded with the schema tables of `ottla-protocol`, never with its generated code. So this is an
-//! independent check of the protocol. Batches, captures and index files are parsed with nom. Must not know the broker,
+//! independent check of the protocol. Batches and index files are parsed with nom. Must not know the broker,
 //! the storage or the coordinator. All input may be damaged or hostile: see [`limits`].
 
 pub mod batch;

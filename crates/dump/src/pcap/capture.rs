@@ -1,21 +1,23 @@
 //! Reads capture files: pcap in either byte order, with micro- or nanoseconds, and pcapng.
+//!
+//! This uses the parsers of `pcap-parser`, but not its readers: those need the whole file header from their first `read`,
+//! which a pipe does not promise, and do not say why reading failed.
 
 use std::io::{self, BufReader, Read};
 
 use bytes::Bytes;
-use nom::number::Endianness;
-use nom::number::complete::{u16 as number16, u32 as number32};
-use nom::{IResult, Parser};
+use nom::{IResult, Needed};
+use pcap_parser::traits::PcapNGPacketBlock;
+use pcap_parser::{
+    Block, EPB_MAGIC, IDB_MAGIC, SHB_MAGIC, SPB_MAGIC, parse_block_be, parse_block_le, parse_pcap_frame,
+    parse_pcap_frame_be, parse_pcap_header, parse_sectionheaderblock, parse_unknownblock_be,
+    parse_unknownblock_le,
+};
 
 use crate::limits::PACKET_BYTES_MAX;
 
-const PCAP_MICROS: u32 = 0xa1b2_c3d4;
-const PCAP_NANOS: u32 = 0xa1b2_3c4d;
-const PCAPNG_SECTION: u32 = 0x0a0d_0d0a;
-const PCAPNG_ORDER: u32 = 0x1a2b_3c4d;
-const INTERFACE: u32 = 1;
-const SIMPLE_PACKET: u32 = 3;
-const ENHANCED_PACKET: u32 = 6;
+const NO_CAPTURE: &str = "neither pcap nor pcapng";
+const DAMAGED: &str = "a block is damaged";
 /// Maximum number of interfaces in a pcapng section.
 const INTERFACES_MAX: usize = 1024;
 /// Maximum size of a block in addition to its packet.
@@ -40,15 +42,16 @@ struct Interface {
 }
 
 enum CaptureFormat {
-    Pcap { interface: Interface },
-    Pcapng { interfaces: Vec<Interface> },
+    Unknown,
+    Pcap { interface: Interface, is_big_endian: bool },
+    Pcapng { interfaces: Vec<Interface>, is_big_endian: bool },
 }
 
 /// Reads the packets of a capture.
 pub struct Capture<R> {
     from: BufReader<R>,
-    order: Endianness,
     format: CaptureFormat,
+    block: Vec<u8>,
 }
 
 fn invalid(why: &str) -> io::Error {
@@ -56,8 +59,11 @@ fn invalid(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, advised)
 }
 
-fn parsed<T>(result: IResult<&[u8], T>) -> io::Result<T> {
-    result.map(|(_, value)| value).map_err(|_| invalid("a block is too short"))
+/// A value, or how many bytes are missing, or what is wrong.
+type Parsed<T> = Result<T, nom::Err<&'static str>>;
+
+fn parsed<T, E>(result: IResult<&[u8], T, E>, why: &'static str) -> Parsed<T> {
+    result.map(|(_, value)| value).map_err(|error| error.map(|_| why))
 }
 
 impl<R: Read> Capture<R> {
@@ -66,36 +72,12 @@ impl<R: Read> Capture<R> {
     /// # Errors
     /// When it is not a capture.
     pub fn open(from: R) -> io::Result<Self> {
-        Self::head(from).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => invalid("neither pcap nor pcapng"),
-            _ => error,
-        })
-    }
-
-    fn head(from: R) -> io::Result<Self> {
-        let mut from = BufReader::with_capacity(1 << 20, from);
-        let mut magic = [0; 4];
-        from.read_exact(&mut magic)?;
-        let big = u32::from_be_bytes(magic);
-        let (order, magic) = match big {
-            PCAP_MICROS | PCAP_NANOS => (Endianness::Big, big),
-            _ => (Endianness::Little, u32::from_le_bytes(magic)),
-        };
-        let units = match magic {
-            PCAP_MICROS => 1_000_000,
-            PCAP_NANOS => 1_000_000_000,
-            PCAPNG_SECTION => {
-                let mut capture =
-                    Self { from, order, format: CaptureFormat::Pcapng { interfaces: Vec::new() } };
-                capture.section()?;
-                return Ok(capture);
-            }
-            _ => return Err(invalid("neither pcap nor pcapng")),
-        };
-        let mut head = [0; 20];
-        from.read_exact(&mut head)?;
-        let link = parsed(number32(order).parse(&head[16..]))? & 0x0fff_ffff;
-        Ok(Self { from, order, format: CaptureFormat::Pcap { interface: Interface { link, units } } })
+        let from = BufReader::with_capacity(1 << 20, from);
+        let mut capture = Self { from, format: CaptureFormat::Unknown, block: Vec::new() };
+        match capture.next_block() {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(invalid(NO_CAPTURE)),
+            head => head.map(|_| capture),
+        }
     }
 
     /// The next packet; `None` at the end, even if that is within a packet.
@@ -103,113 +85,101 @@ impl<R: Read> Capture<R> {
     /// # Errors
     /// When the data is not a packet.
     pub fn next_packet(&mut self) -> io::Result<Option<Packet>> {
-        let next = match self.format {
-            CaptureFormat::Pcap { interface } => self.pcap_packet(interface).map(Some),
-            CaptureFormat::Pcapng { .. } => self.pcapng_packet(),
-        };
-        match next {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-            next => next,
-        }
-    }
-
-    fn take(&mut self, size: usize, max: usize) -> io::Result<Bytes> {
-        if size > max {
-            return Err(invalid("a packet is larger than packets are"));
-        }
-        let mut bytes = vec![0; size];
-        self.from.read_exact(&mut bytes)?;
-        Ok(Bytes::from(bytes))
-    }
-
-    fn pcap_packet(&mut self, interface: Interface) -> io::Result<Packet> {
-        let head = self.take(16, 16)?;
-        let number = || number32(self.order);
-        let (seconds, part, size, _) = parsed((number(), number(), number(), number()).parse(&head))?;
-        let time = u64::from(seconds) * interface.units + u64::from(part);
-        let bytes = self.take(size as usize, PACKET_BYTES_MAX)?;
-        Ok(packet(interface, time, bytes))
-    }
-
-    /// Reads the section header after its type. Byte order and interfaces may change here.
-    fn section(&mut self) -> io::Result<()> {
-        let head = self.take(8, 8)?;
-        let order = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
-        self.order = if order == PCAPNG_ORDER { Endianness::Little } else { Endianness::Big };
-        let size = parsed(number32(self.order).parse(&head[..]))? as usize;
-        self.take(size.saturating_sub(12), PACKET_BYTES_MAX)?;
-        self.format = CaptureFormat::Pcapng { interfaces: Vec::new() };
-        Ok(())
-    }
-
-    fn pcapng_packet(&mut self) -> io::Result<Option<Packet>> {
         loop {
-            let mut kind = [0; 4];
-            self.from.read_exact(&mut kind)?;
-            let kind = parsed(number32(self.order).parse(&kind[..]))?;
-            if kind == PCAPNG_SECTION {
-                self.section()?;
-                continue;
-            }
-            let size = self.take(4, 4)?;
-            let size = parsed(number32(self.order).parse(&size[..]))? as usize;
-            // Type and size come before the body, and the size is repeated after it.
-            let body = self.take(size.saturating_sub(8), PACKET_BYTES_MAX + BLOCK_EXTRA_BYTES)?;
-            if let Some(packet) = self.block(kind, &body)? {
-                return Ok(Some(packet));
+            match self.next_block() {
+                Ok(None) => {}
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+                next => return next,
             }
         }
     }
 
-    fn block(&mut self, kind: u32, body: &Bytes) -> io::Result<Option<Packet>> {
-        let (order, number) = (self.order, || number32(self.order));
-        let CaptureFormat::Pcapng { interfaces } = &mut self.format else { return Ok(None) };
-        match kind {
-            INTERFACE if interfaces.len() < INTERFACES_MAX => {
-                let link = parsed(number16::<_, nom::error::Error<&[u8]>>(order).parse(body))?.into();
-                let options = body.get(8..).unwrap_or_default();
-                interfaces.push(Interface { link, units: time_units(options, order) });
+    /// Waits only for the bytes that the parser asks for: a pipe may pause after any block.
+    fn next_block(&mut self) -> io::Result<Option<Packet>> {
+        self.block.clear();
+        loop {
+            let missing = match self.format.parse(&self.block) {
+                Ok(packet) => return Ok(packet),
+                Err(nom::Err::Incomplete(Needed::Size(missing))) => missing.get(),
+                Err(nom::Err::Incomplete(Needed::Unknown)) => 1,
+                Err(nom::Err::Error(why) | nom::Err::Failure(why)) => return Err(invalid(why)),
+            };
+            let present = self.block.len();
+            if missing > PACKET_BYTES_MAX + BLOCK_EXTRA_BYTES - present {
+                return Err(invalid("a packet is larger than packets are"));
+            }
+            self.block.resize(present + missing, 0);
+            self.from.read_exact(&mut self.block[present..])?;
+        }
+    }
+}
+
+impl CaptureFormat {
+    /// Parses the file header or one block, which need not be a packet.
+    fn parse(&mut self, bytes: &[u8]) -> Parsed<Option<Packet>> {
+        match self {
+            Self::Pcap { interface, is_big_endian } => {
+                let parse = if *is_big_endian { parse_pcap_frame_be } else { parse_pcap_frame };
+                let frame = parsed(parse(bytes), DAMAGED)?;
+                let time = u64::from(frame.ts_sec) * interface.units + u64::from(frame.ts_usec);
+                Ok(Some(packet(*interface, time, frame.data)))
+            }
+            // Byte order and interfaces may change with each section.
+            _ if bytes.starts_with(&SHB_MAGIC.to_le_bytes()) => {
+                let is_big_endian = parsed(parse_sectionheaderblock(bytes), DAMAGED)?.big_endian();
+                *self = Self::Pcapng { interfaces: Vec::new(), is_big_endian };
                 Ok(None)
             }
-            ENHANCED_PACKET => {
-                let mut head = (number(), number(), number(), number(), number());
-                let (index, high, low, size, _) = parsed(head.parse(body))?;
-                let interface = interfaces.get(index as usize).copied();
-                let interface = interface.ok_or_else(|| invalid("a packet of an unknown interface"))?;
-                let end = 20 + (size as usize).min(body.len() - 20);
-                let time = u64::from(high) << 32 | u64::from(low);
-                Ok(Some(packet(interface, time, body.slice(20..end))))
+            Self::Pcapng { interfaces, is_big_endian } => pcapng_block(bytes, *is_big_endian, interfaces),
+            Self::Unknown => {
+                let head = parsed(parse_pcap_header(bytes), NO_CAPTURE)?;
+                if head.is_modified_format() {
+                    return Err(nom::Err::Error(NO_CAPTURE));
+                }
+                let units = if head.is_nanosecond_precision() { 1_000_000_000 } else { 1_000_000 };
+                let interface = Interface { link: head.network.0.cast_unsigned() & 0x0fff_ffff, units };
+                *self = Self::Pcap { interface, is_big_endian: head.is_bigendian() };
+                Ok(None)
             }
-            SIMPLE_PACKET => {
-                let size = parsed(number().parse(body))?;
-                let first = interfaces.first().copied();
-                let interface = first.ok_or_else(|| invalid("a packet of an unknown interface"))?;
-                let end = 4 + (size as usize).min(body.len() - 4);
-                Ok(Some(packet(interface, 0, body.slice(4..end))))
-            }
-            _ => Ok(None),
         }
     }
 }
 
-fn packet(interface: Interface, time: u64, bytes: Bytes) -> Packet {
-    let micros = u128::from(time) * 1_000_000 / u128::from(interface.units.max(1));
-    Packet { time_us: i64::try_from(micros).unwrap_or(i64::MAX), link: interface.link, bytes }
+fn pcapng_block(
+    bytes: &[u8],
+    is_big_endian: bool,
+    interfaces: &mut Vec<Interface>,
+) -> Parsed<Option<Packet>> {
+    // The frame comes first: for a wrong length within a block, the block's own parser would ask for more bytes forever.
+    let frame = if is_big_endian { parse_unknownblock_be } else { parse_unknownblock_le };
+    let kind = parsed(frame(bytes), DAMAGED)?.block_type;
+    let kind = if is_big_endian { kind.swap_bytes() } else { kind };
+    if ![IDB_MAGIC, EPB_MAGIC, SPB_MAGIC].contains(&kind) {
+        return Ok(None);
+    }
+    let parse = if is_big_endian { parse_block_be } else { parse_block_le };
+    let (_, block) = parse(bytes).map_err(|_| nom::Err::Error(DAMAGED))?;
+    let (index, time, data) = match &block {
+        Block::EnhancedPacket(block) => {
+            (block.if_id, u64::from(block.ts_high) << 32 | u64::from(block.ts_low), block.packet_data())
+        }
+        Block::SimplePacket(block) => (0, 0, block.packet_data()),
+        Block::InterfaceDescription(block) if interfaces.len() < INTERFACES_MAX => {
+            // A power of ten, or of two if the high bit is set. `ts_resolution` refuses those of two.
+            let base: u64 = if block.if_tsresol & 0x80 == 0 { 10 } else { 2 };
+            let units = base.saturating_pow(u32::from(block.if_tsresol & 0x7f));
+            interfaces.push(Interface { link: block.linktype.0.cast_unsigned(), units });
+            return Ok(None);
+        }
+        _ => return Ok(None),
+    };
+    let interface =
+        interfaces.get(index as usize).ok_or(nom::Err::Error("a packet of an unknown interface"))?;
+    Ok(Some(packet(*interface, time, data)))
 }
 
-/// Option 9 of an interface: a power of ten, or of two if the high bit is set. Without it the unit is microseconds.
-fn time_units(mut options: &[u8], order: Endianness) -> u64 {
-    const TIME_RESOLUTION: u16 = 9;
-    let head = |input| -> IResult<&[u8], (u16, u16)> { (number16(order), number16(order)).parse(input) };
-    while let Ok((rest, (code, size))) = head(options) {
-        if code == TIME_RESOLUTION
-            && let Some(power) = rest.first()
-        {
-            let base: u64 = if power & 0x80 == 0 { 10 } else { 2 };
-            return base.checked_pow(u32::from(power & 0x7f)).unwrap_or(u64::MAX);
-        }
-        let padded = usize::from(size).next_multiple_of(4);
-        options = rest.get(padded..).unwrap_or_default();
-    }
-    1_000_000
+fn packet(interface: Interface, time: u64, bytes: &[u8]) -> Packet {
+    let time_us =
+        i64::try_from(u128::from(time) * 1_000_000 / u128::from(interface.units)).unwrap_or(i64::MAX);
+    Packet { time_us, link: interface.link, bytes: Bytes::copy_from_slice(bytes) }
 }

@@ -1,11 +1,12 @@
 //! Captures: TCP streams must be reassembled whatever happens to the packets.
 
-use std::net::Ipv4Addr;
+use std::io::{self, Read};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ottla_dump::filter::Filter;
 use ottla_dump::frame::Direction;
 use ottla_dump::limits::CONNECTIONS_MAX;
-use ottla_dump::pcap::StreamFollower;
+use ottla_dump::pcap::{Capture, StreamFollower, segment};
 use ottla_dump::printer::Format;
 use ottla_dump::session::Sessions;
 use serde_json::Value;
@@ -216,4 +217,85 @@ fn a_file_that_is_no_capture_is_refused() {
         let advice = "neither pcap nor pcapng: `tcpdump -w FILE` writes a capture that can be read";
         assert_eq!(error.to_string(), advice, "{bytes:?}");
     }
+}
+
+#[test]
+fn every_link_type_and_both_versions_of_ip_are_read() {
+    let (mut client, broker) = sides();
+    let v4 = packet(&mut client, &broker, ACK, b"seven b").split_off(14);
+    // With a hop-by-hop header.
+    let address = Ipv6Addr::LOCALHOST.octets();
+    let v6 = [&[0x60, 0, 0, 0, 0, 35, 0, 64][..], &address, &address, &[6, 0, 1, 4, 0, 0, 0, 0], &v4[20..]]
+        .concat();
+    let offloaded = [&v4[..2], &[0, 0], &v4[4..]].concat();
+    let fragment = [&v4[..6], &[0x20], &v4[7..]].concat();
+    let vlans = [&[0; 12][..], &[0x88, 0xa8, 0, 5, 0x81, 0, 0, 7, 8, 0]].concat();
+    let plain = [(0, 4), (108, 4), (12, 0), (101, 0), (228, 0), (229, 0), (113, 16), (276, 20)];
+    for (link, head) in plain.map(|(link, size)| (link, vec![0; size])).into_iter().chain([(1, vlans)]) {
+        let payload = |ip: &[u8]| segment(link, &[&head, ip].concat().into()).map(|segment| segment.payload);
+        for ip in [&v4, &v6, &offloaded] {
+            assert_eq!(payload(ip).unwrap(), "seven b", "{link}");
+            assert_eq!(payload(&ip[..ip.len() - 2]).unwrap(), "seven", "{link}");
+        }
+        assert_eq!(payload(&fragment), None);
+    }
+}
+
+/// Gives one byte at a time, and fails where a pipe would wait.
+struct Pipe<'a>(&'a [u8]);
+
+impl Read for Pipe<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.0.is_empty() { Err(io::Error::other("it waits")) } else { self.0.read(&mut into[..1]) }
+    }
+}
+
+#[test]
+fn a_capture_may_trickle_and_end_anywhere() {
+    let packets = [vec![1; 61], vec![2; 70]];
+    let mut binary_time = pcapng(&packets);
+    binary_time[48] = 0x80 | 30;
+    for (file, time_us) in [
+        (pcap(&packets), 1_700_000_000_000_000),
+        (pcapng(&packets), 1_700_000_000_000_000),
+        (binary_time, 1_583_248_376_846_313),
+    ] {
+        let mut capture = Capture::open(Pipe(&file)).unwrap();
+        let first = capture.next_packet().unwrap().unwrap();
+        assert_eq!((first.time_us, first.link, &first.bytes[..]), (time_us, 1, &packets[0][..]));
+        assert_eq!(capture.next_packet().unwrap().unwrap().bytes, packets[1]);
+        assert_eq!(capture.next_packet().unwrap_err().to_string(), "it waits");
+        for end in 28..file.len() {
+            let mut capture = Capture::open(&file[..end]).unwrap();
+            assert!(std::iter::from_fn(|| capture.next_packet().unwrap()).count() < 2);
+        }
+    }
+}
+
+#[test]
+fn a_damaged_block_is_told() {
+    let packets = [vec![1; 61]];
+    for (mut file, at, why) in [
+        (pcap(&packets), 35, "a packet is larger than packets are"),
+        (pcapng(&packets), 64, "a packet is larger than packets are"),
+        (pcapng(&packets), 71, "a packet of an unknown interface"),
+        (pcapng(&packets), 83, "a block is damaged"),
+    ] {
+        file[at] = 0x7f;
+        let error = Capture::open(&file[..]).unwrap().next_packet().unwrap_err().to_string();
+        assert!(error.starts_with(why), "{at}: {error}");
+    }
+}
+
+#[test]
+fn each_section_has_its_byte_order_and_interfaces() {
+    let section = [0x0a0d_0d0a, 28, 0x1a2b_3c4d, 1, u32::MAX, u32::MAX, 28];
+    let (interface, statistics) = ([1, 20, 113, 0, 20], [5, 24, 0, 0, 0, 24]);
+    let (enhanced, simple) = ([6, 36, 0, 0, 77, 3, 3, 0x0009_0807, 36], [3, 20, 2, 0x0605, 20]);
+    let little = [&section[..], &interface, &statistics, &enhanced, &simple].concat();
+    let file: Vec<u8> = little.into_iter().flat_map(u32::to_le_bytes).chain(pcapng(&[vec![4]])).collect();
+    let mut capture = Capture::open(&file[..]).unwrap();
+    let packets = std::iter::from_fn(|| capture.next_packet().unwrap());
+    let read: Vec<_> = packets.map(|packet| (packet.link, packet.time_us, packet.bytes.to_vec())).collect();
+    assert_eq!(read, [(113, 77, vec![7, 8, 9]), (113, 0, vec![5, 6]), (1, 1_700_000_000_000_000, vec![4])]);
 }
