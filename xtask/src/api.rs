@@ -1,7 +1,8 @@
 //! Lists the public API of the client crate in `crates/client-sdk/public-api.txt`, so that the diff shows every change
 //! and the next version can be chosen accordingly. Changes that break programs are refused until the version rises
 //! (`semver`). This reads the source, so it needs no particular compiler version. Types that are re-exported from other
-//! crates of the workspace are included.
+//! crates of the workspace are included. That is why cargo-semver-checks and cargo-public-api cannot do this: they read
+//! rustdoc's JSON, which is unstable and has only the name of a type from another crate, not its members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
