@@ -55,9 +55,10 @@ fix: tools ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
 
-gen: tools ## write generated code and reference from protocol-spec, and the listing of the client crate's API
+gen: tools ## write generated code and reference from protocol-spec, the listing of the client crate's API, and docs/configuration.md
 	cargo xtask gen
 	cargo xtask api
+	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 
 bench: setup ## write benchmarks, compared with the limits of this machine, to docs/benchmarks.md
 	cargo build --release -p ottla-broker -p ottla

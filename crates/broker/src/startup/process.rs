@@ -203,3 +203,13 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
     runner::warn_of_open_listeners(config.listeners.iter().chain(&config.controller_listeners));
     ottla_process::config::authorizer::announce(&config.settings);
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_configuration_reference_is_current() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+        let written = std::fs::read_to_string(path).expect("docs/configuration.md is there");
+        assert!(written == ottla_cluster::config::docs::render(), "run `make gen`");
+    }
+}
