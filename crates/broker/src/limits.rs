@@ -125,8 +125,8 @@ pub(crate) const GROUP_LINES_MAX: u32 = 50;
 /// second.
 pub(crate) const REFUSED_TOPIC_LINES_MAX: u32 = 5;
 
-/// Partitions of `__consumer_offsets` loaded simultaneously: each needs a buffer of `offsets.load.buffer.size` bytes.
-pub(crate) const GROUP_LOADS_MAX: usize = 2;
+/// Partitions of one internal topic loaded simultaneously: each needs a buffer of `offsets.load.buffer.size` bytes.
+pub(crate) const SHARD_LOADS_MAX: usize = 2;
 
 /// Groups of one partition of `__consumer_offsets` listed or counted under one lock: requests to all groups of the partition wait
 /// meanwhile.

@@ -9,5 +9,6 @@ pub mod features;
 pub mod groups;
 pub mod image;
 pub mod limits;
+pub mod machine;
 pub mod planted;
 pub mod replica;

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use ottla_cluster::groups::{GroupConfig, GroupShard, Replayed};
+use ottla_cluster::groups::{GroupConfig, GroupShard, Machine, Replayed};
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::records::{Batches, DecompressLimit};

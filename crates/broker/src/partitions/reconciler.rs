@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_cluster::config::TopicConfig;
-use ottla_cluster::groups::DeletedTopics;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
+use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_partition::partition::{Observer, OpenLog};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};

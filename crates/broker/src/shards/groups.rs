@@ -1,123 +1,130 @@
 //! The consumer groups that this broker coordinates: one shard for each partition of `__consumer_offsets` that it leads. The decisions are
-//! made by `ottla_cluster::groups`; this module has the log, the clocks and the waiting clients.
+//! made by `ottla_cluster::groups`; this module has their memory, log lines and metrics, and passes requests on.
 
-mod clock;
 mod growth;
-mod load;
-mod requests;
-mod shard;
-mod store;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::error::Error;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_cluster::groups::{Client, DeletedTopics, GroupShard, Reply};
+use ottla_cluster::groups::{
+    Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request,
+};
 use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ConnectionInfo, LogGate};
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-pub(crate) use shard::Shard;
-
+use super::shard::{Shard, Stage};
+use super::{Host, Shards};
 use crate::config::groups::GroupsConfig;
 use crate::disks::logs::Logs;
-use crate::limits::{GROUP_LINES_MAX, GROUP_LOADS_MAX};
+use crate::handler_response::HandlerResponse;
+use crate::limits::{GROUP_LINES_MAX, SHARD_PAUSE, SUMMARIES_AT_ONCE_MAX};
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::metrics::groups::GroupsView;
-use crate::partitions::reconciler::{InternalPartition, InternalTopic};
-use clock::Clock;
 use growth::MemoryGrowth;
 
-/// All shards of this broker.
-pub(crate) struct Groups {
-    context: Arc<ShardContext>,
-    /// Shards by partition. Guards nothing else; it is released before a shard is used.
-    shards: Mutex<BTreeMap<i32, Arc<Shard>>>,
-    logs: Arc<Logs>,
-    /// Where the shards' tasks run.
-    runtime: Handle,
-    tasks: TaskTracker,
-}
+pub(crate) type Groups = Shards<GroupHost>;
 
-/// State that all shards share.
-struct ShardContext {
+/// State that the groups of all shards share.
+pub(crate) struct GroupHost {
     config: GroupsConfig,
-    clock: Clock,
     metrics: Arc<Metrics>,
     /// Bytes that the groups of all shards hold.
     held_bytes: AtomicUsize,
     growth: MemoryGrowth,
-    lifecycle: Arc<Lifecycle>,
     /// Limits log lines about rebalances.
     rebalance_lines: Mutex<LogGate>,
     /// Limits log lines about assignments that were not stored, separately so that rebalances do not suppress them.
     failure_lines: Mutex<LogGate>,
-    /// Permits for loading shards; none before the logs are recovered.
-    loads: Semaphore,
-    /// Cancelled when the broker stops: writes in progress are finished, and nothing new begins.
-    stop: CancellationToken,
+}
+
+impl Host for GroupHost {
+    type Machine = GroupShard;
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    fn machine(&self) -> GroupShard {
+        GroupShard::new(self.config.machine.clone())
+    }
+
+    fn before_request(&self, machine: &mut GroupShard, client: &Client) {
+        let (now, held_bytes) = (Instant::now(), self.held_bytes.load(Ordering::Relaxed));
+        let most = self.growth.limit(client, held_bytes, self.config.bytes_max, now);
+        let others = held_bytes.saturating_sub(machine.held_bytes());
+        machine.set_bytes_max(most.saturating_sub(others));
+    }
+
+    fn count_held(&self, grown_bytes: isize, client: Option<&Client>) {
+        // Sums wrap, so that negative differences are added correctly, too.
+        self.held_bytes.fetch_add(grown_bytes.cast_unsigned(), Ordering::Relaxed);
+        if let Some(client) = client {
+            self.growth.add(client, grown_bytes, Instant::now());
+        }
+    }
+
+    /// Offsets whose deletion is unfinished when a shard ends stay until they expire. Requests for all offsets do not return them, and a
+    /// new topic of the same name has another id.
+    fn delete_topics(machine: &mut GroupShard, deleted: &DeletedTopics) {
+        machine.delete_topics(deleted.clone());
+    }
+
+    /// If everything is loaded again, deletions have to begin again, too.
+    fn hand_over(from: &GroupShard, to: &mut GroupShard) {
+        to.delete_topics(from.deleted_topics());
+    }
+
+    fn tell(&self, event: &Event) {
+        let Self { metrics, rebalance_lines, failure_lines, .. } = self;
+        let is_done = !matches!(event, Event::NotStored { .. });
+        if is_done {
+            metrics.group_rebalances.add(1);
+        }
+        let gate = if is_done { rebalance_lines } else { failure_lines };
+        let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
+        let Some(held_back) = open else { return };
+        let held_back = (held_back > 0).then_some(held_back);
+        if is_done {
+            tracing::info!(held_back, "{event}");
+        } else {
+            tracing::warn!(held_back, "{event}");
+        }
+    }
+
+    fn loaded(&self, partition: &Partition, machine: &GroupShard, records: u64, took: Duration) {
+        self.metrics.group_load.observe(took);
+        let (partition, groups) = (partition.key().index, machine.groups_count());
+        tracing::info!(partition, groups, records, ?took, "groups are loaded");
+    }
+
+    fn not_loaded(&self, partition: &Partition, error: &dyn Error) {
+        tracing::error!(
+            partition = %partition.key(),
+            %error,
+            "the consumer groups of this partition are unavailable: its log cannot be loaded; repair it, then restart the broker"
+        );
+    }
 }
 
 impl Groups {
-    /// Starts without shards. Must be called inside the runtime in which the shards shall run.
-    #[must_use]
+    /// See [`Shards::of`].
     pub(crate) fn new(
         config: GroupsConfig,
         logs: Arc<Logs>,
         metrics: Arc<Metrics>,
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
-        let stop = CancellationToken::new();
-        let loads = Semaphore::new(0);
-        let (clock, held_bytes, growth) = (Clock::start(), AtomicUsize::new(0), MemoryGrowth::default());
+        let GroupsConfig { compression, load_buffer_bytes, .. } = config;
+        let (held_bytes, growth) = (AtomicUsize::new(0), MemoryGrowth::default());
         let gate = || Mutex::new(LogGate::new(GROUP_LINES_MAX));
-        let context = ShardContext {
-            config,
-            clock,
-            metrics,
-            held_bytes,
-            growth,
-            lifecycle,
-            rebalance_lines: gate(),
-            failure_lines: gate(),
-            loads,
-            stop,
-        };
-        Self {
-            context: Arc::new(context),
-            shards: Mutex::default(),
-            logs,
-            runtime: Handle::current(),
-            tasks: TaskTracker::new(),
-        }
-    }
-
-    /// Starts loading groups. To be called when the logs can be read.
-    pub(crate) fn start(&self) {
-        self.context.loads.add_permits(GROUP_LOADS_MAX);
-    }
-
-    fn shards(&self) -> MutexGuard<'_, BTreeMap<i32, Arc<Shard>>> {
-        self.shards.lock().expect("no code panics while it holds the shards")
-    }
-
-    /// All shards, in the order of their partitions.
-    #[must_use]
-    pub(crate) fn all(&self) -> Vec<Arc<Shard>> {
-        self.shards().values().cloned().collect()
-    }
-
-    /// Whether other brokers may coordinate some of these groups while this broker is isolated.
-    #[must_use]
-    pub(crate) fn are_isolated(&self) -> bool {
-        self.all().iter().any(|shard| shard.is_isolated())
+        let host =
+            GroupHost { config, metrics, held_bytes, growth, rebalance_lines: gate(), failure_lines: gate() };
+        Self::of(host, compression, load_buffer_bytes, logs, lifecycle)
     }
 
     /// Counts the groups of all shards.
@@ -133,75 +140,117 @@ impl Groups {
     /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.
     pub(crate) fn expire(&self) {
         for shard in self.all() {
-            shard.expire_offsets();
+            shard.schedule(GroupShard::expire_offsets);
         }
-    }
-
-    /// Begins the stop: new requests are refused, writes in progress are finished and answered, and clients that wait for other members are
-    /// sent away.
-    pub(crate) fn stop(&self) {
-        self.context.stop.cancel();
-        self.tasks.close();
-    }
-
-    /// Waits until the stop that [`Groups::stop`] began is complete.
-    pub(crate) async fn stopped(&self) {
-        self.tasks.wait().await;
     }
 
     /// The shard that has the group.
     ///
     /// # Errors
     /// COORDINATOR_NOT_AVAILABLE while there is no `__consumer_offsets`, NOT_COORDINATOR if another broker leads the group's partition.
-    pub(crate) fn shard_of(&self, image: &MetadataImage, group_id: &str) -> Result<Arc<Shard>, ErrorCode> {
+    pub(crate) fn shard_of(
+        &self,
+        image: &MetadataImage,
+        group_id: &str,
+    ) -> Result<Arc<Shard<GroupHost>>, ErrorCode> {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let index = partition_in(topic, group_id);
-        self.shards().get(&index).cloned().ok_or(ErrorCode::NotCoordinator)
+        self.get(partition_in(topic, group_id)).ok_or(ErrorCode::NotCoordinator)
+    }
+
+    /// Sends a request to the group. `Err` says why there is no reply.
+    pub(crate) fn ask(
+        &self,
+        image: &MetadataImage,
+        group_id: &str,
+        client: &Client,
+        request: Request,
+    ) -> HandlerResponse<Result<Reply, ErrorCode>> {
+        match self.shard_of(image, group_id) {
+            Ok(shard) => shard.ask(client, request),
+            Err(code) => HandlerResponse::Now(Err(code)),
+        }
+    }
+
+    /// [`Groups::ask`] for requests that only wait for the disk: after `offsets.commit.timeout.ms` the client gets
+    /// COORDINATOR_NOT_AVAILABLE, as in Kafka. What was written may still take effect.
+    pub(crate) fn ask_to_store(
+        &self,
+        image: &MetadataImage,
+        group_id: &str,
+        client: &Client,
+        request: Request,
+    ) -> HandlerResponse<Result<Reply, ErrorCode>> {
+        let timeout = self.context.host.config.commit_timeout;
+        match self.ask(image, group_id, client, request) {
+            HandlerResponse::Later(reply) => HandlerResponse::Later(Box::pin(async move {
+                tokio::time::timeout(timeout, reply).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+            })),
+            reply => reply,
+        }
+    }
+
+    /// Waits for commits of the requested offsets that are not on disk yet, for at most `offsets.commit.timeout.ms`, and returns whether
+    /// some are still in progress after that; `None` if there are no such commits. Requests for stable offsets wait for commits of all
+    /// clients, others only for those of their own connection. Topics have to be named, not identified by id.
+    pub(crate) fn commits_under_way(
+        &self,
+        client: &Client,
+        image: &MetadataImage,
+        asked: &OffsetFetchRequest,
+    ) -> Option<impl Future<Output = bool> + Send + use<>> {
+        let connection = (!asked.require_stable).then_some(client.connection);
+        let under_way = asked.groups.iter().filter_map(|group| {
+            let shard = self.shard_of(image, &group.group_id).ok()?;
+            shard.store_under_way(connection, |machine| machine.is_committing(group))
+        });
+        let under_way: Vec<_> = under_way.collect();
+        if under_way.is_empty() {
+            return None;
+        }
+        let timeout = self.context.host.config.commit_timeout;
+        Some(async move {
+            let ended = async {
+                for mut commit in under_way {
+                    // Nothing is ever sent: an error means that the commit is finished.
+                    commit.changed().await.ok();
+                }
+            };
+            tokio::time::timeout(timeout, ended).await.is_err()
+        })
     }
 }
 
-impl InternalTopic for Groups {
-    fn name(&self) -> &'static str {
-        OFFSETS_TOPIC
+impl Shard<GroupHost> {
+    /// Visits all groups, some of them at a time, so that requests need not wait for the rest. Blocks.
+    ///
+    /// # Errors
+    /// See [`Shard::read`]; some groups may have been visited.
+    pub(crate) fn for_each_group(&self, mut look: impl FnMut(GroupSummary<'_>)) -> Result<(), ErrorCode> {
+        let mut last: Option<Str> = None;
+        loop {
+            last = self.read(|machine| {
+                let some: Vec<_> = machine.summaries(last.as_deref()).take(SUMMARIES_AT_ONCE_MAX).collect();
+                some.iter().copied().for_each(&mut look);
+                // If there are fewer, they were the last.
+                some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|group| group.id().clone())
+            })?;
+            if last.is_none() {
+                return Ok(());
+            }
+            std::thread::sleep(SHARD_PAUSE);
+        }
     }
 
-    fn lead(&self, led: InternalPartition) {
-        let key = led.partition.key();
-        let index = key.index;
-        let known = self.shards().get(&index).cloned();
-        if let Some(shard) = known.filter(|shard| shard.is_of(&led)) {
-            shard.set_batch_bytes_max(led.batch_bytes_max);
+    fn count(&self, view: &mut GroupsView) {
+        if self.for_each_group(|group| view.add(group)).is_ok() {
             return;
         }
-        let is_new = self.logs.directory_of(key).is_none();
-        let shard = Shard::new(self.context.clone(), led);
-        if is_new {
-            shard.serve(GroupShard::new(self.context.config.machine.clone()), Vec::new());
-        }
-        let before = self.shards().insert(index, shard.clone());
-        if let Some(before) = before {
-            before.resign();
-        }
-        self.tasks.spawn_on(shard.run(), &self.runtime);
-    }
-
-    fn resign(&self, index: i32) {
-        let shard = self.shards().remove(&index);
-        if let Some(shard) = shard {
-            shard.resign();
-        }
-    }
-
-    fn resign_all(&self) {
-        let shards = std::mem::take(&mut *self.shards());
-        for shard in shards.values() {
-            shard.resign();
-        }
-    }
-
-    fn delete_topics(&self, deleted: &DeletedTopics) {
-        for shard in self.all() {
-            shard.delete_topics(deleted);
+        // Clients are refused while other brokers seem to coordinate, whatever the stage here.
+        match self.stage() {
+            Stage::Loading => view.shards_loading += 1,
+            Stage::Failed => view.shards_failed += 1,
+            // Another broker counts them.
+            Stage::Serving | Stage::Stopping | Stage::Resigned => {}
         }
     }
 }

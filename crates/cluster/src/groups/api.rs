@@ -1,6 +1,5 @@
 //! The inputs and outputs of a shard: requests, replies, actions, records and settings.
 
-use bytes::Bytes;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse};
@@ -15,15 +14,6 @@ pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
 use super::sync::assigned_bytes;
-
-/// Two clocks: the monotonic one is for deadlines, the wall clock for timestamps that are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Now {
-    /// Milliseconds of a clock that never goes back.
-    pub mono_ms: i64,
-    /// Milliseconds since 1970.
-    pub wall_ms: i64,
-}
 
 /// The broker's settings for groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,37 +42,6 @@ impl Default for GroupConfig {
             offset_metadata_bytes_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
         }
-    }
-}
-
-/// Identifies a request, whose reply may come much later; chosen by the driver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestId(pub u64);
-
-/// Identifies a write; chosen by the shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StoreId(pub u64);
-
-/// The client that sends a request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Client {
-    /// `client.id`, may be empty.
-    pub id: Str,
-    /// Its address as Kafka writes it: `/1.2.3.4`.
-    pub host: Str,
-    /// Its principal, as `User:alice`; empty when it has not logged in, or did so at another coordinator.
-    pub principal: Str,
-    /// Number of its connection; 0 when there is none.
-    pub connection: u64,
-}
-
-impl Client {
-    /// A copy that does not keep the request's buffer in memory.
-    #[must_use]
-    pub fn detached(&self) -> Self {
-        let Self { id, host, principal, connection } = self;
-        let (id, host, principal) = (id.detached(), host.detached(), principal.detached());
-        Self { id, host, principal, connection: *connection }
     }
 }
 
@@ -166,74 +125,8 @@ pub enum Reply {
     DeleteGroup(ErrorCode),
 }
 
-/// What the driver has to do, in the order given.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Action {
-    /// Send a reply.
-    Reply {
-        /// The answered request. Each request is answered exactly once.
-        request_id: RequestId,
-        /// The answer.
-        reply: Reply,
-    },
-    /// Write these records as one batch, and call `GroupShard::handle_stored` in log order once they are committed or have failed. If the
-    /// log refuses the batch, it has no place in that order: then call it immediately.
-    Store {
-        /// To be passed to `GroupShard::handle_stored`.
-        id: StoreId,
-        /// Never empty.
-        records: Vec<GroupRecord>,
-    },
-    /// Write one line to the program's log.
-    Log(Event),
-}
-
-/// Key and value in Kafka's format.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupRecord {
-    /// Version (16 bits) and key.
-    pub key: Bytes,
-    /// Version (16 bits) and value; `None` for a tombstone.
-    pub value: Option<Bytes>,
-}
-
-/// Why a write failed. The driver maps the partition's errors to these; they determine whether a client retries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum StoreError {
-    /// This broker no longer leads the partition.
-    #[error("not the coordinator")]
-    NotCoordinator,
-    /// It could not be replicated in time, or there are not enough replicas.
-    #[error("not available")]
-    NotAvailable,
-    /// The batch is larger than the topic allows.
-    #[error("too large")]
-    TooLarge,
-    /// Anything else.
-    #[error("failed")]
-    Failed,
-}
-
-impl StoreError {
-    /// The error code for the client, as in Kafka's coordinator.
-    #[must_use]
-    pub const fn code(self) -> ErrorCode {
-        match self {
-            Self::NotCoordinator => ErrorCode::NotCoordinator,
-            Self::NotAvailable => ErrorCode::CoordinatorNotAvailable,
-            Self::TooLarge | Self::Failed => ErrorCode::UnknownServerError,
-        }
-    }
-}
-
-/// The result of replaying a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replayed {
-    /// It belongs to classic groups and their offsets.
-    Applied,
-    /// It is of another kind (the new consumer protocol, share groups, ..) and was ignored.
-    Skipped,
-}
+/// What the driver of groups has to do.
+pub type Action = crate::machine::Action<Reply, Event>;
 
 /// Why a record of the log cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

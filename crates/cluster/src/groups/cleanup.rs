@@ -1,7 +1,6 @@
 //! Tasks for all groups of a shard. A shard may have a hundred thousand groups, so that only some are handled at a time while requests
 //! wait.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use ottla_protocol::ids::Uuid;
@@ -10,10 +9,7 @@ use ottla_protocol::wire::Str;
 use super::context::Context;
 use super::group::Group;
 use super::limits::{ACTIONS_AT_ONCE_MAX, CLEANUP_BYTES_MAX};
-use super::{Action, GroupShard, Now};
-
-/// Deleted topics, by name and id. A new topic may have the same name by now.
-pub type DeletedTopics = BTreeSet<(Str, Uuid)>;
+use super::{Action, DeletedTopics, GroupShard, Now};
 
 /// Whether something with this topic name and id belongs to a deleted topic. An id of zeros matches every deleted topic of that name.
 pub(super) fn is_deleted(deleted: &DeletedTopics, topic: &Str, topic_id: Uuid) -> bool {

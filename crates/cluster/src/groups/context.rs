@@ -6,7 +6,7 @@ use ottla_protocol::wire::Str;
 
 use super::pending_stores::{PendingStores, Write};
 use super::timers::Timers;
-use super::{Action, Event, GroupConfig, GroupRecord, Now, Reply, RequestId, StoreId};
+use super::{Action, Event, GroupConfig, Now, Reply, RequestId, StateRecord, StoreId};
 
 pub(super) struct Context<'a> {
     pub now: Now,
@@ -25,7 +25,7 @@ impl Context<'_> {
         self.actions.push(Action::Log(event));
     }
 
-    pub fn store(&mut self, group_id: &Str, records: Vec<GroupRecord>, write: Write) -> StoreId {
+    pub fn store(&mut self, group_id: &Str, records: Vec<StateRecord>, write: Write) -> StoreId {
         let id = self.stores.add(group_id, write);
         self.actions.push(Action::Store { id, records });
         id

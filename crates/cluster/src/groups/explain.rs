@@ -6,7 +6,7 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::printable;
 use ottla_protocol::wire::Str;
 
-use super::cleanup::{DeletedTopics, is_deleted};
+use super::cleanup::is_deleted;
 use super::consumer::Owners;
 use super::context::Context;
 use super::group::Group;
@@ -15,7 +15,7 @@ use super::limits::{
     REASONS_PER_REBALANCE_MAX, SHOWN_BYTES_MAX,
 };
 use super::offsets::{OffsetKey, Offsets};
-use super::{Event, StoreError};
+use super::{DeletedTopics, Event, StoreError};
 
 /// The recent history of a group's rebalances.
 #[derive(Clone, Debug, PartialEq, Eq)]

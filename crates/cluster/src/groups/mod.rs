@@ -25,11 +25,10 @@ mod static_members;
 mod sync;
 mod timers;
 
-pub use api::{
-    Action, Client, Event, GroupConfig, GroupRecord, Now, ReplayError, Replayed, Reply, Request, RequestId,
-    StoreError, StoreId,
+pub use crate::machine::{
+    Client, DeletedTopics, Machine, Now, Replayed, RequestId, StateRecord, StoreError, StoreId,
 };
-pub use cleanup::DeletedTopics;
+pub use api::{Action, Event, GroupConfig, ReplayError, Reply, Request};
 pub use consumer::Owners;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use members::Protocol;

@@ -14,13 +14,13 @@ use ottla_protocol::generated::offset_fetch::{
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
-use super::cleanup::{DeletedTopics, is_deleted};
+use super::cleanup::is_deleted;
 use super::context::Context;
 use super::group::{Group, State};
 use super::limits::{ID_BYTES_MAX, OFFSET_BYTES, TOPIC_BYTES};
 use super::pending_stores::Write;
 use super::record::offset_record;
-use super::{GroupRecord, Reply, RequestId, StoreError};
+use super::{DeletedTopics, Reply, RequestId, StateRecord, StoreError};
 
 /// Topic and partition.
 pub(super) type OffsetKey = (Str, i32);
@@ -280,7 +280,7 @@ impl Group {
         response: OffsetCommitResponse,
         offsets: Vec<(OffsetKey, CommittedOffset)>,
     ) {
-        let mut records: Vec<GroupRecord> = Vec::with_capacity(offsets.len());
+        let mut records: Vec<StateRecord> = Vec::with_capacity(offsets.len());
         for (key, offset) in &offsets {
             records.push(offset_record(&self.id, key, offset));
             self.offsets.begin_writing(key, offset.topic_id);

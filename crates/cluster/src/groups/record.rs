@@ -10,7 +10,7 @@ use ottla_protocol::wire::{Message, Reader, Str, Writer};
 use super::context::Assignments;
 use super::group::Group;
 use super::offsets::{CommittedOffset, OffsetKey};
-use super::{GroupRecord, ReplayError};
+use super::{ReplayError, StateRecord};
 
 const OFFSET_KEY: i16 = 1;
 const OFFSET_KEY_OLD: i16 = 0;
@@ -30,7 +30,7 @@ pub(super) enum Key {
 }
 
 /// The record of a group's present state, with `assignments` in place of the present ones if given.
-pub(super) fn group_metadata(group: &Group, assignments: Option<&Assignments>) -> GroupRecord {
+pub(super) fn group_metadata(group: &Group, assignments: Option<&Assignments>) -> StateRecord {
     let protocol = group.protocol.as_deref().unwrap_or_default();
     let members = group.members.in_order().map(|member| MemberMetadata {
         member_id: member.id.clone(),
@@ -52,14 +52,14 @@ pub(super) fn group_metadata(group: &Group, assignments: Option<&Assignments>) -
         members: members.collect(),
         ..GroupMetadataValue::default()
     };
-    GroupRecord { key: group_key(&group.id), value: Some(with_version(GROUP_VALUE, GROUP_VALUE, &value)) }
+    StateRecord { key: group_key(&group.id), value: Some(with_version(GROUP_VALUE, GROUP_VALUE, &value)) }
 }
 
-pub(super) fn group_tombstone(group_id: &Str) -> GroupRecord {
-    GroupRecord { key: group_key(group_id), value: None }
+pub(super) fn group_tombstone(group_id: &Str) -> StateRecord {
+    StateRecord { key: group_key(group_id), value: None }
 }
 
-pub(super) fn offset_record(group_id: &Str, key: &OffsetKey, offset: &CommittedOffset) -> GroupRecord {
+pub(super) fn offset_record(group_id: &Str, key: &OffsetKey, offset: &CommittedOffset) -> StateRecord {
     let version = if offset.expire_timestamp_ms.is_some() { OFFSET_VALUE_WITH_EXPIRY } else { OFFSET_VALUE };
     let value = OffsetCommitValue {
         offset: offset.offset,
@@ -71,11 +71,11 @@ pub(super) fn offset_record(group_id: &Str, key: &OffsetKey, offset: &CommittedO
         topic_id: if version == OFFSET_VALUE { offset.topic_id } else { Default::default() },
         ..OffsetCommitValue::default()
     };
-    GroupRecord { key: offset_key(group_id, key), value: Some(with_version(version, version, &value)) }
+    StateRecord { key: offset_key(group_id, key), value: Some(with_version(version, version, &value)) }
 }
 
-pub(super) fn offset_tombstone(group_id: &Str, key: &OffsetKey) -> GroupRecord {
-    GroupRecord { key: offset_key(group_id, key), value: None }
+pub(super) fn offset_tombstone(group_id: &Str, key: &OffsetKey) -> StateRecord {
+    StateRecord { key: offset_key(group_id, key), value: None }
 }
 
 fn group_key(group_id: &Str) -> Bytes {

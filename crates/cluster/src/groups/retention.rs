@@ -7,14 +7,13 @@ use ottla_protocol::generated::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
-use super::cleanup::DeletedTopics;
 use super::context::Context;
 use super::group::{Group, State};
 use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::pending_stores::{Removal, Write};
 use super::record::{group_tombstone, offset_tombstone};
-use super::{Reply, RequestId, StoreError};
+use super::{DeletedTopics, Reply, RequestId, StoreError};
 
 /// The time from which an offset's age is measured.
 #[derive(Clone, Copy)]

@@ -23,8 +23,8 @@ use super::retention::offsets_not_deleted;
 use super::sync::sync_error;
 use super::timers::{Timer, Timers};
 use super::{
-    Action, Client, GroupConfig, GroupRecord, Now, ReplayError, Replayed, Reply, Request, RequestId,
-    StoreError, StoreId, leave, replay,
+    Action, Client, Event, GroupConfig, Machine, Now, ReplayError, Replayed, Reply, Request, RequestId,
+    StateRecord, StoreError, StoreId, leave, replay,
 };
 
 /// From this version on OffsetCommit distinguishes a group that does not exist from a wrong generation.
@@ -70,12 +70,6 @@ impl GroupShard {
         }
     }
 
-    /// Approximate number of bytes that the groups hold for clients. Unknown before [`Self::loaded`].
-    #[must_use]
-    pub fn held_bytes(&self) -> usize {
-        self.held_bytes
-    }
-
     /// Limits [`Self::held_bytes`]. Requests that would exceed the limit are answered COORDINATOR_NOT_AVAILABLE, and clients retry them.
     /// Members that return to their group are admitted nevertheless, unless their metadata is large.
     pub fn set_bytes_max(&mut self, bytes: usize) {
@@ -84,97 +78,6 @@ impl GroupShard {
 
     fn has_room_for(&self, growth: usize) -> bool {
         growth == 0 || self.held_bytes.saturating_add(growth) <= self.bytes_max
-    }
-
-    /// Applies one record of the log. `transaction` is the producer of a transactional batch, whose records take effect with
-    /// [`Self::replay_marker`].
-    ///
-    /// # Errors
-    /// When the record cannot be decoded; it changed nothing then.
-    pub fn replay(
-        &mut self,
-        key: &[u8],
-        value: Option<&[u8]>,
-        transaction: Option<ProducerId>,
-    ) -> Result<Replayed, ReplayError> {
-        self.order += 1;
-        replay::replay(&mut self.groups, &mut self.transactions, (key, value), transaction, self.order)
-    }
-
-    /// Applies a control record of the log, which commits or aborts the transaction of `producer`.
-    pub fn replay_marker(&mut self, producer: ProducerId, committed: bool) {
-        replay::replay_marker(&mut self.groups, &mut self.transactions, producer, committed);
-    }
-
-    /// The log has been replayed: sessions of loaded members begin now. Iterates over all groups, which is fine before requests are
-    /// handled.
-    pub fn loaded(&mut self, now: Now) -> Vec<Action> {
-        let mut actions = Vec::new();
-        let Self { config, groups, timers, stores, .. } = self;
-        groups.retain(|_, group| {
-            group.begin(&mut Context { now, config, timers, stores, actions: &mut actions });
-            !group.is_forgettable()
-        });
-        self.held_bytes = self.groups.values().map(Group::held_bytes).sum();
-        actions
-    }
-
-    /// Handles a request, which is answered exactly once, now or later.
-    pub fn handle(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        client: &Client,
-        request: Request,
-    ) -> Vec<Action> {
-        let mut actions = Vec::new();
-        let out = &mut actions;
-        match request {
-            Request::Join { request, protocols, version, new_member_id } => {
-                let (request, protocols, new_member_id) = (&request, &protocols, &new_member_id);
-                let join = Join { request_id, version, client, request, protocols, new_member_id };
-                self.join(now, &join, out);
-            }
-            // Never refused for lack of memory: the remaining members have to get the partitions of those that left.
-            Request::Sync { request, owners } => {
-                let missing = |code| Reply::Sync(sync_error(code));
-                self.dispatch(now, request_id, &request.group_id, out, missing, |group, cx| {
-                    group.sync(cx, request_id, &request, owners)
-                });
-            }
-            Request::Heartbeat(request) => {
-                let missing = |code: ErrorCode| {
-                    let error_code = code.code();
-                    Reply::Heartbeat(HeartbeatResponse { error_code, ..HeartbeatResponse::default() })
-                };
-                let ask = |group: &mut Group, cx: &mut Context<'_>| group.heartbeat(cx, request_id, &request);
-                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
-            }
-            Request::Leave { request, version } => {
-                let missing = |code| match code {
-                    ErrorCode::UnknownMemberId => Reply::Leave(leave::unknown(&request, version)),
-                    code => Reply::Leave(leave::refused(version, code)),
-                };
-                let ask =
-                    |group: &mut Group, cx: &mut Context<'_>| group.leave(cx, request_id, &request, version);
-                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
-            }
-            Request::Commit { request, version } => self.commit(now, request_id, &request, version, out),
-            Request::DeleteOffsets(request) => {
-                let missing = |code| Reply::DeleteOffsets(offsets_not_deleted(not_found(code)));
-                let ask =
-                    |group: &mut Group, cx: &mut Context<'_>| group.delete_offsets(cx, request_id, &request);
-                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
-            }
-            // As in [`Self::commit`], a group may have the empty id.
-            Request::DeleteGroup(group_id) if self.groups.contains_key(&group_id) => {
-                self.with_group(now, &group_id, out, |group, cx| group.delete_group(cx, request_id));
-            }
-            Request::DeleteGroup(_) => {
-                out.push(Action::Reply { request_id, reply: Reply::DeleteGroup(ErrorCode::GroupIdNotFound) });
-            }
-        }
-        actions
     }
 
     /// Passes a request to its group; `missing` builds the answer when the group does not exist.
@@ -259,19 +162,6 @@ impl GroupShard {
         self.with_group(now, group_id, out, |group, cx| group.commit(cx, request_id, request));
     }
 
-    /// A write is committed or has failed. To be called in log order, but immediately for writes that the log refuses.
-    pub fn handle_stored(&mut self, now: Now, id: StoreId, outcome: Result<(), StoreError>) -> Vec<Action> {
-        let mut actions = Vec::new();
-        self.order += 1;
-        let order = self.order;
-        if let Some((group_id, write)) = self.stores.take(id) {
-            self.with_group(now, &group_id, &mut actions, |group, cx| {
-                group.stored(cx, id, write, outcome, order)
-            });
-        }
-        actions
-    }
-
     /// Handles due deadlines and cleanup, limited so that requests do not wait long.
     pub fn tick(&mut self, now: Now) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -294,9 +184,140 @@ impl GroupShard {
         actions
     }
 
+    /// The settings changed; running timers keep their deadlines.
+    pub fn set_config(&mut self, config: GroupConfig) {
+        self.config = config;
+    }
+
+    fn create_group(&mut self, group_id: &Str) {
+        let group = Group::new(group_id);
+        self.held_bytes += group.held_bytes();
+        self.groups.insert(group_id.detached(), group);
+    }
+
+    pub(super) fn with_group(
+        &mut self,
+        now: Now,
+        group_id: &Str,
+        actions: &mut Vec<Action>,
+        f: impl FnOnce(&mut Group, &mut Context<'_>),
+    ) {
+        let Self { config, groups, timers, stores, .. } = self;
+        let Some(group) = groups.get_mut(group_id) else { return };
+        let before = group.held_bytes();
+        f(group, &mut Context { now, config, timers, stores, actions });
+        self.held_bytes = self.held_bytes + group.held_bytes() - before;
+        if group.is_forgettable() {
+            self.held_bytes -= group.held_bytes();
+            groups.remove(group_id);
+        }
+    }
+}
+
+impl Machine for GroupShard {
+    type Request = Request;
+    type Reply = Reply;
+    type Event = Event;
+    type ReplayError = ReplayError;
+
+    fn replay(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        transaction: Option<ProducerId>,
+    ) -> Result<Replayed, ReplayError> {
+        self.order += 1;
+        replay::replay(&mut self.groups, &mut self.transactions, (key, value), transaction, self.order)
+    }
+
+    fn replay_marker(&mut self, producer: ProducerId, committed: bool) {
+        replay::replay_marker(&mut self.groups, &mut self.transactions, producer, committed);
+    }
+
+    /// The log has been replayed: sessions of loaded members begin now. Iterates over all groups, which is fine before requests are
+    /// handled.
+    fn loaded(&mut self, now: Now) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let Self { config, groups, timers, stores, .. } = self;
+        groups.retain(|_, group| {
+            group.begin(&mut Context { now, config, timers, stores, actions: &mut actions });
+            !group.is_forgettable()
+        });
+        self.held_bytes = self.groups.values().map(Group::held_bytes).sum();
+        actions
+    }
+
+    fn handle(&mut self, now: Now, request_id: RequestId, client: &Client, request: Request) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let out = &mut actions;
+        match request {
+            Request::Join { request, protocols, version, new_member_id } => {
+                let (request, protocols, new_member_id) = (&request, &protocols, &new_member_id);
+                let join = Join { request_id, version, client, request, protocols, new_member_id };
+                self.join(now, &join, out);
+            }
+            // Never refused for lack of memory: the remaining members have to get the partitions of those that left.
+            Request::Sync { request, owners } => {
+                let missing = |code| Reply::Sync(sync_error(code));
+                self.dispatch(now, request_id, &request.group_id, out, missing, |group, cx| {
+                    group.sync(cx, request_id, &request, owners)
+                });
+            }
+            Request::Heartbeat(request) => {
+                let missing = |code: ErrorCode| {
+                    let error_code = code.code();
+                    Reply::Heartbeat(HeartbeatResponse { error_code, ..HeartbeatResponse::default() })
+                };
+                let ask = |group: &mut Group, cx: &mut Context<'_>| group.heartbeat(cx, request_id, &request);
+                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
+            }
+            Request::Leave { request, version } => {
+                let missing = |code| match code {
+                    ErrorCode::UnknownMemberId => Reply::Leave(leave::unknown(&request, version)),
+                    code => Reply::Leave(leave::refused(version, code)),
+                };
+                let ask =
+                    |group: &mut Group, cx: &mut Context<'_>| group.leave(cx, request_id, &request, version);
+                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
+            }
+            Request::Commit { request, version } => self.commit(now, request_id, &request, version, out),
+            Request::DeleteOffsets(request) => {
+                let missing = |code| Reply::DeleteOffsets(offsets_not_deleted(not_found(code)));
+                let ask =
+                    |group: &mut Group, cx: &mut Context<'_>| group.delete_offsets(cx, request_id, &request);
+                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
+            }
+            // As in [`Self::commit`], a group may have the empty id.
+            Request::DeleteGroup(group_id) if self.groups.contains_key(&group_id) => {
+                self.with_group(now, &group_id, out, |group, cx| group.delete_group(cx, request_id));
+            }
+            Request::DeleteGroup(_) => {
+                out.push(Action::Reply { request_id, reply: Reply::DeleteGroup(ErrorCode::GroupIdNotFound) });
+            }
+        }
+        actions
+    }
+
+    fn handle_stored(&mut self, now: Now, id: StoreId, outcome: Result<(), StoreError>) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.order += 1;
+        let order = self.order;
+        if let Some((group_id, write)) = self.stores.take(id) {
+            self.with_group(now, &group_id, &mut actions, |group, cx| {
+                group.stored(cx, id, write, outcome, order)
+            });
+        }
+        actions
+    }
+
+    fn next_deadline_ms(&self) -> Option<i64> {
+        let due_ms = if self.cleanup.has_more() { Some(0) } else { self.timers.next_ms() };
+        due_ms.map(|due_ms| due_ms.max(self.paused_until_ms))
+    }
+
     /// [`Self::tick`], but deferred once when a deadline is long overdue: then the process was stalled, and the requests that members
     /// have sent meanwhile are handled first, so that their sessions survive.
-    pub fn tick_or_defer(&mut self, now: Now) -> Vec<Action> {
+    fn tick_or_defer(&mut self, now: Now) -> Vec<Action> {
         let due_ms = self.timers.next_ms().map(|due_ms| due_ms.max(self.paused_until_ms));
         let is_late = due_ms.is_some_and(|due_ms| now.mono_ms - due_ms > OVERDUE_MS);
         self.is_deferred = is_late && !self.is_deferred;
@@ -307,15 +328,11 @@ impl GroupShard {
         self.tick(now)
     }
 
-    /// When [`Self::tick`] has to be called, by the monotonic clock.
-    #[must_use]
-    pub fn next_deadline_ms(&self) -> Option<i64> {
-        let due_ms = if self.cleanup.has_more() { Some(0) } else { self.timers.next_ms() };
-        due_ms.map(|due_ms| due_ms.max(self.paused_until_ms))
+    fn held_bytes(&self) -> usize {
+        self.held_bytes
     }
 
-    /// This broker no longer leads the partition: all waiting requests are answered NOT_COORDINATOR. The shard is empty afterwards.
-    pub fn resign(&mut self) -> Vec<Action> {
+    fn resign(&mut self) -> Vec<Action> {
         let code = ErrorCode::NotCoordinator;
         let mut actions = Vec::new();
         let mut reply = |request_id, reply| actions.push(Action::Reply { request_id, reply });
@@ -350,35 +367,6 @@ impl GroupShard {
         *self = Self::new(self.config.clone());
         actions
     }
-
-    /// The settings changed; running timers keep their deadlines.
-    pub fn set_config(&mut self, config: GroupConfig) {
-        self.config = config;
-    }
-
-    fn create_group(&mut self, group_id: &Str) {
-        let group = Group::new(group_id);
-        self.held_bytes += group.held_bytes();
-        self.groups.insert(group_id.detached(), group);
-    }
-
-    pub(super) fn with_group(
-        &mut self,
-        now: Now,
-        group_id: &Str,
-        actions: &mut Vec<Action>,
-        f: impl FnOnce(&mut Group, &mut Context<'_>),
-    ) {
-        let Self { config, groups, timers, stores, .. } = self;
-        let Some(group) = groups.get_mut(group_id) else { return };
-        let before = group.held_bytes();
-        f(group, &mut Context { now, config, timers, stores, actions });
-        self.held_bytes = self.held_bytes + group.held_bytes() - before;
-        if group.is_forgettable() {
-            self.held_bytes -= group.held_bytes();
-            groups.remove(group_id);
-        }
-    }
 }
 
 /// The error code for an admin request in place of the one for members.
@@ -391,7 +379,7 @@ const fn not_found(code: ErrorCode) -> ErrorCode {
 
 impl Group {
     /// Stores records of the group. All of its writes go through here.
-    pub(super) fn store(&mut self, cx: &mut Context<'_>, records: Vec<GroupRecord>, write: Write) -> StoreId {
+    pub(super) fn store(&mut self, cx: &mut Context<'_>, records: Vec<StateRecord>, write: Write) -> StoreId {
         self.stores_count += 1;
         self.recorded |= !matches!(write, Write::Commit { .. } | Write::Remove { .. });
         cx.store(&self.id, records, write)

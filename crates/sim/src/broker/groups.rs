@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_cluster::groups::{
-    Action, Client, GroupConfig, GroupRecord, GroupShard, Now, Reply, Request, RequestId, StoreError, StoreId,
+    Action, Client, GroupConfig, GroupShard, Machine, Now, Reply, Request, RequestId, StateRecord,
+    StoreError, StoreId,
 };
 use ottla_cluster::image::PartitionImage;
 use ottla_partition::append::{Acks, Appended};
@@ -267,7 +268,7 @@ impl Process {
     }
 }
 
-fn store(partition: &Arc<Partition>, records: &[GroupRecord], wall_ms: i64) -> Result<Appended, StoreError> {
+fn store(partition: &Arc<Partition>, records: &[StateRecord], wall_ms: i64) -> Result<Appended, StoreError> {
     let mut builder = Builder::new(Compression::None);
     for record in records {
         builder

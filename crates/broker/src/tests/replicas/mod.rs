@@ -8,4 +8,5 @@ mod leaders;
 mod lifecycle;
 mod replication;
 mod settings;
+mod shards;
 mod support;

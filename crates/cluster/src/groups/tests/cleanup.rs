@@ -1,6 +1,7 @@
 //! Tasks for many groups are done in some of them at a time.
 
 use super::{Script, members_count};
+use crate::groups::Machine;
 use crate::groups::limits::ACTIONS_AT_ONCE_MAX;
 
 #[test]

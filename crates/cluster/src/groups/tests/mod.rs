@@ -94,8 +94,8 @@ struct Script {
     last_request_id: u64,
     holds: bool,
     tells: bool,
-    in_flight: VecDeque<(StoreId, Vec<GroupRecord>)>,
-    log: Vec<GroupRecord>,
+    in_flight: VecDeque<(StoreId, Vec<StateRecord>)>,
+    log: Vec<StateRecord>,
 }
 
 impl Default for Script {

@@ -55,8 +55,8 @@ struct World {
     clients: Vec<Consumer>,
     open: BTreeMap<u64, PendingRequest>,
     last_request_id: u64,
-    writes: VecDeque<(StoreId, Vec<GroupRecord>)>,
-    log: Vec<GroupRecord>,
+    writes: VecDeque<(StoreId, Vec<StateRecord>)>,
+    log: Vec<StateRecord>,
     /// The offsets that were answered as committed.
     committed: BTreeMap<i32, i64>,
     /// The owner of each partition in each generation.
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    fn tell(&mut self, id: StoreId, records: Vec<GroupRecord>, outcome: Result<(), StoreError>) {
+    fn tell(&mut self, id: StoreId, records: Vec<StateRecord>, outcome: Result<(), StoreError>) {
         let about_group = records.iter().any(|record| matches!(read_key(&record.key), Ok(Key::Group(_))));
         if about_group && self.failed < Some(id) {
             self.failed = outcome.is_err().then_some(id);

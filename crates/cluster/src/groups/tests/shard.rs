@@ -13,7 +13,7 @@ use crate::groups::limits::{
 const NOW: Now = Now { mono_ms: 0, wall_ms: WALL_MS };
 
 /// The records of a script.
-fn log_of(events: &[&str]) -> Vec<GroupRecord> {
+fn log_of(events: &[&str]) -> Vec<StateRecord> {
     let mut script = Script::default();
     for event in events {
         script.run(event);

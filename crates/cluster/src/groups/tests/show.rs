@@ -8,7 +8,7 @@ use ottla_protocol::ids::Uuid;
 
 use super::notation::{partitions_text, topics_text};
 use crate::groups::record::{Key, read_key, read_value};
-use crate::groups::{GroupRecord, GroupShard, GroupSummary, Reply};
+use crate::groups::{GroupShard, GroupSummary, Reply, StateRecord};
 
 pub(super) fn code(code: i16) -> &'static str {
     ErrorCode::from_code(code).expect("a code of the table").name()
@@ -63,7 +63,7 @@ fn joined(r: &JoinGroupResponse) -> String {
     out
 }
 
-pub(super) fn record(record: &GroupRecord) -> String {
+pub(super) fn record(record: &StateRecord) -> String {
     match read_key(&record.key).expect("our own key") {
         Key::Other => "store other".to_owned(),
         Key::Offset { group_id, key: (topic, partition) } => match &record.value {

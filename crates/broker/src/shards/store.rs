@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_cluster::groups::{GroupRecord, StoreError};
+use ottla_cluster::machine::{StateRecord, StoreError};
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::records::{BatchHeader, BuildError, Builder, Compression, HEADER_BYTES};
@@ -14,14 +14,14 @@ use ottla_protocol::records::{BatchHeader, BuildError, Builder, Compression, HEA
 /// The error for the machine.
 pub(super) fn append(
     partition: &Arc<Partition>,
-    records: &[GroupRecord],
+    records: &[StateRecord],
     compression: Compression,
     batch_bytes_max: usize,
     wall_ms: i64,
 ) -> Result<Appended, StoreError> {
-    let bytes_of = |record: &GroupRecord| record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
+    let bytes_of = |record: &StateRecord| record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
     let bytes: usize = records.iter().map(bytes_of).sum();
-    // Members' metadata may be many times larger than the largest batch: checked before it is copied.
+    // Records may be many times larger than the largest batch: checked before it is copied.
     if compression == Compression::None && bytes > batch_bytes_max {
         return Err(StoreError::TooLarge);
     }
@@ -34,7 +34,7 @@ pub(super) fn append(
     partition.append_as_leader(&header, &payload, Acks::All, wall_ms).map_err(|error| of_partition(&error))
 }
 
-fn encode(records: &[GroupRecord], compression: Compression, wall_ms: i64) -> Result<Vec<u8>, BuildError> {
+fn encode(records: &[StateRecord], compression: Compression, wall_ms: i64) -> Result<Vec<u8>, BuildError> {
     let mut builder = Builder::new(compression);
     for record in records {
         builder.append(wall_ms, Some(&record.key), record.value.as_deref(), &[])?;
@@ -49,7 +49,7 @@ fn of_build(error: &BuildError) -> StoreError {
     }
 }
 
-/// Translates a partition's error for a group. It decides whether members look for another group coordinator or retry.
+/// Translates a partition's error for a machine. It decides whether clients look for another coordinator or retry.
 pub(super) fn of_partition(error: &PartitionError) -> StoreError {
     match error {
         PartitionError::NotLeader

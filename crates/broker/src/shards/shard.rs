@@ -1,4 +1,4 @@
-//! One partition of `__consumer_offsets`: its state machine behind one lock, the waiting clients, and the task that informs the machine
+//! One partition of an internal topic: its state machine behind one lock, the waiting clients, and the task that informs the machine
 //! about finished writes and the time.
 //!
 //! Actions are performed under the lock, so that the log has the machine's order. Nothing awaits under it. The partition's own lock is
@@ -7,59 +7,57 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use ottla_cluster::groups::{
-    Action, Client, DeletedTopics, Event, GroupRecord, GroupShard, GroupSummary, Reply, Request, RequestId,
-    StoreError, StoreId,
-};
+use ottla_cluster::machine::{Action, Actions, Client, Machine, RequestId, StateRecord, StoreError, StoreId};
 use ottla_partition::append::{Appended, PendingCommit};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::ids::LeaderEpoch;
-use ottla_protocol::wire::Str;
 use tokio::sync::{Notify, SemaphorePermit, oneshot, watch};
 
-use super::ShardContext;
 use super::clock::sleep_until;
 use super::load::{LoadError, Loaded, blocking, load};
-use super::requests::ShardReply;
-use super::store;
+use super::{Host, Reply, Request, ShardContext, store};
 use crate::clock::now_ms;
-use crate::limits::{DRAIN_MAX, SHARD_PAUSE, STORED_AT_ONCE_MAX, SUMMARIES_AT_ONCE_MAX};
-use crate::metrics::groups::GroupsView;
+use crate::handler_response::HandlerResponse;
+use crate::limits::{DRAIN_MAX, SHARD_PAUSE, STORED_AT_ONCE_MAX};
 use crate::partitions::reconciler::InternalPartition;
 
 /// Pause between attempts to load a log.
 const LOAD_PAUSE: Duration = Duration::from_millis(100);
 
-/// One partition of `__consumer_offsets` that this broker leads.
-pub(crate) struct Shard {
-    context: Arc<ShardContext>,
+/// One partition of an internal topic that this broker leads.
+pub(crate) struct Shard<H: Host> {
+    context: Arc<ShardContext<H>>,
     partition: Arc<Partition>,
     /// The epoch in which the shard began; the same leader may be in a later one.
     epoch: LeaderEpoch,
     batch_bytes_max: AtomicUsize,
-    inner: Mutex<Inner>,
+    inner: Mutex<Inner<H>>,
     /// Wakes the task for the first of several writes, an earlier deadline, a request while others may coordinate, and the end.
     changed: Notify,
 }
 
-struct Inner {
+struct Inner<H: Host> {
     stage: Stage,
-    machine: GroupShard,
-    /// The machine's part of `ShardContext::held_bytes`.
+    /// Empty unless it serves or stops.
+    machine: H::Machine,
+    /// What the host was last told that the machine holds.
     held_bytes: usize,
     /// Clients that wait for a reply. The machine's reply removes the entry, whether or not the client is still connected.
-    waiting: BTreeMap<RequestId, oneshot::Sender<Reply>>,
+    waiting: BTreeMap<RequestId, oneshot::Sender<Reply<H>>>,
     next_request_id: u64,
     /// Writes whose outcome the machine has not received yet, in the order of the log.
     stores: VecDeque<Stored>,
     /// When the task wakes up, by the monotonic clock.
     sleeps_until_ms: Option<i64>,
-    /// Topics whose offsets are to be deleted when the shard is loaded.
-    deleted_topics: DeletedTopics,
+}
+
+impl<H: Host> Inner<H> {
+    fn deadline_ms(&self) -> Option<i64> {
+        self.machine.next_deadline_ms().filter(|_| self.stage == Stage::Serving)
+    }
 }
 
 /// A write that is in the log, and may not be committed yet.
@@ -74,7 +72,7 @@ struct Stored {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+pub(super) enum Stage {
     Loading,
     Serving,
     /// Writes in progress are finished, and new requests are refused.
@@ -102,17 +100,16 @@ struct Next {
     deadline_ms: Option<i64>,
 }
 
-impl Shard {
-    pub(super) fn new(context: Arc<ShardContext>, led: InternalPartition) -> Arc<Self> {
+impl<H: Host> Shard<H> {
+    pub(super) fn new(context: Arc<ShardContext<H>>, led: InternalPartition) -> Arc<Self> {
         let inner = Inner {
             stage: Stage::Loading,
-            machine: GroupShard::new(context.config.machine.clone()),
+            machine: context.host.machine(),
             held_bytes: 0,
             waiting: BTreeMap::new(),
             next_request_id: 0,
             stores: VecDeque::new(),
             sleeps_until_ms: None,
-            deleted_topics: DeletedTopics::new(),
         };
         Arc::new(Self {
             context,
@@ -124,7 +121,7 @@ impl Shard {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, Inner<H>> {
         self.inner.lock().expect("a panic under the shard's lock ends the process")
     }
 
@@ -139,7 +136,7 @@ impl Shard {
 
     /// Refuses requests when another broker may coordinate, even if this one was not notified: its followers have left for another leader,
     /// or do not fetch any more. Then the state here is outdated.
-    fn check(&self, inner: &Inner) -> Result<(), ErrorCode> {
+    fn check(&self, inner: &Inner<H>) -> Result<(), ErrorCode> {
         let is_isolated = self.is_isolated();
         if is_isolated {
             self.changed.notify_one();
@@ -148,7 +145,7 @@ impl Shard {
         if is_replaced { Err(ErrorCode::NotCoordinator) } else { inner.stage.check() }
     }
 
-    /// Whether another broker may coordinate these groups while this one is isolated.
+    /// Whether another broker may coordinate while this one is isolated.
     pub(super) fn is_isolated(&self) -> bool {
         self.context.lifecycle.is_isolated() && !self.partition.is_led_alone()
     }
@@ -159,44 +156,51 @@ impl Shard {
         &self.partition
     }
 
-    /// Has the machine handle a request.
-    pub(super) fn ask(&self, client: &Client, request: Request) -> Result<ShardReply, ErrorCode> {
+    pub(super) fn stage(&self) -> Stage {
+        self.lock().stage
+    }
+
+    /// Has the machine handle a request. `Err` says why there is no reply.
+    pub(crate) fn ask(
+        &self,
+        client: &Client,
+        request: Request<H>,
+    ) -> HandlerResponse<Result<Reply<H>, ErrorCode>> {
         let mut inner = self.lock();
-        self.check(&inner)?;
+        if let Err(code) = self.check(&inner) {
+            return HandlerResponse::Now(Err(code));
+        }
         let request_id = RequestId(inner.next_request_id);
         inner.next_request_id += 1;
-        let (now, held_bytes) = (Instant::now(), self.context.held_bytes.load(Ordering::Relaxed));
-        let most = self.context.growth.limit(client, held_bytes, self.context.config.bytes_max, now);
-        let others = held_bytes.saturating_sub(inner.held_bytes);
-        inner.machine.set_bytes_max(most.saturating_sub(others));
+        self.context.host.before_request(&mut inner.machine, client);
         let actions = inner.machine.handle(self.context.clock.now(), request_id, client, request);
         if let Some(reply) = self.perform(&mut inner, actions, Some(client), Some(request_id)) {
-            return Ok(ShardReply::Now(reply));
+            return HandlerResponse::Now(Ok(reply));
         }
         let (sender, receiver) = oneshot::channel();
         inner.waiting.insert(request_id, sender);
-        Ok(ShardReply::Later(receiver))
+        HandlerResponse::Later(Box::pin(async { receiver.await.map_err(|_| ErrorCode::NotCoordinator) }))
     }
 
     /// Reads the machine's state.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&GroupShard) -> T) -> Result<T, ErrorCode> {
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&H::Machine) -> T) -> Result<T, ErrorCode> {
         let inner = self.lock();
         self.check(&inner)?;
         Ok(look(&inner.machine))
     }
 
-    /// If a commit of the requested offsets is in progress, returns a receiver whose sender is dropped when the machine knows the outcome.
-    /// Considers commits of this connection, or all if there is none.
-    pub(super) fn commit_under_way(
+    /// If the machine `is_storing` something of interest, returns a receiver whose sender is dropped when the machine knows the outcome.
+    /// Considers writes of this connection, or all if there is none.
+    pub(super) fn store_under_way(
         &self,
         connection: Option<u64>,
-        asked: &OffsetFetchRequestGroup,
+        is_storing: impl FnOnce(&H::Machine) -> bool,
     ) -> Option<watch::Receiver<()>> {
         let mut inner = self.lock();
-        if !inner.machine.is_committing(asked) {
+        if !is_storing(&inner.machine) {
             return None;
         }
         let is_meant = |stored: &Stored| {
@@ -208,34 +212,14 @@ impl Shard {
         Some(last.told.get_or_insert_with(|| watch::Sender::new(())).subscribe())
     }
 
-    /// Visits all groups, some of them at a time, so that requests need not wait for the rest. Blocks.
-    ///
-    /// # Errors
-    /// See [`Shard::read`]; some groups may have been visited.
-    pub(crate) fn for_each_group(&self, mut look: impl FnMut(GroupSummary<'_>)) -> Result<(), ErrorCode> {
-        let mut last: Option<Str> = None;
-        loop {
-            last = self.read(|machine| {
-                let some: Vec<_> = machine.summaries(last.as_deref()).take(SUMMARIES_AT_ONCE_MAX).collect();
-                some.iter().copied().for_each(&mut look);
-                // If there are fewer, they were the last.
-                some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|group| group.id().clone())
-            })?;
-            if last.is_none() {
-                return Ok(());
-            }
-            std::thread::sleep(SHARD_PAUSE);
-        }
-    }
-
     /// Performs the machine's actions, which a request of `client` may have caused. The reply to `own` is returned instead of sent.
     fn perform(
         &self,
-        inner: &mut Inner,
-        actions: Vec<Action>,
+        inner: &mut Inner<H>,
+        actions: Actions<H::Machine>,
         client: Option<&Client>,
         own: Option<RequestId>,
-    ) -> Option<Reply> {
+    ) -> Option<Reply<H>> {
         let mut own_reply = None;
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
@@ -259,7 +243,7 @@ impl Shard {
                         actions.extend(inner.machine.handle_stored(self.context.clock.now(), id, Err(error)));
                     }
                 },
-                Action::Log(event) => self.tell(&event),
+                Action::Log(event) => self.context.host.tell(&event),
             }
         }
         self.count_held(inner, client);
@@ -268,79 +252,43 @@ impl Shard {
     }
 
     /// Wakes the task if the machine's next deadline comes before the end of its sleep.
-    fn watch_deadline(&self, inner: &mut Inner) {
-        let deadline = inner.machine.next_deadline_ms();
+    fn watch_deadline(&self, inner: &mut Inner<H>) {
+        let deadline = inner.deadline_ms();
         if deadline.is_some_and(|deadline| inner.sleeps_until_ms.is_none_or(|until| deadline < until)) {
             inner.sleeps_until_ms = deadline;
             self.changed.notify_one();
         }
     }
 
-    fn append(&self, records: &[GroupRecord]) -> Result<Appended, StoreError> {
-        let (codec, most) = (self.context.config.compression, self.batch_bytes_max.load(Ordering::Relaxed));
+    fn append(&self, records: &[StateRecord]) -> Result<Appended, StoreError> {
+        let (codec, most) = (self.context.compression, self.batch_bytes_max.load(Ordering::Relaxed));
         store::append(&self.partition, records, codec, most, now_ms())
     }
 
     /// Notes how much the machine holds now; `client` is the one that made it grow, or shrink.
-    fn count_held(&self, inner: &mut Inner, client: Option<&Client>) {
+    fn count_held(&self, inner: &mut Inner<H>, client: Option<&Client>) {
         let before = std::mem::replace(&mut inner.held_bytes, inner.machine.held_bytes());
-        // Sums wrap, so that negative differences are added correctly, too.
-        let grown = inner.held_bytes.wrapping_sub(before);
-        self.context.held_bytes.fetch_add(grown, Ordering::Relaxed);
-        if let Some(client) = client {
-            self.context.growth.add(client, grown.cast_signed(), Instant::now());
-        }
-    }
-
-    fn tell(&self, event: &Event) {
-        let ShardContext { metrics, rebalance_lines, failure_lines, .. } = &*self.context;
-        let is_done = !matches!(event, Event::NotStored { .. });
-        if is_done {
-            metrics.group_rebalances.add(1);
-        }
-        let gate = if is_done { rebalance_lines } else { failure_lines };
-        let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
-        let Some(held_back) = open else { return };
-        let held_back = (held_back > 0).then_some(held_back);
-        if is_done {
-            tracing::info!(held_back, "{event}");
-        } else {
-            tracing::warn!(held_back, "{event}");
-        }
+        self.context.host.count_held(inner.held_bytes.wrapping_sub(before).cast_signed(), client);
     }
 
     /// Accepts requests from now on, with a loaded machine that has requested `actions`.
-    pub(super) fn serve(&self, machine: GroupShard, actions: Vec<Action>) {
+    pub(super) fn serve(&self, mut machine: H::Machine, actions: Actions<H::Machine>) {
         let mut inner = self.lock();
         if inner.stage != Stage::Loading {
             return;
         }
+        H::hand_over(&inner.machine, &mut machine);
         inner.machine = machine;
         inner.stage = Stage::Serving;
-        let deleted = std::mem::take(&mut inner.deleted_topics);
-        inner.machine.delete_topics(deleted);
         self.perform(&mut inner, actions, None, None);
     }
 
-    pub(super) fn expire_offsets(&self) {
+    /// Gives the machine work for its next ticks. While the log is loaded, only what [`Host::hand_over`] passes on is kept.
+    pub(super) fn schedule(&self, work: impl FnOnce(&mut H::Machine)) {
         let mut inner = self.lock();
-        if inner.stage == Stage::Serving {
-            inner.machine.expire_offsets();
+        if matches!(inner.stage, Stage::Loading | Stage::Serving) {
+            work(&mut inner.machine);
             self.watch_deadline(&mut inner);
-        }
-    }
-
-    pub(super) fn delete_topics(&self, deleted: &DeletedTopics) {
-        let mut inner = self.lock();
-        match inner.stage {
-            Stage::Loading => inner.deleted_topics.extend(deleted.iter().cloned()),
-            Stage::Serving => {
-                inner.machine.delete_topics(deleted.clone());
-                self.watch_deadline(&mut inner);
-            }
-            // These offsets stay until they expire, as do those whose deletion is unfinished when a shard ends. Requests for all offsets do
-            // not return them, and a new topic of the same name has another id.
-            Stage::Stopping | Stage::Failed | Stage::Resigned => {}
         }
     }
 
@@ -351,12 +299,10 @@ impl Shard {
 
     /// Tells all waiting clients to look for the coordinator again, and drops the machine's state. This may take long, and is done outside
     /// the lock, so that new requests are refused immediately.
-    fn unload(&self, mut inner: MutexGuard<'_, Inner>, stage: Stage) {
+    fn unload(&self, mut inner: MutexGuard<'_, Inner<H>>, stage: Stage) {
         inner.stage = stage;
-        let empty = GroupShard::new(self.context.config.machine.clone());
-        let mut machine = std::mem::replace(&mut inner.machine, empty);
-        // If everything is loaded again, these deletions have to begin again, too.
-        inner.deleted_topics.extend(machine.deleted_topics());
+        let mut machine = std::mem::replace(&mut inner.machine, self.context.host.machine());
+        H::hand_over(&machine, &mut inner.machine);
         // Dropping a sender notifies clients that have no reply, so that nobody waits forever.
         let mut waiting = std::mem::take(&mut inner.waiting);
         inner.stores.clear();
@@ -373,7 +319,7 @@ impl Shard {
         }
     }
 
-    /// Members that are refused while this broker is isolated cannot keep their sessions. So the state is dropped and loaded again
+    /// Clients that are refused while this broker is isolated cannot keep their sessions. So the state is dropped and loaded again
     /// afterwards, which gives them full sessions. Returns true if that is the case.
     fn unload_if_isolated(&self) -> bool {
         let inner = self.lock();
@@ -382,19 +328,6 @@ impl Shard {
             self.unload(inner, Stage::Loading);
         }
         unloads
-    }
-
-    pub(super) fn count(&self, view: &mut GroupsView) {
-        if self.for_each_group(|group| view.add(group)).is_ok() {
-            return;
-        }
-        // Clients are refused while other brokers seem to coordinate, whatever the stage here.
-        match self.lock().stage {
-            Stage::Loading => view.shards_loading += 1,
-            Stage::Failed => view.shards_failed += 1,
-            // Another broker counts them.
-            Stage::Serving | Stage::Stopping | Stage::Resigned => {}
-        }
     }
 
     /// The shard's task: loads the log, and runs until the leadership ends or the broker stops.
@@ -408,7 +341,7 @@ impl Shard {
         self.resign();
     }
 
-    /// Refuses new requests from here on. Clients that wait for other members are sent away by [`Shard::resign`].
+    /// Refuses new requests from here on. Clients that wait for others are sent away by [`Shard::resign`].
     fn stop_taking(&self) {
         let mut inner = self.lock();
         if inner.stage != Stage::Resigned {
@@ -417,7 +350,7 @@ impl Shard {
     }
 
     async fn load(self: Arc<Self>) {
-        if self.lock().stage != Stage::Loading {
+        if self.stage() != Stage::Loading {
             return;
         }
         let read = loop {
@@ -431,7 +364,7 @@ impl Shard {
                         | PartitionError::NotEnoughReplicasAfterAppend { .. },
                     )
                     | LoadError::NotLeader,
-                ) if self.lock().stage == Stage::Loading => {
+                ) if self.stage() == Stage::Loading => {
                     // Cancel-safe.
                     let pause = tokio::time::sleep(LOAD_PAUSE);
                     if self.context.stop.run_until_cancelled(pause).await.is_none() {
@@ -443,28 +376,16 @@ impl Shard {
         };
         match read {
             Ok(loaded) => {
-                self.context.metrics.group_load.observe(loaded.took);
-                let (groups, records) = (loaded.machine.groups_count(), loaded.records);
-                tracing::info!(
-                    partition = self.partition.key().index,
-                    groups,
-                    records,
-                    took = ?loaded.took,
-                    "groups are loaded"
-                );
+                self.context.host.loaded(&self.partition, &loaded.machine, loaded.records, loaded.took);
                 self.serve(loaded.machine, loaded.actions);
             }
             // The change of leadership resigns this shard, too.
             Err(LoadError::NotLeader | LoadError::Stopped) => {}
-            // If another replica is in sync it will lead, and its broker loads the groups.
+            // If another replica is in sync it will lead, and its broker loads the log.
             Err(LoadError::Batch(offset, _))
                 if self.partition.confirm_damage(offset) && !self.partition.is_led_alone() => {}
             Err(error) => {
-                tracing::error!(
-                    partition = %self.partition.key(),
-                    %error,
-                    "the consumer groups of this partition are unavailable: its log cannot be loaded; repair it, then restart the broker"
-                );
+                self.context.host.not_loaded(&self.partition, &error);
                 let mut inner = self.lock();
                 if inner.stage == Stage::Loading {
                     inner.stage = Stage::Failed;
@@ -480,7 +401,7 @@ impl Shard {
         permit.and_then(Result::ok).ok_or(LoadError::Stopped)
     }
 
-    async fn read_log(self: Arc<Self>) -> Result<Loaded, LoadError> {
+    async fn read_log(self: Arc<Self>) -> Result<Loaded<H::Machine>, LoadError> {
         if self.is_isolated() {
             return Err(LoadError::NotLeader);
         }
@@ -491,7 +412,7 @@ impl Shard {
         if let Some(settled) = self.partition.commit_log_end() {
             let settled = self.context.stop.run_until_cancelled(settled.or_too_few_replicas()).await;
             let settled = settled.ok_or(LoadError::Stopped)?;
-            // Too few replicas commit nothing, but groups have to know their offsets nevertheless. Records that all replicas have will
+            // Too few replicas commit nothing, but clients have to know their state nevertheless. Records that all replicas have will
             // stay.
             if !self.partition.is_shared() {
                 settled?;
@@ -515,7 +436,7 @@ impl Shard {
                 Some(_) => {}
                 None => awaited = None,
             }
-            let deadline = next.deadline_ms.filter(|_| !ending).map(|ms| self.context.clock.instant(ms));
+            let deadline = next.deadline_ms.map(|ms| self.context.clock.instant(ms));
             let stored = async {
                 match &mut awaited {
                     // Whatever the result, `tell_stored` asks the partition.
@@ -559,7 +480,7 @@ impl Shard {
         if is_over {
             return None;
         }
-        let deadline_ms = inner.machine.next_deadline_ms();
+        let deadline_ms = inner.deadline_ms();
         inner.sleeps_until_ms = deadline_ms;
         Some(Next { store, deadline_ms })
     }

@@ -1,16 +1,16 @@
-//! Loads groups: replays a partition's log into a new state machine, before any request is accepted.
+//! Replays a partition's log into a new state machine, before any request is accepted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_cluster::groups::{Action, GroupShard, ReplayError};
+use ottla_cluster::machine::{Actions, Machine};
 use ottla_partition::read::ReadLimits;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchError, Batches, DecompressLimit};
 use ottla_storage::log::LogSlice;
 
-use super::ShardContext;
+use super::{Host, ShardContext};
 use crate::clock::now_ms;
 
 /// Why a partition could not be loaded.
@@ -33,7 +33,7 @@ pub(super) enum LoadError {
     Batch(Offset, BatchError),
     /// A record is invalid.
     #[error("at offset {0}: {1}")]
-    Record(Offset, ReplayError),
+    Record(Offset, String),
 }
 
 impl From<PartitionError> for LoadError {
@@ -46,26 +46,29 @@ impl From<PartitionError> for LoadError {
 }
 
 /// Result of loading a partition.
-pub(super) struct Loaded {
-    pub machine: GroupShard,
+pub(super) struct Loaded<M: Machine> {
+    pub machine: M,
     /// Actions that the machine has requested since then.
-    pub actions: Vec<Action>,
+    pub actions: Actions<M>,
     pub records: u64,
     pub took: Duration,
 }
 
-/// Replays the whole log, to which no other broker writes. Blocks on files. Needs about `offsets.load.buffer.size` bytes of memory, or one
+/// Replays the whole log, to which no other broker writes. Blocks on files. Needs about `load_buffer_bytes` of memory, or one
 /// batch if that is larger.
-pub(super) fn load(partition: &Arc<Partition>, context: &ShardContext) -> Result<Loaded, LoadError> {
-    let ShardContext { config, clock, stop, .. } = context;
+pub(super) fn load<H: Host>(
+    partition: &Arc<Partition>,
+    context: &ShardContext<H>,
+) -> Result<Loaded<H::Machine>, LoadError> {
+    let ShardContext { host, clock, stop, .. } = context;
     let started = Instant::now();
     // The epoch is not checked, since the same leader may begin a new one meanwhile. If another broker leads, the shard for which this is
     // loaded is resigned.
     let epoch = LeaderEpoch::NONE;
     let mut from = partition.bounds(epoch, now_ms())?.log_start_offset;
-    let machine = GroupShard::new(config.machine.clone());
-    let mut loaded = Loaded { machine, actions: Vec::new(), records: 0, took: Duration::ZERO };
-    let limits = ReadLimits { max_bytes: config.load_buffer_bytes, at_least_one_batch: true };
+    let mut loaded =
+        Loaded { machine: host.machine(), actions: Vec::new(), records: 0, took: Duration::ZERO };
+    let limits = ReadLimits { max_bytes: context.load_buffer_bytes, at_least_one_batch: true };
     while let Some(slice) = partition.read_to_end(from, limits, epoch, now_ms())?.slice {
         if stop.is_cancelled() {
             return Err(LoadError::Stopped);
@@ -95,7 +98,7 @@ fn whole(slice: &LogSlice) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn replay(loaded: &mut Loaded, batch: &Batch<'_>) -> Result<(), LoadError> {
+fn replay(loaded: &mut Loaded<impl Machine>, batch: &Batch<'_>) -> Result<(), LoadError> {
     let header = batch.header();
     let transaction = Some(header.producer_id).filter(|_| header.attributes.is_transactional());
     let damaged = |error| LoadError::Batch(header.base_offset, error);
@@ -111,7 +114,7 @@ fn replay(loaded: &mut Loaded, batch: &Batch<'_>) -> Result<(), LoadError> {
             continue;
         }
         let replayed = loaded.machine.replay(key, record.value, transaction);
-        replayed.map_err(|error| LoadError::Record(offset, error))?;
+        replayed.map_err(|error| LoadError::Record(offset, error.to_string()))?;
         loaded.records += 1;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_cluster::groups::Now;
+use ottla_cluster::machine::Now;
 use tokio::time::Instant;
 
 use crate::clock::now_ms;

@@ -1,0 +1,77 @@
+//! A shard serves a machine that has nothing to do with groups.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_cluster::machine::*;
+use ottla_partition::Partition;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::ids::ProducerId;
+use ottla_protocol::records::Compression;
+
+use super::cluster::Cluster;
+use super::support::until;
+use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
+use crate::shards::{Host, Shards};
+
+/// Stores the keys that it is sent, knows those that it has replayed, and lets a request without a key wait.
+struct Keys(Vec<u8>);
+
+impl Machine for Keys {
+    type Request = Option<Bytes>;
+    type Reply = Result<(), StoreError>;
+    type Event = ();
+    type ReplayError = String;
+
+    fn replay(&mut self, key: &[u8], _: Option<&[u8]>, _: Option<ProducerId>) -> Result<Replayed, String> {
+        self.0.extend(key);
+        Ok(Replayed::Applied)
+    }
+    fn handle(&mut self, _: Now, id: RequestId, _: &Client, key: Option<Bytes>) -> Actions<Self> {
+        let store =
+            |key| Action::Store { id: StoreId(id.0), records: vec![StateRecord { key, value: None }] };
+        key.into_iter().map(store).collect()
+    }
+    fn handle_stored(&mut self, _: Now, id: StoreId, reply: Self::Reply) -> Actions<Self> {
+        vec![Action::Reply { request_id: RequestId(id.0), reply }]
+    }
+}
+
+impl Host for Keys {
+    type Machine = Self;
+    const TOPIC: &'static str = "keys";
+
+    fn machine(&self) -> Self {
+        Self(Vec::new())
+    }
+    fn tell(&self, (): &()) {}
+    fn loaded(&self, _: &Partition, _: &Self, _: u64, _: Duration) {}
+    fn not_loaded(&self, _: &Partition, _: &dyn std::error::Error) {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_machine_stores_resigns_and_is_loaded_again() {
+    let cluster = Cluster::start(1).await;
+    cluster.create(Keys::TOPIC, &[]).await;
+    let node = cluster.leader(Keys::TOPIC);
+    let (logs, lifecycle) = (node.state.partitions.logs.clone(), node.lifecycle.clone());
+    let shards = Shards::of(Keys(Vec::new()), Compression::None, 1, logs, lifecycle);
+    shards.start();
+    let epoch = cluster.metadata.partition(Keys::TOPIC).leader_epoch;
+    for (replayed, key) in [("", "a"), ("a", "b"), ("ab", "c")] {
+        let partition = cluster.partition(node.id, Keys::TOPIC).unwrap();
+        shards.lead(InternalPartition { partition, epoch, batch_bytes_max: 1000 });
+        let shard = shards.get(0).unwrap();
+        let read = || shard.read(|keys| keys.0.clone());
+        until("the keys to be loaded", || read().is_ok()).await;
+        assert_eq!(read(), Ok(replayed.into()));
+        let ask = |key| shard.ask(&Client::default(), key).ready();
+        assert_eq!(ask(Some(key.into())).await, Ok(Ok(())));
+        let waiting = ask(None);
+        shards.resign(0);
+        assert_eq!((waiting.await, read()), (Err(ErrorCode::NotCoordinator), Err(ErrorCode::NotCoordinator)));
+    }
+    shards.stop();
+    shards.stopped().await;
+    cluster.stop().await;
+}
