@@ -55,11 +55,7 @@ pub fn build(e: &mut DescriptorEncoder) -> Result<(), Error> {
 /// Those of the encoder.
 pub fn certificates(e: &mut DescriptorEncoder) -> Result<(), Error> {
     let (name, help) = ("certificate_expires_timestamp_seconds", "When a certificate expires, since 1970");
-    let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (place, expires) in tls::expiries() {
-        family.encode_family(&[("keystore", place.as_str())])?.encode_gauge(&signed(expires))?;
-    }
-    Ok(())
+    gauges(e, name, help, "keystore", tls::expiries().into_iter().map(|(place, at)| (place, signed(at))))
 }
 
 /// One counter without labels.
@@ -77,6 +73,20 @@ pub fn counter(e: &mut DescriptorEncoder, name: &str, help: &str, value: u64) ->
 /// Those of the encoder.
 pub fn gauge(e: &mut DescriptorEncoder, name: &str, help: &str, value: u64) -> Result<(), Error> {
     e.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&signed(value))
+}
+
+/// A gauge with one label: a series for each pair of the label's value and the gauge's.
+pub fn gauges(
+    e: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    label: &str,
+    series: impl IntoIterator<Item = (impl AsRef<str>, i64)>,
+) -> Result<(), Error> {
+    let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    series
+        .into_iter()
+        .try_for_each(|(of, value)| family.encode_family(&[(label, of.as_ref())])?.encode_gauge(&value))
 }
 
 /// One histogram of seconds without labels.

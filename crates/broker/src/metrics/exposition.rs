@@ -5,15 +5,16 @@ use std::fmt::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ottla_process::metrics::{build, certificates, counter, gauge, histogram, label, log_dirs, signed};
+use ottla_process::metrics::{
+    build, certificates, counter, gauge, gauges, histogram, label, log_dirs, signed,
+};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_storage::directory::Strays;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;
 
-use super::{ApiMetrics, CleanerMetrics, LogSize, LogsView, Metrics, look};
+use super::{ApiMetrics, CleanerMetrics, Metrics, look};
 
 /// All metrics as text. May block as long as the source of log sizes does.
 pub(crate) fn text(metrics: &Arc<Metrics>) -> String {
@@ -122,16 +123,10 @@ fn cleaner(e: &mut DescriptorEncoder, m: &CleanerMetrics) -> Result<(), Error> {
 
 fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let now = look(&metrics.groups);
-    let help = "Groups that this broker coordinates, by state";
-    let mut family = e.encode_descriptor("groups", help, None, MetricType::Gauge)?;
-    for (state, count) in &now.groups {
-        family.encode_family(&[("state", state.as_str())])?.encode_gauge(&signed(*count))?;
-    }
-    let help = "Members of groups that this broker coordinates";
-    let mut family = e.encode_descriptor("group_members", help, None, MetricType::Gauge)?;
-    for (group, members) in &now.members {
-        family.encode_family(&[("group", label(group))])?.encode_gauge(&signed(*members))?;
-    }
+    let groups = now.groups.iter().map(|(state, count)| (state, signed(*count)));
+    gauges(e, "groups", "Groups that this broker coordinates, by state", "state", groups)?;
+    let members = now.members.iter().map(|(group, members)| (label(group), signed(*members)));
+    gauges(e, "group_members", "Members of groups that this broker coordinates", "group", members)?;
     gauge(e, "group_offsets", "Committed offsets, one for each group and partition", now.offsets)?;
     let help = "The next offset that a group reads, as it has committed it";
     let mut family = e.encode_descriptor("group_committed_offset", help, None, MetricType::Gauge)?;
@@ -170,34 +165,16 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
     gauge(e, "partitions_offline", help, now.partitions_offline)?;
     gauge(e, "log_dirs_offline", "Log directories that are fenced", now.log_dirs_offline)?;
     log_dirs(e, &now.log_dirs)?;
-    strays(e, &now.strays)?;
-    let by_topic = |e: &mut DescriptorEncoder, name, help, value: fn(&LogSize) -> u64| {
-        let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for topic in &now.topics {
-            family.encode_family(&[("topic", topic.topic.as_str())])?.encode_gauge(&signed(value(topic)))?;
-        }
-        Ok(())
-    };
-    by_topic(e, "log_size_bytes", "Bytes of a topic's logs on this broker", |topic| topic.size_bytes)?;
-    by_topic(e, "topic_partitions", "A topic's partitions on this broker", |topic| topic.partitions)?;
-    led(e, &now)
-}
-
-fn strays(e: &mut DescriptorEncoder, by_path: &[(String, Strays)]) -> Result<(), Error> {
-    let mut family = |name, help, value: fn(&Strays) -> u64| {
-        let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (path, strays) in by_path {
-            family.encode_family(&[("path", path.as_str())])?.encode_gauge(&signed(value(strays)))?;
-        }
-        Ok(())
-    };
     let help = "Partitions set aside in a log directory, for an operator to remove";
-    family("log_dir_stray_partitions", help, |strays| strays.partitions)?;
+    let counts = now.strays.iter().map(|(path, strays)| (path, signed(strays.partitions)));
+    gauges(e, "log_dir_stray_partitions", help, "path", counts)?;
     let help = "Bytes of the partitions set aside in a log directory";
-    family("log_dir_stray_bytes", help, |strays| strays.size_bytes)
-}
-
-fn led(e: &mut DescriptorEncoder, now: &LogsView) -> Result<(), Error> {
+    let sizes = now.strays.iter().map(|(path, strays)| (path, signed(strays.size_bytes)));
+    gauges(e, "log_dir_stray_bytes", help, "path", sizes)?;
+    let sizes = now.topics.iter().map(|logs| (&logs.topic, signed(logs.size_bytes)));
+    gauges(e, "log_size_bytes", "Bytes of a topic's logs on this broker", "topic", sizes)?;
+    let counts = now.topics.iter().map(|logs| (&logs.topic, signed(logs.partitions)));
+    gauges(e, "topic_partitions", "A topic's partitions on this broker", "topic", counts)?;
     let help = "First offset of a led partition that consumers do not see yet";
     let mut family = e.encode_descriptor("partition_high_watermark", help, None, MetricType::Gauge)?;
     for partition in &now.led {
@@ -206,11 +183,8 @@ fn led(e: &mut DescriptorEncoder, now: &LogsView) -> Result<(), Error> {
         family.encode_family(&labels)?.encode_gauge(&partition.high_watermark)?;
     }
     let help = "Records that a follower lacks in the led partition in which it lacks most";
-    let mut family = e.encode_descriptor("follower_lag_records", help, None, MetricType::Gauge)?;
-    for (broker, records) in &now.follower_lag {
-        family.encode_family(&[("broker", broker.to_string())])?.encode_gauge(&signed(*records))?;
-    }
-    Ok(())
+    let lags = now.follower_lag.iter().map(|(broker, records)| (broker.to_string(), signed(*records)));
+    gauges(e, "follower_lag_records", help, "broker", lags)
 }
 
 #[cfg(test)]
@@ -218,11 +192,12 @@ mod tests {
     use std::time::Duration;
 
     use ottla_coordinator::QuorumStatus;
+    use ottla_storage::directory::Strays;
 
     use super::*;
     use crate::metrics::groups::CommittedView;
     use crate::metrics::groups::GroupsView;
-    use crate::metrics::{ClusterView, DirectorySpace, LedPartition, NetworkView};
+    use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
 
     fn lines_of(text: &str, start: &str) -> Vec<String> {
         text.lines().filter(|line| line.starts_with(start)).map(str::to_owned).collect()

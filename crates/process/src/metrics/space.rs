@@ -4,7 +4,8 @@ use std::fmt::Error;
 use std::path::Path;
 
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
+
+use super::gauges;
 
 /// Space on the disk of a log directory, in bytes; -1 if unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,13 +37,8 @@ impl DirectorySpace {
 /// # Errors
 /// Those of the encoder.
 pub fn log_dirs(e: &mut DescriptorEncoder, directories: &[DirectorySpace]) -> Result<(), Error> {
-    let mut family = |name, help, value: fn(&DirectorySpace) -> i64| {
-        let mut family = e.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for directory in directories {
-            family.encode_family(&[("path", directory.path.as_str())])?.encode_gauge(&value(directory))?;
-        }
-        Ok(())
-    };
-    family("log_dir_size_bytes", "Size of a log directory's file system", |dir| dir.total_bytes)?;
-    family("log_dir_usable_bytes", "Room left in a log directory", |dir| dir.usable_bytes)
+    let sizes = directories.iter().map(|dir| (&dir.path, dir.total_bytes));
+    gauges(e, "log_dir_size_bytes", "Size of a log directory's file system", "path", sizes)?;
+    let usable = directories.iter().map(|dir| (&dir.path, dir.usable_bytes));
+    gauges(e, "log_dir_usable_bytes", "Room left in a log directory", "path", usable)
 }
