@@ -23,7 +23,7 @@ use crate::checkpoint::{self, CheckpointError};
 use crate::files::{Files, remove_if_there};
 use crate::log::{OpenFrom, is_passing};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties, PartitionMetadata};
-use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind, is_stray};
+use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 
 use checkpoints::Checkpoints;
 use strays::StraySizes;
@@ -502,9 +502,7 @@ fn list_contents(files: &dyn Files, dir: &Path) -> Result<(DirContents, StraySiz
         match dir_kind(&entry.name) {
             DirKind::Partition(partition) => found.partitions.push(partition),
             DirKind::Deleted => found.deleted.push(dir.join(entry.name)),
-            DirKind::Other if is_stray(&entry.name) => {
-                strays.insert(entry.name, None);
-            }
+            DirKind::Stray => _ = strays.insert(entry.name, None),
             DirKind::Metadata | DirKind::Other => {}
         }
     }

@@ -79,6 +79,8 @@ pub enum DirKind {
     Partition(TopicPartition),
     /// A deleted partition's directory, whose contents are not needed.
     Deleted,
+    /// A partition's directory that was set aside.
+    Stray,
     /// The metadata log's directory, which the coordinator owns.
     Metadata,
     /// Something else, which is left alone.
@@ -97,15 +99,13 @@ pub fn dir_kind(name: &str) -> DirKind {
         let is_ours = hex.len() == 32 && hex.bytes().all(|c| c.is_ascii_hexdigit());
         return if is_ours { DirKind::Deleted } else { DirKind::Other };
     }
-    if [STRAY_SUFFIX, FUTURE_SUFFIX].iter().any(|suffix| name.ends_with(suffix)) {
+    if name.ends_with(STRAY_SUFFIX) {
+        return DirKind::Stray;
+    }
+    if name.ends_with(FUTURE_SUFFIX) {
         return DirKind::Other;
     }
     TopicPartition::parse_dir_name(name).map_or(DirKind::Other, DirKind::Partition)
-}
-
-/// Whether a directory of that name was set aside.
-pub(crate) fn is_stray(name: &str) -> bool {
-    name.ends_with(STRAY_SUFFIX)
 }
 
 /// Directory of the metadata log's only partition.
@@ -155,8 +155,8 @@ mod tests {
         assert_eq!(dir_kind(&deleted), DirKind::Deleted);
         let stray = TopicPartition::new("orders", 3).stray_dir_name(0xabc);
         assert_eq!(stray, "orders-3.00000000000000000000000000000abc-stray");
-        assert_eq!(dir_kind(&stray), DirKind::Other);
-        assert!(is_stray(&stray) && !is_stray(&deleted) && !is_stray("my-stray-0"));
+        assert_eq!(dir_kind(&stray), DirKind::Stray);
+        assert_ne!(dir_kind("my-stray-0"), DirKind::Stray);
         assert_eq!(dir_kind("orders-3.00000000000000000000000000000abc-future"), DirKind::Other);
         assert_eq!(dir_kind("my-important-delete"), DirKind::Other);
         assert_eq!(dir_kind(METADATA_DIR), DirKind::Metadata);

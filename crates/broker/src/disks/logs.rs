@@ -7,7 +7,6 @@ pub(crate) mod fixtures;
 mod opening;
 mod placing;
 mod removing;
-mod strays;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

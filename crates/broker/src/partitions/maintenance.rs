@@ -92,7 +92,7 @@ pub(crate) fn retain(partitions: &Partitions) {
     if start_moved {
         checkpoint(partitions);
     }
-    partitions.logs.forget_removed_strays();
+    partitions.logs.online().for_each(|directory| directory.forget_removed_strays());
 }
 
 /// Removes the files of segments that retention, DeleteRecords or compaction released `file.delete.delay.ms` ago.

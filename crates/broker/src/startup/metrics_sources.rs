@@ -73,7 +73,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
                 usable_bytes: directory.usable_bytes,
             });
         }
-        view.strays = state.partitions.logs.strays().collect();
+        let online = state.partitions.logs.online();
+        view.strays = online.map(|dir| (dir.path().display().to_string(), dir.strays())).collect();
         view
     });
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{LogDirectory, lock};
-use crate::names::is_stray;
+use crate::names::{DirKind, dir_kind};
 
 /// What was set aside in a log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl LogDirectory {
     /// Adds a directory that was renamed to `path`, if its name is that of one set aside.
     pub(super) fn note_if_stray(&self, path: &Path) {
         let name = path.file_name().and_then(|name| name.to_str());
-        if let Some(name) = name.filter(|name| is_stray(name)) {
+        if let Some(name) = name.filter(|name| dir_kind(name) == DirKind::Stray) {
             lock(&self.strays).insert(name.to_owned(), None);
         }
     }
