@@ -214,13 +214,12 @@ impl Cleaner {
         match error {
             CleaningError::Stopped | CleaningError::Stale => {}
             CleaningError::NoSpace => {
-                if self.shortages.is_empty() {
+                let Some(directory) = logs.directory_of(partition.key()) else { return };
+                let before = self.shortages.get(&directory);
+                if before.is_none() {
                     tracing::error!(partition = %partition.key(), "no space left to compact logs; retrying when there is free space");
                 }
-                if let Some(directory) = logs.directory_of(partition.key()) {
-                    let shortage = Shortage::after(self.shortages.get(&directory), Room::of(partition, logs));
-                    self.shortages.insert(directory, shortage);
-                }
+                self.shortages.insert(directory, Shortage::after(before, Room::of(partition, logs)));
             }
             CleaningError::Log(error) if error.is_out_of_files() => {
                 tracing::warn!(partition = %partition.key(), %error, "too many open files to compact a log; retrying later");
