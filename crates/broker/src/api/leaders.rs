@@ -53,7 +53,7 @@ fn is_gone(state: &State, leader: BrokerId, replica: Option<&Arc<Partition>>) ->
     if leader.0 == state.config.node_id {
         replica.is_some_and(|replica| replica.has_failed() || replica.is_stale_leader())
     } else {
-        state.partitions.logs.outbox.is_lost(leader, Instant::now())
+        state.partitions.observer.outbox.is_lost(leader, Instant::now())
     }
 }
 

@@ -1,5 +1,4 @@
-//! Manages the broker's log directories: placement of partitions, opening of logs, grouped syncs, checkpoints, and removal of deleted
-//! partitions.
+//! Manages the broker's log directories: placement of partitions, opening of logs, checkpoints, and removal of deleted partitions.
 
 mod fencing;
 #[cfg(test)]
@@ -8,36 +7,27 @@ mod opening;
 mod placing;
 mod removing;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
-use ottla_cluster::replica::{Following, Proposal};
-use ottla_partition::error::Fault;
-use ottla_partition::partition::{Observer, SyncUrgency};
 use ottla_partition::{Partition, PartitionKey};
-use ottla_protocol::ids::{Offset, Uuid};
+use ottla_protocol::ids::Uuid;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
-use ottla_storage::flusher::{Flusher, FlusherConfig, Urgency};
-use ottla_storage::log::{RecoveryReport, is_no_space, is_passing};
+use ottla_storage::log::{is_no_space, is_passing};
 use ottla_storage::names::TopicPartition;
 use tokio::sync::Notify;
 
 use crate::disks::directories::AbsentDirectory;
-use crate::disks::outbox::Outbox;
+use crate::disks::lock;
 use crate::limits::REPLY_FILES_SHARE;
-use crate::metrics::{DirectorySpace, Metrics};
+use crate::metrics::DirectorySpace;
 
-use fencing::WriteWatch;
+use placing::Places;
 use removing::Removals;
-
-/// Files of one owner that are synced simultaneously, over all directories.
-const SYNCS_OF_ONE_MAX: usize = 2;
-/// How long syncs that nobody waits for are gathered. More delays consumers of acks=1 data, less costs CPU.
-const FLUSH_GATHER: Duration = Duration::from_millis(10);
 
 /// Logs closed simultaneously at the stop: each waits for the disk, and simultaneous syncs share the file system's journal.
 const CLOSE_THREADS: usize = 16;
@@ -48,45 +38,19 @@ const ROOM_BYTES_MIN: u64 = 1 << 20;
 pub(crate) struct Logs {
     directories: Vec<DirectoryState>,
     descriptors: Arc<Descriptors>,
-    flusher: Flusher,
-    metrics: Arc<Metrics>,
-    /// Messages of partitions to other brokers and to the controller.
-    pub outbox: Arc<Outbox>,
-    /// Directory of each partition that has one or got one assigned. Guards nothing else.
-    places: Mutex<HashMap<TopicPartition, usize>>,
-    /// The directories for replicas that are not here, in case they come: by topic and index. May be taken while `places` is held.
-    preferred: Mutex<HashMap<String, HashMap<i32, usize>>>,
-    /// Sizes that were requested of logs while they were not open, kept until they are. Guards nothing else.
-    closed_sizes: Mutex<HashMap<PartitionKey, u64>>,
-    /// Directories with a second log of a partition in `places`, until it is known which one is valid. Guards nothing else.
-    duplicates: Mutex<Vec<(TopicPartition, usize)>>,
+    /// No other lock is taken under it.
+    places: Mutex<Places>,
     /// Directories that could not be opened at the start.
     absent: Vec<AbsentDirectory>,
-    /// Partitions with unsynced bytes for which nobody waits, each once.
-    later: Mutex<Vec<Arc<Partition>>>,
-    /// Notified when the first partition is added to `later`.
-    noted: Notify,
     /// Held while checkpoints are gathered and written and while directories are renamed: a deleted partition's offsets must not be written
     /// for a new partition of the same name. Taken before `places` and before any partition's lock.
     upkeep: Mutex<()>,
     /// Notified when a directory becomes full or fails, for the disk monitor.
-    trouble: Notify,
-    /// Running flushes, at most one per flusher thread. Guards nothing else.
-    flushes: Mutex<Vec<RunningFlush>>,
-    /// Partitions that are written to. Taken while a partition's lock is held, so no partition's lock may be taken under it.
-    written: Mutex<Vec<WriteWatch>>,
+    pub(super) trouble: Notify,
     /// Partitions whose damaged end was cut, to be reported to the controller. Guards nothing else.
-    mended: Mutex<Vec<(Uuid, i32)>>,
+    pub(super) mended: Mutex<Vec<(Uuid, i32)>>,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
     out_of_files: Mutex<Option<Instant>>,
-}
-
-/// A running flush.
-struct RunningFlush {
-    key: PartitionKey,
-    since: Instant,
-    /// Bytes that it syncs, once that is known.
-    size_bytes: u64,
 }
 
 /// One log directory and its state.
@@ -107,13 +71,9 @@ struct DirectoryState {
 }
 
 impl DirectoryState {
-    fn unrecovered(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.unrecovered.lock().expect("no code panics while it holds the names")
-    }
-
     /// Whether the next start may skip recovery.
     fn is_clean(&self) -> bool {
-        let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !self.unrecovered().is_empty();
+        let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !lock(&self.unrecovered).is_empty();
         !is_doubtful && self.directory.fenced().is_none()
     }
 }
@@ -133,17 +93,13 @@ pub(crate) struct DirectoryView {
 
 impl Logs {
     /// Takes over opened directories. `found` lists the partitions in each directory.
-    ///
-    /// # Errors
-    /// When the flusher's threads cannot be started.
+    /// The disk monitor is notified of those that are `absent`.
     pub(crate) fn new(
         directories: Vec<LogDirectory>,
         found: &[Vec<TopicPartition>],
+        absent: Vec<AbsentDirectory>,
         descriptors: Arc<Descriptors>,
-        metrics: Arc<Metrics>,
-    ) -> std::io::Result<Self> {
-        let config = FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER };
-        let (places, duplicates) = placing::found_places(found);
+    ) -> Arc<Self> {
         let directories = directories.into_iter().zip(found).map(|(directory, found)| {
             let unrecovered = if directory.was_clean() { &[][..] } else { found };
             DirectoryState {
@@ -156,34 +112,20 @@ impl Logs {
                 full_at: Mutex::default(),
             }
         });
-        Ok(Self {
-            places: Mutex::new(places),
-            preferred: Mutex::default(),
-            closed_sizes: Mutex::default(),
-            duplicates: Mutex::new(duplicates),
-            absent: Vec::new(),
+        let trouble = Notify::new();
+        if !absent.is_empty() {
+            trouble.notify_one();
+        }
+        Arc::new(Self {
             directories: directories.collect(),
             descriptors,
-            flusher: Flusher::start("flush", config)?,
-            metrics,
-            outbox: Arc::default(),
-            later: Mutex::default(),
-            noted: Notify::new(),
+            places: Mutex::new(Places::found(found)),
+            absent,
             upkeep: Mutex::new(()),
-            trouble: Notify::new(),
-            flushes: Mutex::default(),
-            written: Mutex::default(),
+            trouble,
             mended: Mutex::default(),
             out_of_files: Mutex::default(),
         })
-    }
-
-    fn places(&self) -> MutexGuard<'_, HashMap<TopicPartition, usize>> {
-        self.places.lock().expect("no code panics while it holds the places")
-    }
-
-    fn closed_sizes(&self) -> MutexGuard<'_, HashMap<PartitionKey, u64>> {
-        self.closed_sizes.lock().expect("no code panics while it holds the sizes")
     }
 
     /// Most partitions whose records one reply to a consumer may contain: each may keep a file open until the client has read the reply.
@@ -195,7 +137,7 @@ impl Logs {
     /// Names of partitions that have a directory.
     #[must_use]
     pub(crate) fn known(&self) -> Vec<TopicPartition> {
-        self.places().keys().cloned().collect()
+        lock(&self.places).of.keys().cloned().collect()
     }
 
     /// The directories as DescribeLogDirs shows them.
@@ -212,7 +154,7 @@ impl Logs {
     #[must_use]
     pub(crate) fn unclean(&self) -> Vec<Vec<TopicPartition>> {
         let mut unclean = vec![Vec::new(); self.directories.len()];
-        for (name, &place) in self.places().iter() {
+        for (name, &place) in &lock(&self.places).of {
             if !self.directories[place].directory.was_clean() {
                 unclean[place].push(name.clone());
             }
@@ -223,7 +165,7 @@ impl Logs {
     /// Writes the checkpoints of all open logs. `partitions` is called once no deletion can come between. Returns false when a directory
     /// could not be written.
     pub(crate) fn checkpoint(&self, partitions: impl FnOnce() -> Vec<Arc<Partition>>) -> bool {
-        let _upkeep = self.upkeep.lock().expect("no code panics during upkeep");
+        let _upkeep = lock(&self.upkeep);
         let stamps: Vec<_> = self.directories.iter().map(|place| place.directory.begin_gathering()).collect();
         let mut per_directory: Vec<Vec<(TopicPartition, CheckpointOffsets)>> =
             vec![Vec::new(); self.directories.len()];
@@ -256,14 +198,14 @@ impl Logs {
 
     /// Renames the directories of deleted partitions, and removes them in the background. The logs must be closed.
     pub(crate) fn delete(&self, keys: &[PartitionKey]) {
-        let _upkeep = self.upkeep.lock().expect("no code panics during upkeep");
+        let _upkeep = lock(&self.upkeep);
         let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
         {
-            let (mut places, mut sizes) = (self.places(), self.closed_sizes());
+            let mut places = lock(&self.places);
             for key in keys {
                 let name = name_of(key);
-                sizes.remove(key);
-                if let Some(place) = places.remove(&name) {
+                places.closed_sizes.remove(key);
+                if let Some(place) = places.of.remove(&name) {
                     self.directories[place].partitions.fetch_sub(1, Ordering::Relaxed);
                     per_directory[place].push(name);
                 }
@@ -281,7 +223,7 @@ impl Logs {
             }
             match directory.rename_for_deletion(&names) {
                 Ok(renamed) => {
-                    place.unrecovered().retain(|name| !names.contains(name));
+                    lock(&place.unrecovered).retain(|name| !names.contains(name));
                     place.removals.add(directory, renamed);
                 }
                 Err(error) => {
@@ -306,7 +248,7 @@ impl Logs {
     pub(crate) fn set_aside(&self, names: Vec<TopicPartition>) {
         let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
         for name in names {
-            if let Some(place) = self.places().remove(&name) {
+            if let Some(place) = lock(&self.places).of.remove(&name) {
                 per_directory[place].push(name);
             }
         }
@@ -319,7 +261,7 @@ impl Logs {
         place.partitions.fetch_sub(names.len(), Ordering::Relaxed);
         match place.directory.set_aside(names) {
             Ok(moved) => {
-                names.iter().for_each(|name| _ = place.unrecovered().remove(name));
+                names.iter().for_each(|name| _ = lock(&place.unrecovered).remove(name));
                 for path in moved {
                     let moved_to = path.display();
                     tracing::warn!(%moved_to, "set aside a partition that the cluster does not have in this log directory; remove it if its data are not needed");
@@ -329,11 +271,8 @@ impl Logs {
         }
     }
 
-    /// Syncs and closes all logs, and marks their directories as clean.
+    /// Syncs and closes all logs, and marks their directories as clean. The flusher must have stopped.
     pub(crate) fn close(&self, partitions: &[Arc<Partition>], broker_epoch: i64) {
-        self.flusher.stop();
-        // They are flushed below with all others. A partition left in this list would keep its directory locked.
-        self.later.lock().expect("no code panics while it holds the list").clear();
         let next = AtomicUsize::new(0);
         let close_some = || {
             while let Some(partition) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -382,14 +321,6 @@ impl Logs {
         if let Some(place) = self.directory_of(key) {
             self.directories[place].is_unclean.store(true, Ordering::Relaxed);
         }
-    }
-
-    fn flushes(&self) -> MutexGuard<'_, Vec<RunningFlush>> {
-        self.flushes.lock().expect("no code panics while it holds the flushes")
-    }
-
-    fn written(&self) -> MutexGuard<'_, Vec<WriteWatch>> {
-        self.written.lock().expect("no code panics while it holds the list")
     }
 
     /// Waits until a directory becomes full or fails. Cancel-safe.
@@ -442,136 +373,8 @@ impl Logs {
         }
     }
 
-    /// Requests a sync of `partition` together with others that are gathered.
-    pub(crate) fn flush_soon(&self, partition: &Arc<Partition>) {
-        self.request(partition, Urgency::Soon);
-    }
-
-    /// Notes that `partition` has bytes to sync for which nobody waits.
-    fn flush_later(&self, partition: &Arc<Partition>) {
-        if !partition.note_for_flush() {
-            return;
-        }
-        let mut later = self.later.lock().expect("no code panics while it holds the list");
-        later.push(partition.clone());
-        if later.len() == 1 {
-            self.noted.notify_one();
-        }
-    }
-
-    /// Waits until a partition has unsynced bytes for which nobody waits. Cancel-safe.
-    pub(crate) async fn flush_wanted_later(&self) {
-        self.noted.notified().await;
-    }
-
-    /// Requests a sync of all partitions that were noted since the last call because nobody waits for them.
-    pub(crate) fn flush_noted(&self) {
-        let noted = std::mem::take(&mut *self.later.lock().expect("no code panics while it holds the list"));
-        for partition in noted {
-            partition.forget_note_for_flush();
-            self.flush_soon(&partition);
-        }
-    }
-
-    fn request(&self, partition: &Arc<Partition>, urgency: Urgency) {
-        self.flusher.request_of(partition, urgency);
-    }
-}
-
-fn name_of(key: &PartitionKey) -> TopicPartition {
-    TopicPartition::new(&key.topic, key.index)
-}
-
-impl Observer for Logs {
-    fn flush_begins(&self, key: &PartitionKey) {
-        self.flushes().push(RunningFlush { key: key.clone(), since: Instant::now(), size_bytes: 0 });
-    }
-
-    fn sync_begins(&self, key: &PartitionKey, size_bytes: u64) {
-        if let Some(flush) = self.flushes().iter_mut().find(|flush| flush.key == *key) {
-            flush.size_bytes = size_bytes;
-        }
-    }
-
-    fn flush_ends(&self, key: &PartitionKey) {
-        self.flushes().retain(|flush| flush.key != *key);
-    }
-
-    fn watch_writes(&self, partition: &Arc<Partition>) {
-        self.written().push(WriteWatch::new(partition));
-    }
-
-    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
-        self.outbox.propose(partition, proposal);
-    }
-
-    fn wants_ticks(&self, partition: &Arc<Partition>) {
-        self.outbox.tick(partition);
-    }
-
-    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
-        self.outbox.report(key, following, durable);
-    }
-
-    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        match urgency {
-            SyncUrgency::Now => self.request(partition, Urgency::Now),
-            SyncUrgency::Soon => self.request(partition, Urgency::Soon),
-            SyncUrgency::Later => self.flush_later(partition),
-        }
-    }
-
-    fn synced(&self, took: Duration) {
-        self.metrics.fdatasync.observe(took);
-    }
-
-    fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
-        if let Some(damage) = &report.damage {
-            tracing::warn!(
-                partition = %key,
-                %damage,
-                cut_bytes = report.cut_bytes,
-                "truncated a damaged log; the missing records are fetched from the leader"
-            );
-        } else if report.cut_bytes > 0 {
-            tracing::warn!(
-                partition = %key,
-                cut_bytes = report.cut_bytes,
-                cut_at = ?report.cut_at,
-                "truncated an incomplete write at the end of a log; none of it had been acknowledged as durable"
-            );
-        }
-    }
-
-    fn damaged(&self, key: &PartitionKey, why: &str) {
-        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica fetches the damaged records again");
-        self.trouble.notify_one();
-    }
-
-    fn mended(&self, key: &PartitionKey, end: Offset) {
-        tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
-        self.mended.lock().expect("no code panics while it holds the list").push((key.topic_id, key.index));
-        self.trouble.notify_one();
-    }
-
-    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
-        match fault {
-            Fault::Open => tracing::error!(
-                partition = %key,
-                reason,
-                "partition is offline, others are not affected; it is repaired automatically when another replica leads. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
-            ),
-            Fault::Write => {
-                tracing::error!(partition = %key, reason, "partition is offline: a write failed");
-                if let Some(place) = self.directory_of(key) {
-                    self.directories[place].directory.fence(reason);
-                }
-            }
-        }
-        self.trouble.notify_one();
-    }
-
-    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+    /// Marks a directory as full, because a write of this size was refused, and releases its reserve.
+    pub(super) fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
         if let Some(place) = self.directories.iter().find(|place| Arc::ptr_eq(&place.directory, directory)) {
             place.refused_bytes.fetch_max(size_bytes as u64, Ordering::Relaxed);
         }
@@ -584,4 +387,8 @@ impl Observer for Logs {
             self.trouble.notify_one();
         }
     }
+}
+
+fn name_of(key: &PartitionKey) -> TopicPartition {
+    TopicPartition::new(&key.topic, key.index)
 }

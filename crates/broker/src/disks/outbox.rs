@@ -2,7 +2,7 @@
 //! taken under those of the lists.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::replica::{Following, Proposal};
@@ -10,6 +10,7 @@ use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use tokio::sync::Notify;
 
+use crate::disks::lock;
 use crate::limits::PROPOSALS_MAX;
 
 /// What is on disk here of one partition, and the leader epoch in which it follows.
@@ -123,10 +124,6 @@ impl Outbox {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while it holds a list of the outbox")
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_cluster::replica::Durability;
@@ -145,7 +142,7 @@ mod tests {
         let settings =
             Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
         let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index: 0 };
-        let partition = Partition::new(key, BrokerId(1), settings, logs.clone(), logs);
+        let partition = Partition::new(key, BrokerId(1), settings, logs.clone(), fixtures::observer(logs));
         let proposal = Proposal { leader_epoch: LeaderEpoch(0), partition_epoch: 0, isr: Vec::new() };
         let outbox = Outbox::default();
         for _ in 0..=PROPOSALS_MAX {

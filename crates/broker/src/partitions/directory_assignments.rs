@@ -326,7 +326,7 @@ mod tests {
         let look = || assignments.look_for_damage(|| Arc::new(image(LOST_DIRECTORY, &[2])));
         look();
         assert_eq!(wanted(&assignments), BTreeMap::new());
-        logs.mended(&key, Offset(2));
+        fixtures::observer(logs).mended(&key, Offset(2));
         look();
         assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), own)]));
     }
@@ -339,7 +339,8 @@ mod tests {
         let (log, durability) = (LogConfig::default(), Durability::Durable);
         let settings =
             Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
-        let partition = Partition::new(key, BrokerId(1), settings.clone(), logs.clone(), logs.clone());
+        let observer = fixtures::observer(logs.clone());
+        let partition = Partition::new(key, BrokerId(1), settings.clone(), logs.clone(), observer);
         let image = image(DIRECTORY.1, &[1]);
         partition.lead(Leadership::of(image.partition(TOPIC, 0).unwrap(), 1), 0);
         partition.take_offline("it is damaged");

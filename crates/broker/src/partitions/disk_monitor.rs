@@ -97,7 +97,8 @@ async fn stop_when_hung(partitions: Arc<Partitions>, shell: Shell, stop: Cancell
     let mut detector = StallDetector::new(Instant::now());
     // Cancel-safe: a sleep loses nothing.
     while stop.run_until_cancelled(tokio::time::sleep(HANG_CHECK)).await.is_some() {
-        if let Some(why) = partitions.logs.fence_hung(DISK_HANG_MAX, detector.running_since(Instant::now())) {
+        let awake_since = detector.running_since(Instant::now());
+        if let Some(why) = partitions.observer.fence_hung(DISK_HANG_MAX, awake_since) {
             return shell.shutdown.request(Reason::Fatal(why));
         }
     }

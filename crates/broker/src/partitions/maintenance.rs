@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_partition::Partition;
+use ottla_partition::partition::SyncUrgency;
 use ottla_storage::producers::ACTIVE_MS;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval_at};
@@ -105,7 +106,7 @@ pub(crate) fn remove_deleted(partitions: &Partitions) {
             }
             // Unsynced files stay open. After a sync, logs without new writes release them when descriptors are scarce.
             if partition.with_open_log(|log| log.is_crowded() && log.is_dirty()) == Some(true) {
-                partitions.logs.flush_soon(partition);
+                partitions.observer.syncs.request(partition, SyncUrgency::Soon);
             }
         }
     }
@@ -170,11 +171,11 @@ fn bound_of_each(mut counts: Vec<usize>, sum_max: usize) -> Option<usize> {
 /// Syncs partitions for which nobody waits, some time after they were written to. Sleeps while there are none.
 async fn flush_noted(partitions: Arc<Partitions>, stop: CancellationToken) {
     // Cancel-safe: a cancelled wait loses nothing.
-    while stop.run_until_cancelled(partitions.logs.flush_wanted_later()).await.is_some() {
+    while stop.run_until_cancelled(partitions.observer.syncs.noted.notified()).await.is_some() {
         if stop.run_until_cancelled(tokio::time::sleep(NOTED_GATHER)).await.is_none() {
             return;
         }
-        partitions.logs.flush_noted();
+        partitions.observer.syncs.flush_noted();
     }
 }
 
@@ -196,7 +197,7 @@ async fn flush_by_time(partitions: Arc<Partitions>, stop: CancellationToken) {
             for (_, partition) in topic.partitions() {
                 if partition.unsynced_for_ms(now_ms()).is_some_and(|for_ms| for_ms >= topic.settings.flush_ms)
                 {
-                    partitions.logs.flush_soon(partition);
+                    partitions.observer.syncs.request(partition, SyncUrgency::Soon);
                 }
             }
         }

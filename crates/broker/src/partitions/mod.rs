@@ -21,7 +21,9 @@ use tokio::sync::watch;
 
 use crate::config::BrokerConfig;
 use crate::disks::logs::Logs;
+use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;
+use replication::Replication;
 use topics::{ServedTopic, Topics};
 
 /// This broker's replicas, with what is needed to look after them.
@@ -30,6 +32,8 @@ pub(crate) struct Partitions {
     pub metrics: Arc<Metrics>,
     pub topics: Arc<Topics>,
     pub logs: Arc<Logs>,
+    pub observer: Arc<LogObserver>,
+    pub replication: Arc<Replication>,
     /// The metadata image that this broker has applied, for tasks that wait for the next one. Others call [`Partitions::image`].
     pub images: watch::Receiver<Arc<MetadataImage>>,
 }
@@ -85,6 +89,7 @@ impl Partitions {
 
     /// Syncs and closes all logs, and marks their directories as clean.
     pub(crate) fn close(&self, broker_epoch: i64) {
+        self.observer.syncs.stop();
         self.logs.close(&self.topics.partitions(), broker_epoch);
     }
 }

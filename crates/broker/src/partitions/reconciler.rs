@@ -7,14 +7,13 @@ use ottla_cluster::config::TopicConfig;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
-use ottla_partition::partition::{Observer, OpenLog};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::wire::Str;
 
 use crate::clock::now_ms;
 use crate::config::{BrokerConfig, effective};
-use crate::disks::logs::Logs;
+use crate::disks::observer::LogObserver;
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::replication::Replication;
 use crate::partitions::topics::{ServedTopic, Topics};
@@ -46,7 +45,7 @@ pub(crate) struct InternalPartition {
 pub(crate) struct Reconciler {
     config: Arc<BrokerConfig>,
     topics: Arc<Topics>,
-    logs: Arc<Logs>,
+    observer: Arc<LogObserver>,
     internal_topics: Vec<Arc<dyn InternalTopic>>,
     replication: Arc<Replication>,
 }
@@ -56,11 +55,11 @@ impl Reconciler {
     pub(crate) fn new(
         config: Arc<BrokerConfig>,
         topics: Arc<Topics>,
-        logs: Arc<Logs>,
+        observer: Arc<LogObserver>,
         internal_topics: Vec<Arc<dyn InternalTopic>>,
         replication: Arc<Replication>,
     ) -> Self {
-        Self { config, topics, logs, internal_topics, replication }
+        Self { config, topics, observer, internal_topics, replication }
     }
 
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
@@ -133,8 +132,8 @@ impl Reconciler {
         self.topics.put(Arc::new(served));
         // A reassignment that is rolled back names the directory that the replica was in, but only after the replica has come back.
         for key in gone.iter().map(|partition| partition.key()) {
-            if let Some(place) = self.logs.directory_of(key) {
-                self.logs.prefer(key, place);
+            if let Some(place) = self.observer.logs.directory_of(key) {
+                self.observer.logs.prefer(key, place);
             }
         }
         self.delete_replicas(&gone);
@@ -149,7 +148,7 @@ impl Reconciler {
         }
         if !gone.is_empty() {
             let keys: Vec<_> = gone.iter().map(|partition| partition.key().clone()).collect();
-            self.logs.delete(&keys);
+            self.observer.logs.delete(&keys);
         }
     }
 
@@ -178,8 +177,7 @@ impl Reconciler {
 
     fn create(&self, topic: &TopicImage, index: i32, settings: &Arc<TopicSettings>) -> Arc<Partition> {
         let key = PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index };
-        let opener: Arc<dyn OpenLog> = self.logs.clone();
-        let observer: Arc<dyn Observer> = self.logs.clone();
+        let (opener, observer) = (self.observer.logs.clone(), self.observer.clone());
         let me = BrokerId(self.config.node_id);
         let partition = Partition::new(key, me, settings.clone(), opener, observer);
         partition.set_lag_limit(self.replication.lag_ms_max());
@@ -227,7 +225,7 @@ impl Reconciler {
             if let Some(internal) = self.internal_topic(&topic.name) {
                 internal.resign_all();
             }
-            self.logs.forget_preferences(&topic.name);
+            self.observer.logs.forget_preferences(&topic.name);
             gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
         }
         self.delete_replicas(&gone);

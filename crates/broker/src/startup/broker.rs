@@ -5,13 +5,13 @@ use std::sync::Arc;
 use anyhow::Context;
 use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
-use ottla_coordinator::{Coordinator, CoordinatorHandle, ImageReplica, MetadataFeed};
+use ottla_coordinator::{Coordinator, ImageReplica, MetadataFeed};
 use ottla_process::random;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::directory::LockedDirectory;
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
-use ottla_transport::server::{self, Listener, Server, ServerOptions};
+use ottla_transport::server::{Listener, Server, ServerOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -26,16 +26,17 @@ use crate::api::state::State;
 use crate::config::BrokerConfig;
 use crate::config::effective::DynamicConfig;
 use crate::disks::logs::Logs;
+use crate::disks::observer::LogObserver;
 use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX};
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
 use crate::membership::producer_ids::ProducerIds;
 use crate::membership::reachable;
+use crate::metrics::Metrics;
 use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::reconciler::Reconciler;
 use crate::partitions::replication::Replication;
-use crate::partitions::replication::leader::Followers;
 use crate::partitions::topics::Topics;
 use crate::partitions::{disk_monitor, maintenance, recovery};
 use crate::security::authentication::{Authentication, ReservedNames};
@@ -45,7 +46,7 @@ use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
 use crate::shell::Shell;
-use crate::startup::joining::{BoundListeners, JoinedCluster, credentials, join};
+use crate::startup::joining::{BoundListeners, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
 use ottla_process::audit::{AUDIT_PERIOD, Audit};
@@ -54,7 +55,6 @@ use ottla_process::shutdown::Reason;
 /// A running broker.
 pub(crate) struct Broker {
     state: Arc<State>,
-    replication: Arc<Replication>,
     server: Arc<Server>,
     #[cfg(test)]
     addresses: Vec<std::net::SocketAddr>,
@@ -93,21 +93,56 @@ impl Broker {
         let addresses = bound.clients.iter().map(Listener::local_address).collect();
         let image = Arc::new(joined.followed.image().clone());
         let (publish, images) = watch::channel(image.clone());
-        let parts = Components::new(&config, &joined, &images, &shell)?;
-        let heartbeats = parts.start_heartbeats(&config, &joined, &images, &shell);
-        apply_full_image(&parts.reconciler, &image).await?;
-        recover(&config, &parts.topics, &joined.logs, &image).await?;
-        parts.groups.start();
-        parts.assignments.update(&image, &MetadataDelta::everything(&image));
-        let Components { replication, reconciler, assignments, .. } = parts.clone();
-        let lifecycle = joined.lifecycle;
-        let handle = joined.handle.clone();
-        let stop = CancellationToken::new();
-        let report_assignments = assignments.clone().run(handle.clone(), lifecycle.clone(), stop.clone());
-        let shutdown = shell.shutdown.clone();
-        let controller =
-            ControllerClient::new(joined.handle, images.clone(), config.node_id, lifecycle.clone(), shutdown);
-        let state = state(&config, &shell, parts, controller, joined.logs, joined.cluster_id, &bound.clients);
+        let (me, handle, lifecycle) = (BrokerId(config.node_id), joined.handle, joined.lifecycle);
+        let controller = ControllerClient::new(
+            handle.clone(),
+            images.clone(),
+            me.0,
+            lifecycle.clone(),
+            shell.shutdown.clone(),
+        );
+        let (state, reconciler) = assemble(
+            &config,
+            &shell.metrics,
+            joined.logs,
+            controller,
+            &lifecycle,
+            joined.cluster_id,
+            &bound.clients,
+        )?;
+        let Partitions { logs, topics, replication, .. } = &*state.partitions;
+        let assignments = DirectoryAssignments::new(me, logs.clone(), topics.clone());
+
+        let (logs, registered, health) = (logs.clone(), replication.clone(), shell.health.clone());
+        let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
+        let context = HeartbeatContext {
+            handle: handle.clone(),
+            registration: joined.registration.subscribe(),
+            image: images.clone(),
+            offline_dirs: Box::new(move || logs.offline_ids()),
+            on_registered: Box::new(move |epoch| registered.set_broker_epoch(epoch)),
+            on_membership: Box::new(move |standing| health.set_membership(standing)),
+            is_isolated: Box::new(move |silence_max| {
+                followers.are_gone(me, &partitions.image(), &partitions.topics, silence_max)
+            }),
+            interval: config.heartbeat_interval,
+            session: config.session_timeout,
+        };
+        let heartbeats = lifecycle.clone().start_heartbeats(context, &shell.control);
+
+        let (partitions, reconciling) = (state.partitions.clone(), reconciler.clone());
+        let recover = move || {
+            let (Partitions { config, logs, topics, .. }, image) = (&*partitions, partitions.image());
+            reconciling.apply(&image, &MetadataDelta::everything(&image));
+            recovery::set_aside_strays(logs, &image, me);
+            logs.tell_moved(&image, me);
+            let threads = DynamicConfig::resolve(config, &image).recovery_threads_per_dir;
+            recovery::run(topics, logs, &image, threads);
+        };
+        tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
+        state.groups.start();
+        assignments.update(&image, &MetadataDelta::everything(&image));
+
         let listener_parts = ListenerParts {
             config: config.clone(),
             images: images.clone(),
@@ -122,12 +157,21 @@ impl Broker {
         );
         authorization::check(&config, state.image().acls(), &bound.clients);
         state.security.watch_certificate(images.clone(), &shell.health);
-        replication.start(Arc::new(state.controller.clone()), state.partitions.topics.clone());
+        replication.start(Arc::new(state.controller.clone()), topics.clone());
         let limits = ConnectionLimits::new(&config, &state.image());
-        let options = server_options(&config, limits.resolve().await);
+        let options = ServerOptions {
+            request_bytes_max: config.socket.request_max_bytes as usize,
+            queued_request_bytes_max: Some(config.queued_max_request_bytes),
+            idle_max: config.connections_idle_max,
+            drain_max: DRAIN_MAX,
+            connections: limits.resolve().await,
+            ..Default::default()
+        };
+        let stop = CancellationToken::new();
         let service = Dispatch::new(state.clone());
         let clients = bound.handed_over().await;
         let server = Arc::new(Server::start(options, clients, service, stop.child_token())?);
+
         let mut tasks = maintenance::start(&state.partitions, &stop);
         tasks.push(maintenance::every(
             config.groups.retention_check_interval,
@@ -138,18 +182,51 @@ impl Broker {
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
-        tasks.push(shell.control.spawn(report_assignments));
+        tasks.push(shell.control.spawn(assignments.clone().run(
+            handle.clone(),
+            lifecycle.clone(),
+            stop.clone(),
+        )));
         tasks.push(tokio::spawn(limits.follow(images, server.clone(), stop.clone())));
         tasks.push(tokio::spawn(reachable::warn_of_unknown_names(config.clone(), stop.clone())));
-        let apply_image = reconcile(state.clone(), reconciler);
-        let feed = follow((joined.feed, joined.followed), apply_image, publish, assignments, stop.clone());
-        tasks.push(spawn_feed(&shell, feed));
+        let (metrics, shutdown) = (shell.metrics.clone(), shell.shutdown.clone());
+        let feed = follow(joined.feed, joined.followed, stop.clone(), move |image, delta| {
+            let before = publish.borrow().clone();
+            metrics.replication.count(&before, &image, &delta, me);
+            reconciler.apply(&image, &delta);
+            publish.send_replace(image.clone());
+            // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
+            // overwrite this with an older state.
+            assignments.update(&image, &delta);
+        });
+        tasks.push(shell.control.spawn(async move {
+            if let Err(error) = feed.await {
+                shutdown.request(Reason::Fatal(format!("the metadata feed ended: {error:#}")));
+            }
+        }));
         metrics_sources::connect(&shell, &state, &server, &handle);
-        let heartbeats = serve(&lifecycle, heartbeats, &handle, &state).await?;
+
+        lifecycle.serve(state.controller.images()).await;
+        let image = state.image();
+        // Another broker that registered at the same time may have been missing from the metadata of the first check.
+        if let Err(refused) = reachable::check_alone(&image, me, &config.inter_broker_listener) {
+            // The next heartbeat would register it again.
+            heartbeats.stop().await;
+            reachable::withdraw(&handle, &image, me).await;
+            return Err(refused);
+        }
+        // Listeners that were added at run time have to serve, too.
+        state.security.applied(image.index()).await;
+        first_users::make(&config.first_users, state.controller.images(), &handle).await?;
+        for user in config.first_users.iter().filter(|user| state.authentication.is_reserved(&user.name)) {
+            let name = &user.name;
+            tracing::warn!(
+                "ottla.first.users: {name} cannot log in, because this name is reserved for nodes: choose another"
+            );
+        }
         tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
         Ok(Broker {
             state,
-            replication,
             server,
             #[cfg(test)]
             addresses,
@@ -199,8 +276,8 @@ impl Broker {
         self.heartbeats.stop().await;
         self.stop.cancel();
         self.state.groups.stop();
-        self.replication.stop();
-        self.replication.stopped().await;
+        self.state.partitions.replication.stop();
+        self.state.partitions.replication.stopped().await;
         for task in self.tasks {
             // The panic itself has been logged already.
             task.await.ok();
@@ -223,195 +300,72 @@ impl Broker {
     }
 }
 
-/// Parts of the broker that the metadata controls.
-#[derive(Clone)]
-struct Components {
-    topics: Arc<Topics>,
-    groups: Arc<Groups>,
-    replication: Arc<Replication>,
-    followers: Arc<Followers>,
-    reconciler: Arc<Reconciler>,
-    assignments: Arc<DirectoryAssignments>,
-}
-
-impl Components {
-    fn new(
-        config: &Arc<BrokerConfig>,
-        joined: &JoinedCluster,
-        images: &watch::Receiver<Arc<MetadataImage>>,
-        shell: &Shell,
-    ) -> anyhow::Result<Self> {
-        let logs = &joined.logs;
-        let topics = Arc::new(Topics::default());
-        let (metrics, lifecycle) = (shell.metrics.clone(), joined.lifecycle.clone());
-        let groups = Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics, lifecycle));
-        let replication = replication(config, logs, images, joined.lifecycle.epoch())?;
-        let (own, served, grouped) = (config.clone(), topics.clone(), groups.clone());
-        let reconciler = Reconciler::new(own, served, logs.clone(), vec![grouped], replication.clone());
-        let assignments = DirectoryAssignments::new(BrokerId(config.node_id), logs.clone(), topics.clone());
-        let (followers, reconciler) = (Arc::default(), Arc::new(reconciler));
-        Ok(Self { topics, groups, replication, followers, reconciler, assignments })
-    }
-
-    fn start_heartbeats(
-        &self,
-        config: &BrokerConfig,
-        joined: &JoinedCluster,
-        images: &watch::Receiver<Arc<MetadataImage>>,
-        shell: &Shell,
-    ) -> Heartbeats {
-        let (logs, replication, health) =
-            (joined.logs.clone(), self.replication.clone(), shell.health.clone());
-        let (me, followers) = (BrokerId(config.node_id), self.followers.clone());
-        let (topics, applied) = (self.topics.clone(), images.clone());
-        let context = HeartbeatContext {
-            handle: joined.handle.clone(),
-            registration: joined.registration.subscribe(),
-            image: images.clone(),
-            offline_dirs: Box::new(move || logs.offline_ids()),
-            on_registered: Box::new(move |epoch| replication.set_broker_epoch(epoch)),
-            on_membership: Box::new(move |standing| health.set_membership(standing)),
-            is_isolated: Box::new(move |silence_max| {
-                let image = applied.borrow().clone();
-                followers.are_gone(me, &image, &topics, silence_max)
-            }),
-            interval: config.heartbeat_interval,
-            session: config.session_timeout,
-        };
-        joined.lifecycle.clone().start_heartbeats(context, &shell.control)
-    }
-}
-
-/// Waits until this broker may lead, serves all its listeners, and its first users exist. Returns its heartbeats.
-async fn serve(
-    lifecycle: &Lifecycle,
-    heartbeats: Heartbeats,
-    handle: &CoordinatorHandle,
-    state: &State,
-) -> anyhow::Result<Heartbeats> {
-    lifecycle.serve(state.controller.images()).await;
-    let (image, me) = (state.image(), BrokerId(state.config.node_id));
-    // Another broker that registered at the same time may have been missing from the metadata of the first check.
-    if let Err(refused) = reachable::check_alone(&image, me, &state.config.inter_broker_listener) {
-        // The next heartbeat would register it again.
-        heartbeats.stop().await;
-        reachable::withdraw(handle, &image, me).await;
-        return Err(refused);
-    }
-    // Listeners that were added at run time have to serve, too.
-    state.security.applied(image.index()).await;
-    first_users::make(&state.config.first_users, state.controller.images(), handle).await?;
-    for user in state.config.first_users.iter().filter(|user| state.authentication.is_reserved(&user.name)) {
-        let name = &user.name;
-        tracing::warn!(
-            "ottla.first.users: {name} cannot log in, because this name is reserved for nodes: choose another"
-        );
-    }
-    Ok(heartbeats)
-}
-
-fn state(
+/// Puts the parts of a broker together. Of their tasks and threads, only the flusher runs yet.
+pub(crate) fn assemble(
     config: &Arc<BrokerConfig>,
-    shell: &Shell,
-    parts: Components,
-    controller: ControllerClient,
+    metrics: &Arc<Metrics>,
     logs: Arc<Logs>,
+    controller: ControllerClient,
+    lifecycle: &Arc<Lifecycle>,
     cluster_id: String,
     listeners: &[Listener],
-) -> Arc<State> {
-    let authorization = Authorization::new(config);
+) -> anyhow::Result<(Arc<State>, Arc<Reconciler>)> {
+    let observer = LogObserver::start(logs.clone(), metrics.clone())?;
+    let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
+    let (credentials, outbox) = (credentials(config)?, observer.outbox.clone());
+    let replication =
+        Replication::new(config.replication, me, listener, credentials, outbox, controller.images());
+    replication.set_broker_epoch(lifecycle.epoch());
+    let groups =
+        Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
+    let topics = Arc::new(Topics::default());
+    let reconciler = Reconciler::new(
+        config.clone(),
+        topics.clone(),
+        observer.clone(),
+        vec![groups.clone()],
+        replication.clone(),
+    );
+    let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
+    let (authorization, reserved) = (Authorization::new(config), ReservedNames::new(config, listeners));
     let slots = config.max_incremental_fetch_session_cache_slots;
-    let session_bytes_max = config.by_memory(FETCH_SESSIONS_BYTES_MAX);
-    let reserved = ReservedNames::new(config, listeners);
-    let tls = parts.replication.tls().cloned();
-    let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, tls));
-    let (config, metrics) = (config.clone(), shell.metrics.clone());
-    let partitions = Partitions {
+    let partitions = Arc::new(Partitions {
         config: config.clone(),
-        metrics,
-        topics: parts.topics,
+        metrics: metrics.clone(),
+        topics,
         logs,
+        observer,
+        replication,
         images: controller.images(),
-    };
-    Arc::new(State {
+    });
+    let state = State {
         controller,
-        groups: parts.groups,
-        followers: parts.followers,
-        sessions: FetchSessions::new(slots, session_bytes_max, first_session_id()),
+        groups,
+        followers: Arc::default(),
+        sessions: FetchSessions::new(slots, config.by_memory(FETCH_SESSIONS_BYTES_MAX), first_session_id()),
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),
         work_queues: WorkQueues::default(),
         producer_ids: ProducerIds::default(),
-        metrics: shell.metrics.clone(),
+        metrics: metrics.clone(),
         cluster_id,
         authentication: Arc::new(Authentication::new(&config.sasl, reserved, authorization.audit.clone())),
         authorization,
         security,
-        partitions: Arc::new(partitions),
-        config,
-    })
-}
-
-fn replication(
-    config: &BrokerConfig,
-    logs: &Logs,
-    images: &watch::Receiver<Arc<MetadataImage>>,
-    broker_epoch: i64,
-) -> anyhow::Result<Arc<Replication>> {
-    let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
-    let credentials = credentials(config)?;
-    let (outbox, images) = (logs.outbox.clone(), images.clone());
-    let replication = Replication::new(config.replication, me, listener, credentials, outbox, images);
-    replication.set_broker_epoch(broker_epoch);
-    Ok(replication)
-}
-
-/// Receives the previous image, the new one, and the difference between them.
-type OnImage = dyn Fn(&MetadataImage, &MetadataImage, &MetadataDelta) + Send + Sync;
-
-/// Returns what is done with each new image: its changes are counted and applied to the partitions.
-fn reconcile(state: Arc<State>, reconciler: Arc<Reconciler>) -> Arc<OnImage> {
-    let me = BrokerId(state.config.node_id);
-    Arc::new(move |before, image, delta| {
-        state.metrics.replication.count(before, image, delta, me);
-        reconciler.apply(image, delta);
-    })
-}
-
-/// Creates all topics and partitions that the image assigns to this broker.
-async fn apply_full_image(reconciler: &Arc<Reconciler>, image: &Arc<MetadataImage>) -> anyhow::Result<()> {
-    let (reconciler, image) = (reconciler.clone(), image.clone());
-    let apply = move || reconciler.apply(&image, &MetadataDelta::everything(&image));
-    tokio::task::spawn_blocking(apply).await.context("applying the metadata panicked")
-}
-
-/// Sets aside partitions that the metadata does not know, and recovers those that were not closed cleanly.
-async fn recover(
-    config: &BrokerConfig,
-    topics: &Arc<Topics>,
-    logs: &Arc<Logs>,
-    image: &Arc<MetadataImage>,
-) -> anyhow::Result<()> {
-    let me = BrokerId(config.node_id);
-    let threads = DynamicConfig::resolve(config, image).recovery_threads_per_dir;
-    let (topics, logs, image) = (topics.clone(), logs.clone(), image.clone());
-    let work = move || {
-        recovery::set_aside_strays(&logs, &image, me);
-        logs.tell_moved(&image, me);
-        recovery::run(&topics, &logs, &image, threads);
+        partitions,
+        config: config.clone(),
     };
-    tokio::task::spawn_blocking(work).await.context("recovery panicked")
+    Ok((Arc::new(state), Arc::new(reconciler)))
 }
 
-/// Follows the metadata feed until the stop. Every image is published after the broker has applied it.
+/// Follows the metadata feed until the stop, and has each image applied on a blocking thread.
 async fn follow(
-    (mut feed, mut followed): (MetadataFeed, ImageReplica),
-    apply_image: Arc<OnImage>,
-    publish: watch::Sender<Arc<MetadataImage>>,
-    assignments: Arc<DirectoryAssignments>,
+    mut feed: MetadataFeed,
+    mut followed: ImageReplica,
     stop: CancellationToken,
+    apply: impl Fn(Arc<MetadataImage>, MetadataDelta) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
-    let publish = Arc::new(publish);
+    let apply = Arc::new(apply);
     loop {
         // Both branches are cancel-safe: an entry that was not taken stays in the feed.
         let entries = tokio::select! {
@@ -422,41 +376,8 @@ async fn follow(
         if !delta.features_changed.is_empty() {
             Features::known().check(&image)?;
         }
-        let image = Arc::new(image);
-        let (apply_image, publish, assignments) = (apply_image.clone(), publish.clone(), assignments.clone());
-        let applied = move || {
-            let before = publish.borrow().clone();
-            apply_image(&before, &image, &delta);
-            publish.send_replace(image.clone());
-            // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
-            // overwrite this with an older state.
-            assignments.update(&image, &delta);
-        };
-        tokio::task::spawn_blocking(applied).await?;
-    }
-}
-
-/// Runs the metadata feed on the control runtime. If it fails, the process ends.
-fn spawn_feed(
-    shell: &Shell,
-    feed: impl Future<Output = anyhow::Result<()>> + Send + 'static,
-) -> JoinHandle<()> {
-    let shutdown = shell.shutdown.clone();
-    shell.control.spawn(async move {
-        if let Err(error) = feed.await {
-            shutdown.request(Reason::Fatal(format!("the metadata feed ended: {error:#}")));
-        }
-    })
-}
-
-fn server_options(config: &BrokerConfig, connections: server::ConnectionLimits) -> ServerOptions {
-    ServerOptions {
-        request_bytes_max: config.socket.request_max_bytes as usize,
-        queued_request_bytes_max: Some(config.queued_max_request_bytes),
-        idle_max: config.connections_idle_max,
-        drain_max: DRAIN_MAX,
-        connections,
-        ..Default::default()
+        let apply = apply.clone();
+        tokio::task::spawn_blocking(move || apply(Arc::new(image), delta)).await?;
     }
 }
 
@@ -470,17 +391,14 @@ fn first_session_id() -> i32 {
 mod tests {
     use bytes::Bytes;
     use ottla_cluster::image::MetadataRecord;
-    use ottla_coordinator::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, RemoteOptions};
+    use ottla_coordinator::{CoordinatorHandle, OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, RemoteOptions};
     use ottla_protocol::generated::fetch_metadata::{FetchMetadataResponse, MetadataEntry};
     use ottla_protocol::generated::records::FeatureLevelRecord;
     use ottla_protocol::generated::{ApiKey, RequestHeader, ResponseHeader};
     use ottla_protocol::wire::{Reader, Writer};
-    use ottla_storage::files::faulty::FaultyFiles;
     use ottla_transport::server::{ConnectionInfo, ListenerOptions, Reply, Service};
 
     use super::*;
-    use crate::disks::logs::fixtures;
-    use crate::disks::logs::fixtures::DIRECTORY;
     use crate::startup::joining::catch_up;
 
     /// A coordinator of a later release, whose metadata has a feature level that this program does not know.
@@ -520,12 +438,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_ends_when_its_cluster_comes_to_a_level_that_it_does_not_know() {
-        let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
-        let assignments = DirectoryAssignments::new(BrokerId(1), logs, Arc::default());
-        let apply_image: Arc<OnImage> = Arc::new(|_, _, _| panic!("the broker continues"));
-        let followed = (later_cluster().feed(0), ImageReplica::default());
-        let (publish, stop) = (watch::Sender::new(Arc::default()), CancellationToken::new());
-        let ended = follow(followed, apply_image, publish, assignments, stop).await.unwrap_err().to_string();
+        let (feed, stop) = (later_cluster().feed(0), CancellationToken::new());
+        let ended = follow(feed, ImageReplica::default(), stop, |_, _| panic!("the broker continues"));
+        let ended = ended.await.unwrap_err().to_string();
         assert!(ended.contains("it is too old"), "{ended}");
     }
 }

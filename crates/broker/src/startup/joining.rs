@@ -181,8 +181,7 @@ pub(crate) async fn join(
     let previous_epoch = previous_epoch.filter(|_| absent.is_empty());
     let descriptors = Descriptors::new(files.clone(), descriptor_capacity());
     let partitions: Vec<_> = found.iter().map(|found| found.partitions.clone()).collect();
-    let logs = Logs::new(directories, &partitions, descriptors, shell.metrics.clone())?.without(absent);
-    let logs = Arc::new(logs);
+    let logs = Logs::new(directories, &partitions, absent, descriptors);
     logs.remove_leftovers(found.into_iter().map(|found| found.deleted).collect());
     let request =
         registration::request(config, &cluster_id, &directory_ids, previous_epoch, &bound.listening());

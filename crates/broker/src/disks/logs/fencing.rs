@@ -1,51 +1,20 @@
 //! Detects log directories that must not be written to although no write has failed: those that hang, and those that were removed. Also
 //! detects full ones, whose partitions other brokers have to lead.
 
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_partition::{Partition, PartitionKey};
+use ottla_partition::PartitionKey;
 use ottla_protocol::ids::Uuid;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::meta::META_PROPERTIES_FILE;
 
 use super::{DirectoryState, Logs};
-use crate::limits::DISK_BYTES_PER_SECOND_MIN;
+use crate::disks::lock;
 
 /// How long a full directory must have had space again before others rely on its partitions. Otherwise all of them would change their
 /// leaders whenever a few bytes become free.
 const ROOM_LASTS_MIN: Duration = Duration::from_secs(10);
-
-/// A partition that is written to.
-pub(super) struct WriteWatch {
-    /// Weak, since a partition refers to the logs.
-    partition: Weak<Partition>,
-    /// The write that was in progress at the last check, and since when.
-    write: Option<u64>,
-    since: Instant,
-}
-
-impl WriteWatch {
-    pub(super) fn new(partition: &Arc<Partition>) -> Self {
-        Self { partition: Arc::downgrade(partition), write: None, since: Instant::now() }
-    }
-
-    /// Checks again. Returns false when there is nothing to check before the next write.
-    fn look(&mut self, now: Instant) -> bool {
-        let Some(partition) = self.partition.upgrade() else { return false };
-        let write = partition.write_under_way();
-        if write != self.write {
-            (self.write, self.since) = (write, now);
-        }
-        !partition.forget_writes()
-    }
-}
-
-impl DirectoryState {
-    fn full_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.full_at.lock().expect("no code panics while it holds the time")
-    }
-}
 
 impl Logs {
     /// The directories that are not offline.
@@ -59,7 +28,7 @@ impl Logs {
     pub(crate) fn look_for_shortage(&self, now: Instant) -> bool {
         let mut is_news = false;
         for place in &self.directories {
-            let mut full_at = place.full_at();
+            let mut full_at = lock(&place.full_at);
             let before = full_at.is_some();
             if place.directory.is_full() {
                 *full_at = Some(now);
@@ -73,30 +42,29 @@ impl Logs {
 
     /// Partitions whose damage was cut since the last call.
     pub(crate) fn take_mended(&self) -> Vec<(Uuid, i32)> {
-        std::mem::take(&mut self.mended.lock().expect("no code panics while it holds the list"))
+        std::mem::take(&mut lock(&self.mended))
     }
 
     /// Whether a directory was short of space at the last check.
     #[must_use]
     pub(crate) fn has_shortage(&self) -> bool {
-        self.directories.iter().any(|place| place.full_at().is_some())
+        self.directories.iter().any(|place| lock(&place.full_at).is_some())
     }
 
     /// Whether the directory of a partition is short of space. A partition without a directory will get one with space, if there is any.
     #[must_use]
     pub(crate) fn is_short_of_room(&self, key: &PartitionKey) -> bool {
-        let is_short = |place: &DirectoryState| place.full_at().is_some();
+        let is_short = |place: &DirectoryState| lock(&place.full_at).is_some();
         match self.directory_of(key) {
             Some(place) => is_short(&self.directories[place]),
             None => self.directories.iter().all(is_short),
         }
     }
 
-    /// Takes a directory offline in which a write or sync has not returned for `limit`, and returns the reason. A leader that cannot write
-    /// must not lead, and it may never be known what is on a disk that hangs. Time before `awake_since` does not count.
-    pub(crate) fn fence_hung(&self, limit: Duration, awake_since: Instant) -> Option<String> {
-        let key = self.late(limit, awake_since)?;
-        let directory = &self.directories[self.directory_of(&key)?].directory;
+    /// Takes the directory of a partition offline in which a write or sync has not returned for `limit`, and returns the reason. A leader
+    /// that cannot write must not lead, and it may never be known what is on a disk that hangs.
+    pub(in crate::disks) fn fence_hung(&self, key: &PartitionKey, limit: Duration) -> Option<String> {
+        let directory = self.directory(key)?;
         let (path, seconds) = (directory.path().display(), limit.as_secs());
         let why = format!(
             "log directory {path} hangs: a write or sync of {key} has not finished within {seconds} s"
@@ -118,25 +86,5 @@ impl Logs {
                 self.trouble.notify_one();
             }
         }
-    }
-
-    /// The partition of a write or sync that takes too long, even for a slow disk that has much to write. Deletions and checkpoints are not
-    /// checked: on a healthy disk they may have to wait for everything that the system has yet to write.
-    fn late(&self, limit: Duration, awake_since: Instant) -> Option<PartitionKey> {
-        let flushes = self.flushes();
-        let size_bytes: u64 = flushes.iter().map(|flush| flush.size_bytes).sum();
-        let limit = limit + Duration::from_secs(size_bytes / DISK_BYTES_PER_SECOND_MIN);
-        let is_late = |since: Instant| since.max(awake_since).elapsed() >= limit;
-        let flushed = flushes.iter().find(|flush| is_late(flush.since)).map(|flush| flush.key.clone());
-        drop(flushes);
-        flushed.or_else(|| self.late_write(is_late))
-    }
-
-    /// Checks the writes in progress.
-    fn late_write(&self, is_late: impl Fn(Instant) -> bool) -> Option<PartitionKey> {
-        let (mut written, now) = (self.written(), Instant::now());
-        written.retain_mut(|written| written.look(now));
-        let late = written.iter().find(|written| written.write.is_some() && is_late(written.since))?;
-        Some(late.partition.upgrade()?.key().clone())
     }
 }

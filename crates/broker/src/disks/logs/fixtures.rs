@@ -9,6 +9,7 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::names::TopicPartition;
 
 use super::Logs;
+use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;
 
 /// Path and id of a directory, for a test that needs just one.
@@ -22,6 +23,9 @@ pub(crate) fn logs(files: &FaultyFiles, directories: &[(&str, Uuid)], found: &[T
         LogDirectory::open(files.shared(), path.into(), &identity).unwrap().0
     };
     let (opened, found) = (directories.iter().map(open).collect(), vec![found.to_vec(); directories.len()]);
-    let descriptors = Descriptors::new(files.shared(), 10);
-    Arc::new(Logs::new(opened, &found, descriptors, Arc::new(Metrics::new())).unwrap())
+    Logs::new(opened, &found, Vec::new(), Descriptors::new(files.shared(), 10))
+}
+
+pub(crate) fn observer(logs: Arc<Logs>) -> Arc<LogObserver> {
+    LogObserver::start(logs, Arc::new(Metrics::new())).unwrap()
 }

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use ottla_partition::PartitionKey;
-use ottla_partition::partition::{Observer as _, OpenLog, OpenedLog};
+use ottla_partition::partition::{OpenLog, OpenedLog};
 use ottla_protocol::ids::{Offset, Uuid};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, is_no_space};
 use ottla_storage::meta::{MetaError, PARTITION_METADATA_FILE, PartitionMetadata};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{Logs, name_of};
+use crate::disks::lock;
 
 /// Pause between log lines about missing file descriptors.
 const OUT_OF_FILES_PAUSE: Duration = Duration::from_secs(10);
@@ -31,7 +32,7 @@ impl Logs {
     /// Logs that file descriptors are missing, only now and then since each client retries.
     fn tell_out_of_files(&self, key: &PartitionKey, error: &LogError) {
         let now = Instant::now();
-        let mut told = self.out_of_files.lock().expect("no code panics while it holds a time");
+        let mut told = lock(&self.out_of_files);
         if told.is_none_or(|told| now - told >= OUT_OF_FILES_PAUSE) {
             *told = Some(now);
             tracing::warn!(partition = %key, %error, "cannot open logs, because too many files are open: raise the limit (ulimit -Hn)");
@@ -145,7 +146,7 @@ impl Logs {
         now_ms: i64,
     ) -> Result<OpenedLog, LogError> {
         let name = name_of(key);
-        self.closed_sizes().remove(key);
+        lock(&self.places).closed_sizes.remove(key);
         let index = self.place(&name);
         let place = &self.directories[index];
         let directory = place.directory.clone();
@@ -171,7 +172,7 @@ impl Logs {
         };
         let (mut log, report) = opened?;
         log.set_metadata(PartitionMetadata { topic_id: key.topic_id });
-        place.unrecovered().remove(&name);
+        lock(&place.unrecovered).remove(&name);
         let high_watermark = directory.high_watermark(&name);
         Ok(OpenedLog { log, report, directory, high_watermark })
     }
@@ -212,7 +213,7 @@ impl OpenLog for Logs {
     }
 
     fn has_room(&self, key: &PartitionKey) -> bool {
-        self.directory_of(key).is_none_or(|place| !self.directories[place].directory.is_full())
+        self.directory(key).is_none_or(|directory| !directory.is_full())
     }
 }
 

@@ -1,41 +1,47 @@
 //! Determines in which log directory a partition is, and chooses one for new partitions.
 
 use std::collections::HashMap;
-use std::sync::MutexGuard;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_cluster::controller::LOST_DIRECTORY;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
+use ottla_storage::directory::LogDirectory;
 use ottla_storage::names::TopicPartition;
 
 use super::{Logs, name_of};
 use crate::disks::directories::AbsentDirectory;
+use crate::disks::lock;
 
-/// The directory of each partition that was found, and the directories with another log of a partition.
-pub(super) fn found_places(
-    found: &[Vec<TopicPartition>],
-) -> (HashMap<TopicPartition, usize>, Vec<(TopicPartition, usize)>) {
-    let (mut places, mut duplicates) = (HashMap::new(), Vec::new());
-    for (place, found) in found.iter().enumerate() {
-        for name in found {
-            duplicates.extend(places.insert(name.clone(), place).map(|other| (name.clone(), other)));
+/// Where the partitions are, by the index of their directory.
+#[derive(Default)]
+pub(super) struct Places {
+    /// Directory of each partition that has one or got one assigned.
+    pub of: HashMap<TopicPartition, usize>,
+    /// The directories for replicas that are not here, in case they come: by topic and index.
+    preferred: HashMap<String, HashMap<i32, usize>>,
+    /// Sizes that were requested of logs while they were not open, kept until they are.
+    pub closed_sizes: HashMap<PartitionKey, u64>,
+    /// Directories with a second log of a partition, until it is known which one is valid.
+    duplicates: Vec<(TopicPartition, usize)>,
+}
+
+impl Places {
+    pub(super) fn found(found: &[Vec<TopicPartition>]) -> Self {
+        let mut places = Self::default();
+        for (place, found) in found.iter().enumerate() {
+            for name in found {
+                let other = places.of.insert(name.clone(), place);
+                places.duplicates.extend(other.map(|other| (name.clone(), other)));
+            }
         }
+        places
     }
-    (places, duplicates)
 }
 
 impl Logs {
-    /// Adds directories that could not be opened, and notifies the disk monitor of them.
-    #[must_use]
-    pub(crate) fn without(self, absent: Vec<AbsentDirectory>) -> Self {
-        if !absent.is_empty() {
-            self.trouble.notify_one();
-        }
-        Self { absent, ..self }
-    }
-
     /// Directories that could not be opened at the start.
     #[must_use]
     pub(crate) fn absent(&self) -> &[AbsentDirectory] {
@@ -45,8 +51,7 @@ impl Logs {
     /// Resolves partitions that are in two directories. This happens when one directory was absent for a while, and the partition was
     /// filled again in another. The log that the controller knows is valid; the other is set aside.
     pub(crate) fn settle_duplicates(&self, image: &MetadataImage, me: BrokerId) {
-        let duplicates =
-            std::mem::take(&mut *self.duplicates.lock().expect("no code panics while it holds them"));
+        let duplicates = std::mem::take(&mut lock(&self.places).duplicates);
         for (name, other) in duplicates {
             let known = image.topic_by_name(&name.topic).and_then(|topic| {
                 let partition = topic.partition(name.partition)?;
@@ -55,8 +60,8 @@ impl Logs {
             });
             let is_known =
                 |place: usize| Some(self.directories[place].directory.meta().directory_id) == known;
-            let mut places = self.places();
-            let spare = match places.get_mut(&name) {
+            let mut places = lock(&self.places);
+            let spare = match places.of.get_mut(&name) {
                 Some(place) if is_known(other) && !is_known(*place) => std::mem::replace(place, other),
                 Some(_) | None => other,
             };
@@ -96,66 +101,61 @@ impl Logs {
     /// Index of the partition's directory; `None` while it has none.
     #[must_use]
     pub(crate) fn directory_of(&self, key: &PartitionKey) -> Option<usize> {
-        self.places().get(&name_of(key)).copied()
+        lock(&self.places).of.get(&name_of(key)).copied()
+    }
+
+    pub(in crate::disks) fn directory(&self, key: &PartitionKey) -> Option<&Arc<LogDirectory>> {
+        Some(&self.directories[self.directory_of(key)?].directory)
     }
 
     /// Free bytes in the partition's directory; `None` if unknown.
     #[must_use]
     pub(crate) fn available_bytes(&self, key: &PartitionKey) -> Option<u64> {
-        self.directories[self.directory_of(key)?].directory.available_bytes().ok()
+        self.directory(key)?.available_bytes().ok()
     }
 
     /// Size of a partition's log that is not open, determined by its files. 0 in a failed directory.
     #[must_use]
     pub(crate) fn closed_size_bytes(&self, key: &PartitionKey) -> u64 {
-        let Some(place) = self.directory_of(key) else { return 0 };
-        let directory = &self.directories[place].directory;
-        if directory.fenced().is_some() {
-            return 0;
-        }
-        if let Some(size_bytes) = self.closed_sizes().get(key) {
+        let Some(directory) = self.directory(key).filter(|it| it.fenced().is_none()) else { return 0 };
+        if let Some(size_bytes) = lock(&self.places).closed_sizes.get(key) {
             return *size_bytes;
         }
         let size_bytes = directory.log_size_bytes(&name_of(key));
-        self.closed_sizes().insert(key.clone(), size_bytes);
+        lock(&self.places).closed_sizes.insert(key.clone(), size_bytes);
         size_bytes
     }
 
     /// The last checkpointed high watermark of a log that is not open; 0 if there is none, and in a failed directory.
     #[must_use]
     pub(crate) fn noted_high_watermark(&self, key: &PartitionKey) -> Offset {
-        let place = self.directory_of(key).map(|place| &self.directories[place].directory);
-        let usable = place.filter(|directory| directory.fenced().is_none());
+        let usable = self.directory(key).filter(|directory| directory.fenced().is_none());
         usable.map(|directory| directory.high_watermark(&name_of(key))).unwrap_or_default()
     }
 
     /// Id of the partition's directory, if that has failed.
     #[must_use]
     pub(crate) fn failed_directory_of(&self, key: &PartitionKey) -> Option<Uuid> {
-        let directory = &self.directories[self.directory_of(key)?].directory;
+        let directory = self.directory(key)?;
         directory.fenced().map(|_| directory.meta().directory_id)
     }
 
     /// Whether the partition has a directory that has not failed.
     #[must_use]
     pub(crate) fn is_in_good_directory(&self, key: &PartitionKey) -> bool {
-        self.directory_of(key).is_some_and(|place| self.directories[place].directory.fenced().is_none())
-    }
-
-    fn preferred(&self) -> MutexGuard<'_, HashMap<String, HashMap<i32, usize>>> {
-        self.preferred.lock().expect("no code panics while it holds the preferences")
+        self.directory(key).is_some_and(|directory| directory.fenced().is_none())
     }
 
     /// Chooses the directory for a replica that is not here, in case it comes before the process ends.
     pub(crate) fn prefer(&self, key: &PartitionKey, place: usize) {
         if self.directories.len() > 1 {
-            self.preferred().entry(key.topic.to_string()).or_default().insert(key.index, place);
+            lock(&self.places).preferred.entry(key.topic.to_string()).or_default().insert(key.index, place);
         }
     }
 
     /// Forgets the directories that were chosen for the replicas of a deleted topic.
     pub(crate) fn forget_preferences(&self, topic: &str) {
-        self.preferred().remove(topic);
+        lock(&self.places).preferred.remove(topic);
     }
 
     /// The directory for a partition: the one it has, otherwise a healthy one, if possible with space: the preferred one, or else that
@@ -166,12 +166,12 @@ impl Logs {
 
     /// The directory that the partition has, otherwise `wanted`, otherwise the choice of [`Logs::place`].
     fn place_in(&self, name: &TopicPartition, wanted: Option<usize>) -> usize {
-        let mut places = self.places();
-        if let Some(&place) = places.get(name) {
+        let mut places = lock(&self.places);
+        if let Some(&place) = places.of.get(name) {
             return place;
         }
         let preferred =
-            self.preferred().get_mut(&*name.topic).and_then(|topic| topic.remove(&name.partition));
+            places.preferred.get_mut(&*name.topic).and_then(|topic| topic.remove(&name.partition));
         let healthy =
             (0..self.directories.len()).filter(|&i| self.directories[i].directory.fenced().is_none());
         let rank = |&i: &usize| {
@@ -180,7 +180,7 @@ impl Logs {
         };
         let place = wanted.or_else(|| healthy.min_by_key(rank)).unwrap_or(0);
         self.directories[place].partitions.fetch_add(1, Ordering::Relaxed);
-        places.insert(name.clone(), place);
+        places.of.insert(name.clone(), place);
         place
     }
 

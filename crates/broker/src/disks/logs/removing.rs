@@ -2,9 +2,11 @@
 //! the metadata must not wait for that, nor for a thread that another disk blocks.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use ottla_storage::directory::LogDirectory;
+
+use crate::disks::lock;
 
 /// Removals in one log directory.
 #[derive(Debug, Default)]
@@ -14,16 +16,12 @@ pub(super) struct Removals {
 }
 
 impl Removals {
-    fn waiting(&self) -> MutexGuard<'_, Option<Vec<PathBuf>>> {
-        self.waiting.lock().expect("no code panics while it holds the paths")
-    }
-
     /// Removes these directories in the background, after those that already wait.
     pub(super) fn add(self: &Arc<Self>, directory: &Arc<LogDirectory>, paths: Vec<PathBuf>) {
         if paths.is_empty() {
             return;
         }
-        let mut waiting = self.waiting();
+        let mut waiting = lock(&self.waiting);
         if let Some(waiting) = &mut *waiting {
             return waiting.extend(paths);
         }
@@ -53,7 +51,7 @@ impl Removals {
 
     /// Directories that were added since the last call; after `None` the thread ends.
     fn next(&self) -> Option<Vec<PathBuf>> {
-        let mut waiting = self.waiting();
+        let mut waiting = lock(&self.waiting);
         let paths = waiting.take().filter(|paths| !paths.is_empty())?;
         *waiting = Some(Vec::new());
         Some(paths)

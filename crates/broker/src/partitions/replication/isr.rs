@@ -231,13 +231,14 @@ mod tests {
     impl Node {
         fn new() -> Self {
             let config = Arc::new(BrokerConfig::from_settings(StaticSettings::default()).unwrap());
-            let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
+            let observer = fixtures::observer(fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]));
             let (publish, images) = watch::channel(Arc::default());
             let (me, topics) = (BrokerId(config.node_id), Arc::<Topics>::default());
-            let (listener, outbox) = (config.inter_broker_listener.clone(), logs.outbox.clone());
+            let (listener, outbox) = (config.inter_broker_listener.clone(), observer.outbox.clone());
             let credentials = Credentials::default();
             let replication = Replication::new(config.replication, me, listener, credentials, outbox, images);
-            let reconciler = Reconciler::new(config, topics.clone(), logs, Vec::new(), replication.clone());
+            let reconciler =
+                Reconciler::new(config, topics.clone(), observer, Vec::new(), replication.clone());
             Self { image: MetadataImage::default(), publish, reconciler, replication, topics }
         }
 

@@ -3,32 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use crate::admission::work_queues::WorkQueues;
 use crate::api::dispatch::Dispatch;
-use crate::api::old_clients::OldClients;
-use crate::api::records::early_batches::EarlyBatches;
-use crate::api::records::fetch_sessions::FetchSessions;
 use crate::api::state::State;
 use crate::config::BrokerConfig;
 use crate::config::StaticSettings;
 use crate::disks::logs::Logs;
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::Lifecycle;
-use crate::membership::producer_ids::ProducerIds;
 use crate::membership::registration;
 use crate::metrics::Metrics;
 use crate::partitions::reconciler::Reconciler;
-use crate::partitions::replication::Replication;
 use crate::partitions::replication::isr::{IsrAnswer, IsrController};
-use crate::partitions::topics::Topics;
-use crate::security::authentication::{Authentication, ReservedNames};
-use crate::security::authorization::Authorization;
-use crate::security::listener_security::ListenerSecurity;
-use crate::shards::groups::Groups;
+use crate::startup::broker::assemble;
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::{Context, Controller, Outcome, Settings, SoftState};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
@@ -45,15 +34,14 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
-use ottla_storage::directory::{DirContents, Identity, LogDirectory};
+use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
-use ottla_transport::client::{Client, Credentials};
+use ottla_transport::client::Client;
 use ottla_transport::server::{Listener, ListenerOptions, Server, ServerOptions};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::partitions::Partitions;
 use crate::tests::replicas::support::{DEADLINE, pause, until};
 
 pub const CLUSTER: &str = "replicas";
@@ -234,7 +222,6 @@ pub struct Node {
     pub state: Arc<State>,
     pub address: std::net::SocketAddr,
     pub files: FaultyFiles,
-    replication: Arc<Replication>,
     server: Arc<Server>,
     feeding: JoinHandle<()>,
     stop: CancellationToken,
@@ -337,10 +324,6 @@ impl Cluster {
     }
 }
 
-fn authentication(config: &BrokerConfig, authorization: &Authorization) -> Authentication {
-    Authentication::new(&config.sasl, ReservedNames::default(), authorization.audit.clone())
-}
-
 impl Node {
     async fn start(
         config: Arc<BrokerConfig>,
@@ -352,44 +335,19 @@ impl Node {
         let listener =
             Listener::bind(&ListenerOptions::new("PLAINTEXT", "127.0.0.1:0".parse().unwrap())).unwrap();
         let address = listener.local_address();
-        let (directory, found) = open_directory(id, &files);
+        let (node_id, new_directory_id) = (BrokerId(id), ottla_process::random::id());
+        let identity = Identity { cluster_id: CLUSTER.into(), node_id, new_directory_id };
+        let (directory, found) = LogDirectory::open(files.shared(), "/data".into(), &identity).unwrap();
         let listening = [("PLAINTEXT".to_owned(), address)];
         let directories = [directory.meta().directory_id];
         let epoch = metadata.admit(&registration::request(&config, CLUSTER, &directories, None, &listening));
-        let metrics = Arc::new(Metrics::new());
         let descriptors = Descriptors::new(files.shared(), 100);
-        let logs = Logs::new(vec![directory], &[found.partitions], descriptors, metrics.clone()).unwrap();
-        let (logs, topics) = (Arc::new(logs), Arc::new(Topics::default()));
+        let logs = Logs::new(vec![directory], &[found.partitions], Vec::new(), descriptors);
         let (publish, images) = watch::channel(Arc::new(MetadataImage::default()));
-        let (authorization, lifecycle) = (Authorization::new(&config), Lifecycle::new(BrokerId(id), epoch));
-        let groups =
-            Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
-        let replication = replication(&config, &logs, images.clone());
-        replication.set_broker_epoch(epoch);
-        let reconciler = Reconciler::new(
-            config.clone(),
-            topics.clone(),
-            logs.clone(),
-            vec![groups.clone()],
-            replication.clone(),
-        );
-        let state = Arc::new(State {
-            authentication: Arc::new(authentication(&config, &authorization)),
-            security: Arc::new(ListenerSecurity::new(&config, &logs, &[], None)),
-            authorization,
-            controller: ControllerClient::new(handle, images.clone(), id, lifecycle.clone(), Shutdown::new()),
-            groups,
-            followers: Arc::default(),
-            sessions: FetchSessions::new(10, 1_000_000, 1),
-            early_batches: EarlyBatches::default(),
-            old_clients: OldClients::default(),
-            work_queues: WorkQueues::default(),
-            producer_ids: ProducerIds::default(),
-            metrics: metrics.clone(),
-            cluster_id: CLUSTER.to_owned(),
-            partitions: Arc::new(Partitions { config: config.clone(), metrics, topics, logs, images }),
-            config,
-        });
+        let (metrics, lifecycle) = (Arc::new(Metrics::new()), Lifecycle::new(node_id, epoch));
+        let controller = ControllerClient::new(handle, images, id, lifecycle.clone(), Shutdown::new());
+        let (state, reconciler) =
+            assemble(&config, &metrics, logs, controller, &lifecycle, CLUSTER.to_owned(), &[]).unwrap();
         let (stop, service) = (CancellationToken::new(), Dispatch::new(state.clone()));
         let server = Server::start(ServerOptions::default(), vec![listener], service, stop.child_token());
         let server = Arc::new(server.unwrap());
@@ -397,9 +355,9 @@ impl Node {
         let reached = metadata.index();
         state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
         state.groups.start();
-        replication.start(metadata.clone(), state.partitions.topics.clone());
+        state.partitions.replication.start(metadata.clone(), state.partitions.topics.clone());
         metadata.heartbeat(id, epoch);
-        Self { id, epoch, lifecycle, state, address, files, replication, server, feeding, stop }
+        Self { id, epoch, lifecycle, state, address, files, server, feeding, stop }
     }
 
     /// Waits until this broker has applied all that was decided so far.
@@ -416,8 +374,8 @@ impl Node {
         self.stop.cancel();
         self.feeding.abort();
         self.state.groups.stop();
-        self.replication.stop();
-        self.replication.stopped().await;
+        self.state.partitions.replication.stop();
+        self.state.partitions.replication.stopped().await;
         if let Some(server) = Arc::into_inner(self.server) {
             server.join().await;
         }
@@ -425,25 +383,6 @@ impl Node {
         let (state, epoch) = (self.state, self.epoch);
         tokio::task::spawn_blocking(move || state.partitions.close(epoch)).await.unwrap();
     }
-}
-
-fn replication(
-    config: &BrokerConfig,
-    logs: &Logs,
-    image: watch::Receiver<Arc<MetadataImage>>,
-) -> Arc<Replication> {
-    let credentials = Credentials { login: config.sasl.inter_broker.clone(), tls: None };
-    let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
-    Replication::new(config.replication, me, listener, credentials, logs.outbox.clone(), image)
-}
-
-fn open_directory(id: i32, files: &FaultyFiles) -> (LogDirectory, DirContents) {
-    let identity = Identity {
-        cluster_id: CLUSTER.into(),
-        node_id: BrokerId(id),
-        new_directory_id: ottla_process::random::id(),
-    };
-    LogDirectory::open(files.shared(), PathBuf::from("/data"), &identity).unwrap()
 }
 
 pub fn config(id: i32, settings: &[&str]) -> Arc<BrokerConfig> {
@@ -462,11 +401,10 @@ pub fn config(id: i32, settings: &[&str]) -> Arc<BrokerConfig> {
 /// Applies what the controller decided. A process takes no part in what was before its own registration.
 async fn follow(
     mut feed: mpsc::UnboundedReceiver<Entry>,
-    reconciler: Reconciler,
+    reconciler: Arc<Reconciler>,
     publish: watch::Sender<Arc<MetadataImage>>,
     epoch: i64,
 ) {
-    let reconciler = Arc::new(reconciler);
     let mut image = MetadataImage::default();
     while let Some((index, records)) = feed.recv().await {
         let mut delta = MetadataDelta::default();

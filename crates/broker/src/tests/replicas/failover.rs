@@ -70,16 +70,18 @@ async fn a_directory_whose_disk_hangs_is_offline() {
     cluster.create("t", &[]).await;
     let client = cluster.leader("t").client().await;
     assert_eq!(produce(&client, "t", batch_of(&["a".into()], PRODUCER, 0, 0), -1).await.0, ErrorCode::None);
-    let logs = cluster.nodes[&1].state.partitions.logs.clone();
+    let observer = cluster.nodes[&1].state.partitions.observer.clone();
     let began = Instant::now();
-    logs.flush_begins(cluster.partition(1, "t").unwrap().key());
-    assert_eq!(logs.fence_hung(Duration::from_secs(60), began), None, "it may still come back");
-    logs.sync_begins(cluster.partition(1, "t").unwrap().key(), 1 << 40);
-    assert_eq!(logs.fence_hung(Duration::ZERO, began), None, "so much takes its time");
-    logs.sync_begins(cluster.partition(1, "t").unwrap().key(), 0);
-    assert_eq!(logs.offline().count(), 0);
-    assert!(logs.fence_hung(Duration::ZERO, began).is_some_and(|why| why.contains("t-0 has not finished")));
-    assert_eq!(logs.offline().count(), 1);
+    observer.flush_begins(cluster.partition(1, "t").unwrap().key());
+    assert_eq!(observer.fence_hung(Duration::from_secs(60), began), None, "it may still come back");
+    observer.sync_begins(cluster.partition(1, "t").unwrap().key(), 1 << 40);
+    assert_eq!(observer.fence_hung(Duration::ZERO, began), None, "so much takes its time");
+    observer.sync_begins(cluster.partition(1, "t").unwrap().key(), 0);
+    assert_eq!(observer.logs.offline().count(), 0);
+    assert!(
+        observer.fence_hung(Duration::ZERO, began).is_some_and(|why| why.contains("t-0 has not finished"))
+    );
+    assert_eq!(observer.logs.offline().count(), 1);
     assert_eq!(
         produce(&client, "t", batch_of(&["b".into()], PRODUCER, 0, 1), -1).await.0,
         ErrorCode::KafkaStorageError

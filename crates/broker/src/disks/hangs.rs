@@ -1,0 +1,64 @@
+//! Finds writes and syncs that do not return.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use ottla_partition::{Partition, PartitionKey};
+
+use crate::disks::lock;
+use crate::limits::DISK_BYTES_PER_SECOND_MIN;
+
+#[derive(Default)]
+pub(super) struct HangWatch {
+    /// Running flushes, at most one per flusher thread. Guards nothing else.
+    pub flushes: Mutex<Vec<RunningFlush>>,
+    /// Partitions that are written to. Taken while a partition's lock is held, so no partition's lock may be taken under it.
+    written: Mutex<Vec<WriteWatch>>,
+}
+
+pub(super) struct RunningFlush {
+    pub key: PartitionKey,
+    pub since: Instant,
+    /// Bytes that it syncs, once that is known.
+    pub size_bytes: u64,
+}
+
+struct WriteWatch {
+    /// Weak, since a partition refers to its observer.
+    partition: Weak<Partition>,
+    /// The write that was in progress at the last check, and since when.
+    write: Option<u64>,
+    since: Instant,
+}
+
+impl HangWatch {
+    pub(super) fn watch_writes(&self, partition: &Arc<Partition>) {
+        let partition = Arc::downgrade(partition);
+        lock(&self.written).push(WriteWatch { partition, write: None, since: Instant::now() });
+    }
+
+    /// The partition of a write or sync that takes too long, even for a slow disk that has much to write. Deletions and checkpoints are not
+    /// checked: on a healthy disk they may have to wait for everything that the system has yet to write.
+    pub(super) fn late(&self, limit: Duration, awake_since: Instant) -> Option<PartitionKey> {
+        let flushes = lock(&self.flushes);
+        let size_bytes: u64 = flushes.iter().map(|flush| flush.size_bytes).sum();
+        let limit = limit + Duration::from_secs(size_bytes / DISK_BYTES_PER_SECOND_MIN);
+        let is_late = |since: Instant| since.max(awake_since).elapsed() >= limit;
+        if let Some(flush) = flushes.iter().find(|flush| is_late(flush.since)) {
+            return Some(flush.key.clone());
+        }
+        drop(flushes);
+        let (mut written, now) = (lock(&self.written), Instant::now());
+        written.retain_mut(|watch| {
+            let Some(partition) = watch.partition.upgrade() else { return false };
+            let write = partition.write_under_way();
+            if write != watch.write {
+                (watch.write, watch.since) = (write, now);
+            }
+            // If it is idle, there is nothing to check before the next write.
+            !partition.forget_writes()
+        });
+        let late = written.iter().find(|watch| watch.write.is_some() && is_late(watch.since))?;
+        Some(late.partition.upgrade()?.key().clone())
+    }
+}

@@ -1,0 +1,135 @@
+//! Passes what partitions report and request on to the part of the broker that deals with it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_cluster::replica::{Following, Proposal};
+use ottla_partition::error::Fault;
+use ottla_partition::partition::{Observer, SyncUrgency};
+use ottla_partition::{Partition, PartitionKey};
+use ottla_protocol::ids::Offset;
+use ottla_storage::directory::LogDirectory;
+use ottla_storage::log::RecoveryReport;
+
+use crate::disks::hangs::{HangWatch, RunningFlush};
+use crate::disks::lock;
+use crate::disks::logs::Logs;
+use crate::disks::outbox::Outbox;
+use crate::disks::syncs::Syncs;
+use crate::metrics::Metrics;
+
+pub(crate) struct LogObserver {
+    pub logs: Arc<Logs>,
+    pub syncs: Syncs,
+    /// Messages of partitions to other brokers and to the controller.
+    pub outbox: Arc<Outbox>,
+    hangs: HangWatch,
+    metrics: Arc<Metrics>,
+}
+
+impl LogObserver {
+    /// Fails when the flusher's threads cannot be started.
+    pub(crate) fn start(logs: Arc<Logs>, metrics: Arc<Metrics>) -> std::io::Result<Arc<Self>> {
+        let (syncs, outbox, hangs) = (Syncs::start()?, Arc::default(), HangWatch::default());
+        Ok(Arc::new(Self { logs, syncs, outbox, hangs, metrics }))
+    }
+
+    /// See [`Logs::fence_hung`]. Time before `awake_since` does not count.
+    pub(crate) fn fence_hung(&self, limit: Duration, awake_since: Instant) -> Option<String> {
+        self.logs.fence_hung(&self.hangs.late(limit, awake_since)?, limit)
+    }
+}
+
+impl Observer for LogObserver {
+    fn flush_begins(&self, key: &PartitionKey) {
+        lock(&self.hangs.flushes).push(RunningFlush {
+            key: key.clone(),
+            since: Instant::now(),
+            size_bytes: 0,
+        });
+    }
+
+    fn sync_begins(&self, key: &PartitionKey, size_bytes: u64) {
+        if let Some(flush) = lock(&self.hangs.flushes).iter_mut().find(|flush| flush.key == *key) {
+            flush.size_bytes = size_bytes;
+        }
+    }
+
+    fn flush_ends(&self, key: &PartitionKey) {
+        lock(&self.hangs.flushes).retain(|flush| flush.key != *key);
+    }
+
+    fn watch_writes(&self, partition: &Arc<Partition>) {
+        self.hangs.watch_writes(partition);
+    }
+
+    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
+        self.outbox.propose(partition, proposal);
+    }
+
+    fn wants_ticks(&self, partition: &Arc<Partition>) {
+        self.outbox.tick(partition);
+    }
+
+    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
+        self.outbox.report(key, following, durable);
+    }
+
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        self.syncs.request(partition, urgency);
+    }
+
+    fn synced(&self, took: Duration) {
+        self.metrics.fdatasync.observe(took);
+    }
+
+    fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
+        if let Some(damage) = &report.damage {
+            tracing::warn!(
+                partition = %key,
+                %damage,
+                cut_bytes = report.cut_bytes,
+                "truncated a damaged log; the missing records are fetched from the leader"
+            );
+        } else if report.cut_bytes > 0 {
+            tracing::warn!(
+                partition = %key,
+                cut_bytes = report.cut_bytes,
+                cut_at = ?report.cut_at,
+                "truncated an incomplete write at the end of a log; none of it had been acknowledged as durable"
+            );
+        }
+    }
+
+    fn damaged(&self, key: &PartitionKey, why: &str) {
+        tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica fetches the damaged records again");
+        self.logs.trouble.notify_one();
+    }
+
+    fn mended(&self, key: &PartitionKey, end: Offset) {
+        tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
+        lock(&self.logs.mended).push((key.topic_id, key.index));
+        self.logs.trouble.notify_one();
+    }
+
+    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
+        match fault {
+            Fault::Open => tracing::error!(
+                partition = %key,
+                reason,
+                "partition is offline, others are not affected; it is repaired automatically when another replica leads. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
+            ),
+            Fault::Write => {
+                tracing::error!(partition = %key, reason, "partition is offline: a write failed");
+                if let Some(directory) = self.logs.directory(key) {
+                    directory.fence(reason);
+                }
+            }
+        }
+        self.logs.trouble.notify_one();
+    }
+
+    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+        self.logs.no_room(directory, size_bytes);
+    }
+}
