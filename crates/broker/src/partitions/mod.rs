@@ -16,7 +16,6 @@ use std::sync::Arc;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::BrokerId;
 use tokio::sync::watch;
 
 use crate::config::BrokerConfig;
@@ -42,14 +41,6 @@ impl Partitions {
     /// The metadata image that this broker has applied.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.images.borrow().clone()
-    }
-
-    /// See [`MetadataImage::serving_epoch`]. Reads the current image even for callers that hold a partition's lock: when a broker begins to
-    /// serve, its earlier reports are evaluated again, and later ones must not be judged by an older image. So nobody may wait for a
-    /// partition while borrowing the image.
-    #[must_use]
-    pub(crate) fn serving_epoch(&self, id: BrokerId) -> Option<i64> {
-        self.images.borrow().serving_epoch(id)
     }
 
     /// The partitions of the image's topic that this broker has.

@@ -64,7 +64,6 @@ impl Reconciler {
 
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
     pub(crate) fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
-        self.replication.note_brokers(image, delta);
         let removed: Vec<Uuid> = delta.topics_removed.keys().copied().collect();
         self.delete(&removed);
         if !removed.is_empty() {
@@ -77,6 +76,7 @@ impl Reconciler {
                 self.serve(image, topic, &affected);
             }
         }
+        self.replication.note_brokers(image, delta);
     }
 
     /// New and changed partitions by topic, and all partitions of topics whose configuration has changed.

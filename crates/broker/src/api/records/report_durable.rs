@@ -29,7 +29,7 @@ fn handle(state: &State, request: &ReportDurableRequest) {
     if !image.is_registered(BrokerId(request.broker_id), request.broker_epoch) {
         return;
     }
-    let serving = |id| state.partitions.serving_epoch(id);
+    let serving = |id| state.partitions.replication.serving_epoch(id);
     let now = clock::now();
     for topic in &request.topics {
         let Some(served) = state.partitions.topics.get(topic.topic_id) else { continue };

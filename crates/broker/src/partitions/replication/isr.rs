@@ -296,9 +296,11 @@ mod tests {
             log_start: Offset(0),
         };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
-        let serving = |id| shared.image.borrow().serving_epoch(id);
+        let serving = |id| node.replication.serving_epoch(id);
         partition.read_for_follower(&fetch, limits, &serving, clock::now()).unwrap();
+        assert_eq!(serving(BrokerId(2)), None);
         node.apply(&[fencing(-1)]);
+        assert_eq!(node.replication.serving_epoch(BrokerId(2)), Some(BROKER_EPOCH));
         assert!(shared.outbox.take_proposals().is_empty(), "it was fenced when it had caught up");
 
         assert!(ticks.as_mut().poll(&mut context).is_pending());

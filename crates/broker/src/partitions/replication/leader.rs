@@ -95,7 +95,7 @@ impl Future for FollowerWait {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Answer> {
         let mut is_over = self.max_wait.is_zero();
         loop {
-            let serving = |id| self.partitions.serving_epoch(id);
+            let serving = |id| self.partitions.replication.serving_epoch(id);
             if let Some(answer) = self.parked.answer(&serving, clock::now(), is_over) {
                 self.partitions.metrics.replication.replicated_bytes.add(answer.bytes as u64);
                 return Poll::Ready(answer);

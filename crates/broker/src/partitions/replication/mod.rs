@@ -8,7 +8,7 @@ pub(crate) mod leader;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_partition::Partition;
@@ -31,6 +31,8 @@ pub(crate) struct Replication {
     shared: Arc<Shared>,
     /// Guards nothing else.
     fetchers: Mutex<Fetchers>,
+    /// The brokers that serve, with their epochs. Guards nothing else.
+    serving: RwLock<BTreeMap<BrokerId, i64>>,
     runtime: Handle,
     tasks: TaskTracker,
 }
@@ -125,6 +127,7 @@ impl Replication {
         Arc::new(Self {
             shared: Arc::new(shared),
             fetchers: Mutex::default(),
+            serving: RwLock::default(),
             runtime: Handle::current(),
             tasks: TaskTracker::new(),
         })
@@ -135,13 +138,20 @@ impl Replication {
         self.shared.broker_epoch.store(epoch, Ordering::Relaxed);
     }
 
-    /// Notes whether a serving broker has changed. Must be called before `image` is published; after that, under-replicated partitions are
-    /// ticked. Comparing images would not suffice: a broker that was fenced briefly may be unfenced in all images that the ticking task
-    /// sees.
+    /// Notes which brokers serve, and whether one of them has changed. Must be called before `image` is published; after that,
+    /// under-replicated partitions are ticked. Comparing images would not suffice: a broker that was fenced briefly may be unfenced in all
+    /// images that the ticking task sees.
     pub(crate) fn note_brokers(&self, image: &MetadataImage, delta: &MetadataDelta) {
+        *self.serving.write().expect("no code panics while it holds the brokers") = image.serving_brokers();
         if delta.brokers_changed.iter().any(|id| image.serving_epoch(*id).is_some()) {
             self.shared.served_anew_at.store(image.index(), Ordering::Relaxed);
         }
+    }
+
+    /// See [`MetadataImage::serving_epoch`]. For callers that hold a partition's lock, and never older than the published image: when a
+    /// broker begins to serve, its earlier reports are evaluated again, and later ones must not be judged by an older image.
+    pub(crate) fn serving_epoch(&self, id: BrokerId) -> Option<i64> {
+        self.serving.read().expect("no code panics while it holds the brokers").get(&id).copied()
     }
 
     /// TLS configuration for connections to other brokers, if they use TLS.
