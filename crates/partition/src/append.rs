@@ -14,6 +14,7 @@ use ottla_storage::log::LogError;
 use ottla_storage::producers::{ProducerError, SequenceCheck};
 
 use crate::error::{Fault, PartitionError};
+use crate::guard::SyncingGuard;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::wait::Waiter;
 
@@ -94,17 +95,14 @@ impl Partition {
         acks: Acks,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let mut inner = self.lock();
-        let appended = self.append(&mut inner, header, payload, acks, now_ms);
-        let appended = match appended {
+        let mut inner = self.lock_syncing();
+        match self.append(&mut inner, header, payload, acks, now_ms) {
             Ok(appended) => {
                 inner.refused.forget(header.producer_id);
                 Ok(appended)
             }
             Err(error) => Err(inner.error_after_refusal(header, error, now_ms)),
-        };
-        self.unlock(inner);
-        appended
+        }
     }
 
     /// Records a batch that was refused before it came here, with an error after which the producer retries.
@@ -123,7 +121,7 @@ impl Partition {
 
     fn append(
         self: &Arc<Self>,
-        inner: &mut Inner,
+        inner: &mut SyncingGuard<'_>,
         header: &BatchHeader,
         payload: &[u8],
         acks: Acks,
@@ -207,7 +205,7 @@ impl Partition {
     /// deletes up to its end, sees what was acknowledged to it with acks=1.
     #[must_use]
     pub fn commit_log_end(self: &Arc<Self>) -> Option<PendingCommit> {
-        let mut inner = self.lock();
+        let mut inner = self.lock_syncing();
         let durable = inner.replica.durability() == Durability::Durable;
         let epoch = inner.replica.leadership().filter(|_| durable)?.epoch;
         let upto = inner.open_log()?.end_offset();
@@ -215,7 +213,7 @@ impl Partition {
             return None;
         }
         inner.want_sync(SyncUrgency::Now);
-        self.unlock(inner);
+        drop(inner);
         let waiter = Waiter::new();
         Some(PendingCommit {
             partition: self.clone(),

@@ -11,6 +11,7 @@ use ottla_storage::log::{Log, LogError};
 use ottla_storage::producers::ProducerStates;
 
 use crate::error::PartitionError;
+use crate::guard::SyncingGuard;
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// What to fetch from the leader.
@@ -130,20 +131,8 @@ impl Partition {
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
         // Before the lock is taken, since this reads all bytes.
-        let verified = verified(data.records);
-        let mut inner = self.lock();
-        let followed = self.take_fetched(&mut inner, verified, data, now_ms);
-        self.unlock(inner);
-        followed
-    }
-
-    fn take_fetched(
-        self: &Arc<Self>,
-        inner: &mut Inner,
-        (batches, fault): (Vec<Batch<'_>>, Option<PartitionError>),
-        data: &FetchedData<'_>,
-        now_ms: i64,
-    ) -> Result<FetchEffect, PartitionError> {
+        let (batches, fault) = verified(data.records);
+        let inner = &mut self.lock_syncing();
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let local_end = data.fetched.diverging.and_then(|diverging| epoch_end(log, diverging.epoch));
         let is_known = replica.durable_report().is_some();
@@ -336,7 +325,12 @@ impl Partition {
 
     /// Deletes what the leader has deleted. The leader is notified once that is on disk. A flush takes care of this, so that no fetch waits
     /// for it. The flush is requested here, since an idle log may not be synced for long.
-    fn raise_start(&self, inner: &mut Inner, leaders: Offset, now_ms: i64) -> Result<(), PartitionError> {
+    fn raise_start(
+        &self,
+        inner: &mut SyncingGuard<'_>,
+        leaders: Offset,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let to = leaders.min(replica.high_watermark()).min(log.end_offset());
         if to > log.start_offset()

@@ -8,35 +8,48 @@ use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// Access to what the lock guards. When it is dropped, it publishes whether another replica seems to lead, and wakes the waiters
 /// that a change has released.
-pub(crate) struct PartitionGuard<'a> {
+pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
     is_stale_leader: &'a AtomicBool,
+    sync: S,
 }
+
+/// The only guard under which a sync can be wanted. That is requested after the lock is released: the thread that is woken for it
+/// needs the lock first.
+pub(crate) type SyncingGuard<'a> = PartitionGuard<'a, WantedSync<'a>>;
+
+pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>);
 
 impl Partition {
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
-        let inner = self.inner.lock().expect("a panic under the partition's lock ends the process");
-        PartitionGuard { inner: Some(inner), is_stale_leader: &self.is_stale_leader }
+        self.lock_with(())
     }
 
-    /// Releases the lock, then requests the sync that became necessary under it: the thread that is woken for that needs the lock first.
-    pub(crate) fn unlock(self: &Arc<Self>, mut inner: PartitionGuard<'_>) {
-        let urgency = inner.urgency.take();
-        drop(inner);
-        if let Some(urgency) = urgency {
-            self.observer.wants_flush(self, urgency);
+    pub(crate) fn lock_syncing(self: &Arc<Self>) -> SyncingGuard<'_> {
+        self.lock_with(WantedSync(self, None))
+    }
+
+    fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
+        let inner = self.inner.lock().expect("a panic under the partition's lock ends the process");
+        PartitionGuard { inner: Some(inner), is_stale_leader: &self.is_stale_leader, sync }
+    }
+}
+
+impl SyncingGuard<'_> {
+    pub(crate) fn want_sync(&mut self, urgency: SyncUrgency) {
+        self.sync.1 = Some(self.sync.1.map_or(urgency, |known| known.min(urgency)));
+    }
+}
+
+impl Drop for WantedSync<'_> {
+    fn drop(&mut self) {
+        if let Self(partition, Some(urgency)) = *self {
+            partition.observer.wants_flush(partition, urgency);
         }
     }
 }
 
-impl Inner {
-    /// Has [`Partition::unlock`] request a sync.
-    pub(crate) fn want_sync(&mut self, urgency: SyncUrgency) {
-        self.urgency = Some(self.urgency.map_or(urgency, |known| known.min(urgency)));
-    }
-}
-
-impl Deref for PartitionGuard<'_> {
+impl<S> Deref for PartitionGuard<'_, S> {
     type Target = Inner;
 
     fn deref(&self) -> &Inner {
@@ -44,13 +57,13 @@ impl Deref for PartitionGuard<'_> {
     }
 }
 
-impl DerefMut for PartitionGuard<'_> {
+impl<S> DerefMut for PartitionGuard<'_, S> {
     fn deref_mut(&mut self) -> &mut Inner {
         self.inner.as_mut().expect("held until the drop")
     }
 }
 
-impl Drop for PartitionGuard<'_> {
+impl<S> Drop for PartitionGuard<'_, S> {
     fn drop(&mut self) {
         let Some(mut inner) = self.inner.take() else { return };
         self.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);

@@ -16,6 +16,7 @@ use ottla_storage::names::TopicPartition;
 use crate::append::is_disk_error;
 use crate::clean::Gate;
 use crate::error::{Fault, PartitionError};
+use crate::guard::SyncingGuard;
 use crate::refused_batches::RefusedBatches;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
@@ -173,8 +174,6 @@ pub(crate) struct Inner {
     pub(crate) unsynced_since_ms: Option<i64>,
     /// Bytes that were appended since the last sync began.
     pub(crate) unsynced_bytes: u64,
-    /// A sync that is needed and was not requested yet; see [`Partition::unlock`].
-    pub(crate) urgency: Option<SyncUrgency>,
     pub(crate) refused: RefusedBatches,
     /// Set when a leadership begins or a replica may return to the ISR, until the next tick: on an idle partition, only a tick notices a
     /// late or returning follower.
@@ -281,7 +280,6 @@ impl Partition {
             unsynced_since_ms: None,
             refused: RefusedBatches::default(),
             unsynced_bytes: 0,
-            urgency: None,
             awaits_first_tick: false,
             damaged_from: None,
             cut_damage_in_epoch: None,
@@ -416,7 +414,7 @@ impl Partition {
 
     /// This broker leads the partition from now on, or the ISR or configuration of its leadership has changed.
     pub fn lead(self: &Arc<Self>, leadership: Leadership, now_ms: i64) {
-        let mut inner = self.lock();
+        let mut inner = self.lock_syncing();
         let epoch = leadership.epoch;
         let old = inner.replica.leadership().filter(|old| old.epoch == epoch);
         let renewed = old.is_some();
@@ -447,7 +445,6 @@ impl Partition {
             inner.awaits_first_tick = true;
         }
         self.want_ticks(&inner);
-        self.unlock(inner);
     }
 
     /// Nobody leads the partition, as far as is known. Releases all waiters.
@@ -488,8 +485,8 @@ impl Partition {
     }
 
     /// Determines how soon a sync is needed after the log has grown: immediately if a reply waits for it (`eager`), soon if a consumer
-    /// waits, many bytes have gathered, or many logs have open files for it. [`Partition::unlock`] requests it.
-    pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut Inner, eager: bool, now_ms: i64) {
+    /// waits, many bytes have gathered, or many logs have open files for it.
+    pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut SyncingGuard<'_>, eager: bool, now_ms: i64) {
         let unsynced = inner.progressed();
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };

@@ -35,6 +35,7 @@ struct TestObserver {
     descriptors: Arc<Descriptors>,
     directory: Arc<LogDirectory>,
     told: Mutex<Vec<String>>,
+    flushes_under_lock: AtomicUsize,
     /// When there are some: a flush tells that it has begun, and goes on when it is told to.
     gates: Mutex<Option<(Sender<()>, Receiver<()>)>>,
     /// Why the partition's directory cannot be named, if it cannot.
@@ -92,7 +93,9 @@ impl Observer for TestObserver {
         self.note(format!("report {durable} to {}", following.leader));
     }
 
-    fn wants_flush(&self, _: &Arc<Partition>, urgency: SyncUrgency) {
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        // This succeeds only while the partition is not locked.
+        self.flushes_under_lock.fetch_add(usize::from(!partition.forget_writes()), Ordering::Relaxed);
         self.note(format!("flush {urgency:?}"));
     }
 
@@ -126,6 +129,7 @@ fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
         descriptors: Descriptors::new(files.shared(), 16),
         directory: Arc::new(directory),
         told: Mutex::default(),
+        flushes_under_lock: AtomicUsize::new(0),
         gates: Mutex::default(),
         unnamed: Mutex::default(),
     });
@@ -194,6 +198,18 @@ fn what_is_not_on_disk_is_in_the_log_but_not_visible() {
     let whole = read(&partition, 0).unwrap();
     assert!(whole > HEADER_BYTES);
     assert_eq!((read(&partition, 4).unwrap(), read(&partition, 5).unwrap()), (whole, 0));
+}
+
+#[test]
+fn a_wanted_sync_is_requested_once_when_the_lock_is_free() {
+    let (_, owner, partition) = led();
+    append(&partition, Acks::All).unwrap();
+    assert_eq!(owner.take(), ["flush Now"], "the first batch also wants one for later");
+    lead_alone(&partition, LeaderEpoch(4));
+    assert_eq!(owner.take(), ["flush Later"]);
+    assert!(partition.commit_log_end().is_some());
+    assert_eq!(owner.take(), ["flush Now"]);
+    assert_eq!(owner.flushes_under_lock.load(Ordering::Relaxed), 0);
 }
 
 #[test]
