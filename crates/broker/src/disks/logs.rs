@@ -1,0 +1,394 @@
+//! Manages the broker's log directories: placement of partitions, opening of logs, checkpoints, and removal of deleted partitions.
+
+mod fencing;
+#[cfg(test)]
+pub(crate) mod fixtures;
+mod opening;
+mod placing;
+mod removing;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use ottla_partition::{Partition, PartitionKey};
+use ottla_protocol::ids::Uuid;
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_storage::log::{is_no_space, is_passing};
+use ottla_storage::names::TopicPartition;
+use tokio::sync::Notify;
+
+use crate::disks::directories::AbsentDirectory;
+use crate::disks::lock;
+use crate::limits::REPLY_FILES_SHARE;
+use crate::metrics::DirectorySpace;
+
+use placing::Places;
+use removing::Removals;
+
+/// Logs closed simultaneously at the stop: each waits for the disk, and simultaneous syncs share the file system's journal.
+const CLOSE_THREADS: usize = 16;
+/// A full directory accepts writes again when it has at least this much space beside its reserve.
+const ROOM_BYTES_MIN: u64 = 1 << 20;
+
+/// All log directories.
+pub(crate) struct Logs {
+    directories: Vec<DirectoryState>,
+    descriptors: Arc<Descriptors>,
+    /// No other lock is taken under it.
+    places: Mutex<Places>,
+    /// Directories that could not be opened at the start.
+    absent: Vec<AbsentDirectory>,
+    /// Held while checkpoints are gathered and written and while directories are renamed: a deleted partition's offsets must not be written
+    /// for a new partition of the same name. Taken before `places` and before any partition's lock.
+    upkeep: Mutex<()>,
+    /// Notified when a directory becomes full or fails, for the disk monitor.
+    pub(super) trouble: Notify,
+    /// Partitions whose damaged end was cut, to be reported to the controller. Guards nothing else.
+    pub(super) mended: Mutex<Vec<(Uuid, i32)>>,
+    /// When a lack of file descriptors for logs was last logged. Guards nothing else.
+    out_of_files: Mutex<Option<Instant>>,
+}
+
+/// One log directory and its state.
+struct DirectoryState {
+    directory: Arc<LogDirectory>,
+    removals: Arc<Removals>,
+    /// Number of partitions in it.
+    partitions: AtomicUsize,
+    /// A log in it could not be opened or closed. The stop is then not marked as clean, so that the next start recovers.
+    is_unclean: AtomicBool,
+    /// Partitions found after an unclean stop that have not been opened since. If this stop were marked as clean, the next start would not
+    /// recover them. Guards nothing else.
+    unrecovered: Mutex<BTreeSet<TopicPartition>>,
+    /// Size of the largest write that was refused since the directory became full.
+    refused_bytes: AtomicU64,
+    /// When it was last seen full; `None` when that is long ago. Guards nothing else.
+    full_at: Mutex<Option<Instant>>,
+}
+
+impl DirectoryState {
+    /// Whether the next start may skip recovery.
+    fn is_clean(&self) -> bool {
+        let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !lock(&self.unrecovered).is_empty();
+        !is_doubtful && self.directory.fenced().is_none()
+    }
+}
+
+/// A log directory as clients see it.
+#[derive(Clone, Debug)]
+pub(crate) struct DirectoryView {
+    /// Its path.
+    pub path: PathBuf,
+    /// It is offline.
+    pub failed: bool,
+    /// Size of its file system, -1 when unknown.
+    pub total_bytes: i64,
+    /// Free space, -1 when unknown.
+    pub usable_bytes: i64,
+}
+
+impl Logs {
+    /// Takes over opened directories. `found` lists the partitions in each directory.
+    /// The disk monitor is notified of those that are `absent`.
+    pub(crate) fn new(
+        directories: Vec<LogDirectory>,
+        found: &[Vec<TopicPartition>],
+        absent: Vec<AbsentDirectory>,
+        descriptors: Arc<Descriptors>,
+    ) -> Arc<Self> {
+        let directories = directories.into_iter().zip(found).map(|(directory, found)| {
+            let unrecovered = if directory.was_clean() { &[][..] } else { found };
+            DirectoryState {
+                unrecovered: Mutex::new(unrecovered.iter().cloned().collect()),
+                directory: Arc::new(directory),
+                removals: Arc::default(),
+                partitions: AtomicUsize::new(found.len()),
+                is_unclean: AtomicBool::new(false),
+                refused_bytes: AtomicU64::new(0),
+                full_at: Mutex::default(),
+            }
+        });
+        let trouble = Notify::new();
+        if !absent.is_empty() {
+            trouble.notify_one();
+        }
+        Arc::new(Self {
+            directories: directories.collect(),
+            descriptors,
+            places: Mutex::new(Places::found(found)),
+            absent,
+            upkeep: Mutex::new(()),
+            trouble,
+            mended: Mutex::default(),
+            out_of_files: Mutex::default(),
+        })
+    }
+
+    /// Most partitions whose records one reply to a consumer may contain: each may keep a file open until the client has read the reply.
+    #[must_use]
+    pub(crate) fn files_of_reply_max(&self) -> usize {
+        self.descriptors.lent_max() / REPLY_FILES_SHARE
+    }
+
+    /// Names of partitions that have a directory.
+    #[must_use]
+    pub(crate) fn known(&self) -> Vec<TopicPartition> {
+        lock(&self.places).of.keys().cloned().collect()
+    }
+
+    /// The directories as DescribeLogDirs shows them.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = DirectoryView> {
+        let opened = self.directories.iter().map(|DirectoryState { directory, .. }| {
+            let DirectorySpace { total_bytes, usable_bytes, .. } = DirectorySpace::of(directory.path());
+            let failed = directory.fenced().is_some();
+            DirectoryView { path: directory.path().to_owned(), failed, total_bytes, usable_bytes }
+        });
+        opened.chain(self.absent.iter().map(AbsentDirectory::view))
+    }
+
+    /// Per directory: the partitions that need recovery because its last stop was not clean.
+    #[must_use]
+    pub(crate) fn unclean(&self) -> Vec<Vec<TopicPartition>> {
+        let mut unclean = vec![Vec::new(); self.directories.len()];
+        for (name, &place) in &lock(&self.places).of {
+            if !self.directories[place].directory.was_clean() {
+                unclean[place].push(name.clone());
+            }
+        }
+        unclean
+    }
+
+    /// Writes the checkpoints of all open logs. `partitions` is called once no deletion can come between. Returns false when a directory
+    /// could not be written.
+    pub(crate) fn checkpoint(&self, partitions: impl FnOnce() -> Vec<Arc<Partition>>) -> bool {
+        let _upkeep = lock(&self.upkeep);
+        let stamps: Vec<_> = self.directories.iter().map(|place| place.directory.begin_gathering()).collect();
+        let mut per_directory: Vec<Vec<(TopicPartition, CheckpointOffsets)>> =
+            vec![Vec::new(); self.directories.len()];
+        for partition in partitions() {
+            let Some(place) = self.directory_of(partition.key()) else { continue };
+            let progress = partition.observe(|log, high_watermark| CheckpointOffsets {
+                high_watermark: Some(high_watermark).filter(|known| known.0 > 0),
+                recovery_point: log.recovery_point(),
+                log_start_offset: Some(log.start_offset()).filter(|start| start.0 > 0),
+                cleaned_to: Some(log.cleaned_to()).filter(|cleaned_to| cleaned_to.0 > 0),
+            });
+            if let Some(progress) = progress {
+                per_directory[place].push((name_of(partition.key()), progress));
+            }
+        }
+        let mut all_written = true;
+        for ((place, progress), stamp) in self.directories.iter().zip(per_directory).zip(stamps) {
+            if place.directory.fenced().is_some() {
+                continue;
+            }
+            if let Err(error) = place.directory.write_gathered(stamp, progress) {
+                let directory = place.directory.path().display();
+                tracing::error!(%directory, %error, "could not write the checkpoints");
+                self.on_error(&place.directory, &format!("cannot write the checkpoints: {error}"), &error);
+                all_written = false;
+            }
+        }
+        all_written
+    }
+
+    /// Renames the directories of deleted partitions, and removes them in the background. The logs must be closed.
+    pub(crate) fn delete(&self, keys: &[PartitionKey]) {
+        let _upkeep = lock(&self.upkeep);
+        let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
+        {
+            let mut places = lock(&self.places);
+            for key in keys {
+                let name = name_of(key);
+                places.closed_sizes.remove(key);
+                if let Some(place) = places.of.remove(&name) {
+                    self.directories[place].partitions.fetch_sub(1, Ordering::Relaxed);
+                    per_directory[place].push(name);
+                }
+            }
+        }
+        for (place, names) in self.directories.iter().zip(per_directory) {
+            let directory = &place.directory;
+            if names.is_empty() {
+                continue;
+            }
+            if directory.fenced().is_some() {
+                // The next start sets these partitions aside, since the metadata does not know them.
+                tracing::warn!(directory = %directory.path().display(), partitions = names.len(), "cannot delete partitions in an offline log directory");
+                continue;
+            }
+            match directory.rename_for_deletion(&names) {
+                Ok(renamed) => {
+                    lock(&place.unrecovered).retain(|name| !names.contains(name));
+                    place.removals.add(directory, renamed);
+                }
+                Err(error) => {
+                    tracing::error!(directory = %directory.path().display(), %error, "could not delete partitions");
+                    // Their logs were not closed in order, and a partition may be assigned to this broker again.
+                    place.is_unclean.store(true, Ordering::Relaxed);
+                    self.on_error(directory, &format!("cannot rename deleted partitions: {error}"), &error);
+                }
+            }
+        }
+    }
+
+    /// Removes directories that earlier deletions left behind.
+    pub(crate) fn remove_leftovers(&self, leftovers: Vec<Vec<PathBuf>>) {
+        for (DirectoryState { directory, removals, .. }, paths) in self.directories.iter().zip(leftovers) {
+            removals.add(directory, paths);
+        }
+    }
+
+    /// Sets aside directories of partitions that the metadata does not know, so that a new topic of the same name starts empty. Removes
+    /// nothing: that is the operator's decision.
+    pub(crate) fn set_aside(&self, names: Vec<TopicPartition>) {
+        let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
+        for name in names {
+            if let Some(place) = lock(&self.places).of.remove(&name) {
+                per_directory[place].push(name);
+            }
+        }
+        let somewhere = per_directory.iter().enumerate().filter(|(_, names)| !names.is_empty());
+        somewhere.for_each(|(place, names)| self.set_aside_in(place, names));
+    }
+
+    fn set_aside_in(&self, place: usize, names: &[TopicPartition]) {
+        let place = &self.directories[place];
+        place.partitions.fetch_sub(names.len(), Ordering::Relaxed);
+        match place.directory.set_aside(names) {
+            Ok(moved) => {
+                names.iter().for_each(|name| _ = lock(&place.unrecovered).remove(name));
+                for path in moved {
+                    let moved_to = path.display();
+                    tracing::warn!(%moved_to, "set aside a partition that the cluster does not have in this log directory; remove it if its data are not needed");
+                }
+            }
+            Err(error) => tracing::error!(partitions = names.len(), %error, "could not set partitions aside"),
+        }
+    }
+
+    /// Syncs and closes all logs, and marks their directories as clean. The flusher must have stopped.
+    pub(crate) fn close(&self, partitions: &[Arc<Partition>], broker_epoch: i64) {
+        let next = AtomicUsize::new(0);
+        let close_some = || {
+            while let Some(partition) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
+                partition.flush_now();
+                // The next start has to recover logs that are still damaged or could not be opened.
+                let mut is_doubtful = partition.has_failed() || partition.is_damaged();
+                if let Some(Err(error)) = partition.with_open_log(|log| log.close()) {
+                    tracing::error!(partition = %partition.key(), %error, "could not close a log");
+                    is_doubtful = true;
+                }
+                if is_doubtful {
+                    self.note_unclean(partition.key());
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..CLOSE_THREADS.min(partitions.len()) {
+                scope.spawn(close_some);
+            }
+        });
+        self.checkpoint(|| partitions.to_vec());
+        for place in &self.directories {
+            let directory = &place.directory;
+            let path = directory.path().display();
+            if !place.is_clean() {
+                tracing::warn!(directory = %path, "this was not a clean shutdown: the next start will recover the logs");
+            } else if let Err(error) = directory.close_clean(broker_epoch) {
+                tracing::error!(directory = %path, %error, "could not record the clean shutdown: the next start will recover the logs");
+            }
+        }
+    }
+
+    /// Takes the directory offline after a failed write or sync. If only space is lacking, it is marked as full instead; a lack of file
+    /// descriptors changes nothing.
+    fn on_error(&self, directory: &Arc<LogDirectory>, why: &str, error: &std::io::Error) {
+        if is_no_space(error) {
+            self.no_room(directory, 0);
+        } else if !is_passing(error) {
+            directory.fence(why);
+            self.trouble.notify_one();
+        }
+    }
+
+    /// Keeps the partition's directory from being marked as clean at the stop.
+    fn note_unclean(&self, key: &PartitionKey) {
+        if let Some(place) = self.directory_of(key) {
+            self.directories[place].is_unclean.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Waits until a directory becomes full or fails. Cancel-safe.
+    pub(crate) async fn trouble(&self) {
+        self.trouble.notified().await;
+    }
+
+    /// Index, path and reason of each offline directory.
+    pub(crate) fn offline(&self) -> impl Iterator<Item = (usize, &Path, &str)> {
+        self.directories
+            .iter()
+            .enumerate()
+            .filter_map(|(i, place)| Some((i, place.directory.path(), place.directory.fenced()?)))
+    }
+
+    /// Ids of the offline directories.
+    pub(crate) fn offline_ids(&self) -> Vec<Uuid> {
+        let offline = self.directories.iter().filter(|place| place.directory.fenced().is_some());
+        offline.map(|place| place.directory.meta().directory_id).collect()
+    }
+
+    /// Paths of the full directories.
+    pub(crate) fn full(&self) -> impl Iterator<Item = &Path> {
+        self.directories.iter().filter(|place| place.directory.is_full()).map(|place| place.directory.path())
+    }
+
+    /// Number of log directories, including those that could not be opened.
+    #[must_use]
+    pub(crate) fn directory_count(&self) -> usize {
+        self.directories.len() + self.absent.len()
+    }
+
+    /// Lets full directories accept writes again when they have space for at least the largest refused write.
+    pub(crate) fn look_for_room(&self) {
+        for DirectoryState { directory, refused_bytes, .. } in &self.directories {
+            if !directory.is_full() || directory.fenced().is_some() {
+                continue;
+            }
+            let path = directory.path().display();
+            match directory.has_room_again(refused_bytes.load(Ordering::Relaxed).max(ROOM_BYTES_MIN)) {
+                Ok(true) => {
+                    refused_bytes.store(0, Ordering::Relaxed);
+                    tracing::info!(directory = %path, "there is free space again: writes are accepted");
+                }
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::error!(directory = %path, %error, "cannot determine the free space")
+                }
+            }
+        }
+    }
+
+    /// Marks a directory as full, because a write of this size was refused, and releases its reserve.
+    pub(super) fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+        if let Some(place) = self.directories.iter().find(|place| Arc::ptr_eq(&place.directory, directory)) {
+            place.refused_bytes.fetch_max(size_bytes as u64, Ordering::Relaxed);
+        }
+        if directory.mark_full() {
+            let path = directory.path().display();
+            tracing::error!(directory = %path, "no space left: writes are refused until there is free space; reads and deletions still work");
+            if let Err(error) = directory.release_reserve() {
+                tracing::error!(directory = %path, %error, "cannot release the reserved space");
+            }
+            self.trouble.notify_one();
+        }
+    }
+}
+
+fn name_of(key: &PartitionKey) -> TopicPartition {
+    TopicPartition::new(&key.topic, key.index)
+}

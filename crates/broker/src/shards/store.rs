@@ -1,0 +1,74 @@
+//! Stores what a machine requests: appends its records as one batch, and translates the partition's errors.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_cluster::machine::{StateRecord, StoreError};
+use ottla_partition::append::{Acks, Appended};
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::records::{BatchHeader, BuildError, Builder, Compression, HEADER_BYTES};
+
+/// Appends the records as one batch.
+///
+/// # Errors
+/// The error for the machine.
+pub(super) fn append(
+    partition: &Arc<Partition>,
+    records: &[StateRecord],
+    compression: Compression,
+    batch_bytes_max: usize,
+    wall_ms: i64,
+) -> Result<Appended, StoreError> {
+    let bytes_of = |record: &StateRecord| record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
+    let bytes: usize = records.iter().map(bytes_of).sum();
+    // Records may be many times larger than the largest batch: checked before it is copied.
+    if compression == Compression::None && bytes > batch_bytes_max {
+        return Err(StoreError::TooLarge);
+    }
+    let batch = Bytes::from(encode(records, compression, wall_ms).map_err(|error| of_build(&error))?);
+    if batch.len() > batch_bytes_max {
+        return Err(StoreError::TooLarge);
+    }
+    let header = BatchHeader::parse(&batch).expect("a batch that was just built parses");
+    let payload = batch.slice(HEADER_BYTES..);
+    partition.append_as_leader(&header, &payload, Acks::All, wall_ms).map_err(|error| of_partition(&error))
+}
+
+fn encode(records: &[StateRecord], compression: Compression, wall_ms: i64) -> Result<Vec<u8>, BuildError> {
+    let mut builder = Builder::new(compression);
+    for record in records {
+        builder.append(wall_ms, Some(&record.key), record.value.as_deref(), &[])?;
+    }
+    builder.finish()
+}
+
+fn of_build(error: &BuildError) -> StoreError {
+    match error {
+        BuildError::TooLarge(_) => StoreError::TooLarge,
+        BuildError::Offset(..) | BuildError::Compress(_) => StoreError::Failed,
+    }
+}
+
+/// Translates a partition's error for a machine. It decides whether clients look for another coordinator or retry.
+pub(super) fn of_partition(error: &PartitionError) -> StoreError {
+    match error {
+        PartitionError::NotLeader
+        | PartitionError::FencedEpoch { .. }
+        | PartitionError::UnknownEpoch { .. }
+        // As in Kafka: if the log has failed, another broker will lead soon.
+        | PartitionError::Failed(_)
+        | PartitionError::Storage(_) => StoreError::NotCoordinator,
+        PartitionError::NotEnoughReplicas { .. }
+        | PartitionError::NotEnoughReplicasAfterAppend { .. }
+        | PartitionError::NoSpace => StoreError::NotAvailable,
+        PartitionError::OffsetOutOfRange { .. }
+        | PartitionError::StaleBrokerEpoch
+        | PartitionError::Corrupt(_)
+        | PartitionError::OutOfOrderSequence(_)
+        | PartitionError::InvalidProducerEpoch(_)
+        | PartitionError::InvalidTxnState(_)
+        | PartitionError::Internal
+        | PartitionError::CompactedOnly => StoreError::Failed,
+        PartitionError::TooLarge(_) => StoreError::TooLarge,
+    }
+}

@@ -1,0 +1,446 @@
+//! Starts and stops all parts of a broker.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use ottla_cluster::features::Features;
+use ottla_cluster::image::{MetadataDelta, MetadataImage};
+use ottla_coordinator::{Coordinator, ImageReplica, MetadataFeed};
+use ottla_process::random;
+use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_storage::directory::LockedDirectory;
+use ottla_storage::files::Files;
+use ottla_storage::files::real::RealFiles;
+use ottla_transport::server::{Listener, Server, ServerOptions};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::admission::connection_limits::ConnectionLimits;
+use crate::admission::work_queues::WorkQueues;
+use crate::api::dispatch::Dispatch;
+use crate::api::old_clients::OldClients;
+use crate::api::records::early_batches::EarlyBatches;
+use crate::api::records::fetch_sessions::FetchSessions;
+use crate::api::state::State;
+use crate::config::BrokerConfig;
+use crate::config::effective::DynamicConfig;
+use crate::disks::logs::Logs;
+use crate::disks::observer::LogObserver;
+use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX};
+use crate::membership::controller_client::ControllerClient;
+use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
+use crate::membership::producer_ids::ProducerIds;
+use crate::membership::reachable;
+use crate::metrics::Metrics;
+use crate::partitions::Partitions;
+use crate::partitions::directory_assignments::DirectoryAssignments;
+use crate::partitions::reconciler::Reconciler;
+use crate::partitions::replication::Replication;
+use crate::partitions::topics::Topics;
+use crate::partitions::{disk_monitor, maintenance, recovery};
+use crate::security::authentication::{Authentication, ReservedNames};
+use crate::security::authorization;
+use crate::security::authorization::Authorization;
+use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
+use crate::security::listener_security::ListenerSecurity;
+use crate::shards::groups::Groups;
+use crate::shell::Shell;
+use crate::startup::joining::{BoundListeners, credentials, join};
+use crate::startup::metrics_sources;
+use crate::startup::{first_users, wanted_topics};
+use ottla_process::audit::{AUDIT_PERIOD, Audit};
+use ottla_process::shutdown::Reason;
+
+/// A running broker.
+pub(crate) struct Broker {
+    state: Arc<State>,
+    server: Arc<Server>,
+    #[cfg(test)]
+    addresses: Vec<std::net::SocketAddr>,
+    coordinator: Option<Coordinator>,
+    lifecycle: Arc<Lifecycle>,
+    heartbeats: Heartbeats,
+    tasks: Vec<JoinHandle<()>>,
+    stop: CancellationToken,
+    _metadata_lock: Option<LockedDirectory>,
+}
+
+impl Broker {
+    /// Joins the cluster (of this node alone by default), recovers the logs and starts the listeners. When it returns, requests are served
+    /// and this broker may lead.
+    ///
+    /// # Errors
+    /// Anything that keeps the broker from serving, such as a directory or port that is in use.
+    pub(crate) async fn start(config: BrokerConfig, shell: Shell) -> anyhow::Result<Broker> {
+        Broker::start_on(config, shell, Arc::new(RealFiles)).await
+    }
+
+    /// [`Broker::start`] on the caller's file system, for tests of failing disks.
+    ///
+    /// # Errors
+    /// As [`Broker::start`].
+    pub(crate) async fn start_on(
+        mut config: BrokerConfig,
+        shell: Shell,
+        files: Arc<dyn Files>,
+    ) -> anyhow::Result<Broker> {
+        // Ports first: a second broker on the same port ends before it has touched any data.
+        let mut bound = BoundListeners::new(&config)?;
+        let joined = join(&mut config, &files, &mut bound, &shell).await?;
+        let config = Arc::new(config);
+        #[cfg(test)]
+        let addresses = bound.clients.iter().map(Listener::local_address).collect();
+        let image = Arc::new(joined.followed.image().clone());
+        let (publish, images) = watch::channel(image.clone());
+        let (me, handle, lifecycle) = (BrokerId(config.node_id), joined.handle, joined.lifecycle);
+        let controller = ControllerClient::new(
+            handle.clone(),
+            images.clone(),
+            me.0,
+            lifecycle.clone(),
+            shell.shutdown.clone(),
+        );
+        let (state, reconciler) = assemble(
+            &config,
+            &shell.metrics,
+            joined.logs,
+            controller,
+            &lifecycle,
+            joined.cluster_id,
+            &bound.clients,
+        )?;
+        let Partitions { logs, topics, replication, .. } = &*state.partitions;
+        let assignments = DirectoryAssignments::new(me, logs.clone(), topics.clone());
+
+        let (logs, registered, health) = (logs.clone(), replication.clone(), shell.health.clone());
+        let (followers, partitions) = (state.followers.clone(), state.partitions.clone());
+        let context = HeartbeatContext {
+            handle: handle.clone(),
+            registration: joined.registration.subscribe(),
+            image: images.clone(),
+            offline_dirs: Box::new(move || logs.offline_ids()),
+            on_registered: Box::new(move |epoch| registered.set_broker_epoch(epoch)),
+            on_membership: Box::new(move |standing| health.set_membership(standing)),
+            is_isolated: Box::new(move |silence_max| {
+                followers.are_gone(me, &partitions.image(), &partitions.topics, silence_max)
+            }),
+            interval: config.heartbeat_interval,
+            session: config.session_timeout,
+        };
+        let heartbeats = lifecycle.clone().start_heartbeats(context, &shell.control);
+
+        let (partitions, reconciling) = (state.partitions.clone(), reconciler.clone());
+        let recover = move || {
+            let (Partitions { config, logs, topics, .. }, image) = (&*partitions, partitions.image());
+            reconciling.apply(&image, &MetadataDelta::everything(&image));
+            recovery::set_aside_strays(logs, &image, me);
+            logs.tell_moved(&image, me);
+            let threads = DynamicConfig::resolve(config, &image).recovery_threads_per_dir;
+            recovery::run(topics, logs, &image, threads);
+        };
+        tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
+        state.groups.start();
+        assignments.update(&image, &MetadataDelta::everything(&image));
+
+        let listener_parts = ListenerParts {
+            config: config.clone(),
+            images: images.clone(),
+            security: state.security.clone(),
+            authentication: state.authentication.clone(),
+        };
+        let listeners = ListenerReconciler::new(
+            Arc::new(listener_parts),
+            &mut bound.clients,
+            joined.controllers,
+            joined.registration,
+        );
+        authorization::check(&config, state.image().acls(), &bound.clients);
+        state.security.watch_certificate(images.clone(), &shell.health);
+        replication.start(Arc::new(state.controller.clone()), topics.clone());
+        let limits = ConnectionLimits::new(&config, &state.image());
+        let options = ServerOptions {
+            request_bytes_max: config.socket.request_max_bytes as usize,
+            queued_request_bytes_max: Some(config.queued_max_request_bytes),
+            idle_max: config.connections_idle_max,
+            drain_max: DRAIN_MAX,
+            connections: limits.resolve().await,
+            ..Default::default()
+        };
+        let stop = CancellationToken::new();
+        let service = Dispatch::new(state.clone());
+        let clients = bound.handed_over().await;
+        let server = Arc::new(Server::start(options, clients, service, stop.child_token())?);
+
+        let mut tasks = maintenance::start(&state.partitions, &stop);
+        tasks.push(maintenance::every(
+            config.groups.retention_check_interval,
+            &state.groups,
+            &stop,
+            Groups::expire,
+        ));
+        tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
+        tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
+        tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
+        tasks.push(shell.control.spawn(assignments.clone().run(
+            handle.clone(),
+            lifecycle.clone(),
+            stop.clone(),
+        )));
+        tasks.push(tokio::spawn(limits.follow(images, server.clone(), stop.clone())));
+        tasks.push(tokio::spawn(reachable::warn_of_unknown_names(config.clone(), stop.clone())));
+        let (metrics, shutdown) = (shell.metrics.clone(), shell.shutdown.clone());
+        let feed = follow(joined.feed, joined.followed, stop.clone(), move |image, delta| {
+            let before = publish.borrow().clone();
+            metrics.replication.count(&before, &image, &delta, me);
+            reconciler.apply(&image, &delta);
+            publish.send_replace(image.clone());
+            // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
+            // overwrite this with an older state.
+            assignments.update(&image, &delta);
+        });
+        tasks.push(shell.control.spawn(async move {
+            if let Err(error) = feed.await {
+                shutdown.request(Reason::Fatal(format!("the metadata feed ended: {error:#}")));
+            }
+        }));
+        metrics_sources::connect(&shell, &state, &server, &handle);
+
+        lifecycle.serve(state.controller.images()).await;
+        let image = state.image();
+        // Another broker that registered at the same time may have been missing from the metadata of the first check.
+        if let Err(refused) = reachable::check_alone(&image, me, &config.inter_broker_listener) {
+            // The next heartbeat would register it again.
+            heartbeats.stop().await;
+            reachable::withdraw(&handle, &image, me).await;
+            return Err(refused);
+        }
+        // Listeners that were added at run time have to serve, too.
+        state.security.applied(image.index()).await;
+        first_users::make(&config.first_users, state.controller.images(), &handle).await?;
+        for user in config.first_users.iter().filter(|user| state.authentication.is_reserved(&user.name)) {
+            let name = &user.name;
+            tracing::warn!(
+                "ottla.first.users: {name} cannot log in, because this name is reserved for nodes: choose another"
+            );
+        }
+        tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
+        Ok(Broker {
+            state,
+            server,
+            #[cfg(test)]
+            addresses,
+            coordinator: joined.coordinator,
+            lifecycle,
+            heartbeats,
+            tasks,
+            stop,
+            _metadata_lock: joined.metadata_lock,
+        })
+    }
+
+    /// The addresses that it listens on, in the order of the configured listeners.
+    #[cfg(test)]
+    pub(crate) fn addresses(&self) -> &[std::net::SocketAddr] {
+        &self.addresses
+    }
+
+    /// Forgets inactive idempotent producers now. Normally a timer does this.
+    #[cfg(test)]
+    pub(crate) fn expire_producers(&self) {
+        maintenance::expire_producers(&self.state.partitions);
+    }
+
+    /// Forgets inactive producers while there are more than `count_max`, and any producers beyond twice as many. Normally a timer does
+    /// this.
+    #[cfg(test)]
+    pub(crate) fn bound_producers(&self, count_max: usize) {
+        maintenance::bound_producers(&self.state.partitions, count_max);
+    }
+
+    /// Hands leadership over, stops accepting connections, finishes outstanding requests, then syncs and closes the logs.
+    pub(crate) async fn stop(self) {
+        if self.state.config.controlled_shutdown_enable {
+            self.lifecycle.controlled_shutdown(&self.state.image()).await;
+        }
+        self.stop_at_once().await;
+    }
+
+    /// Has the controller elect other leaders immediately, after a fatal error. Uses none of the threads that a hanging disk may block.
+    pub(crate) async fn resign(&self) {
+        self.lifecycle.resign(&self.state.image()).await;
+    }
+
+    /// [`Broker::stop`] without handing leadership over, for use after a fatal error.
+    pub(crate) async fn stop_at_once(self) {
+        self.heartbeats.stop().await;
+        self.stop.cancel();
+        self.state.groups.stop();
+        self.state.partitions.replication.stop();
+        self.state.partitions.replication.stopped().await;
+        for task in self.tasks {
+            // The panic itself has been logged already.
+            task.await.ok();
+        }
+        // A task that panicked may have leaked its reference. Then the server stops without being waited for.
+        if let Some(server) = Arc::into_inner(self.server) {
+            server.join().await;
+        }
+        self.state.groups.stopped().await;
+        self.state.authorization.audit.end_period();
+        let (state, epoch, coordinator) = (self.state, self.lifecycle.epoch(), self.coordinator);
+        let closed = tokio::task::spawn_blocking(move || state.partitions.close(epoch));
+        closed.await.expect("closing the logs does not panic");
+        if let Some(coordinator) = coordinator {
+            let stopped = tokio::task::spawn_blocking(move || coordinator.stop());
+            if let Err(error) = stopped.await.expect("the stop of the coordinator does not panic") {
+                tracing::error!(%error, "the embedded coordinator did not shut down cleanly");
+            }
+        }
+    }
+}
+
+/// Puts the parts of a broker together. Of their tasks and threads, only the flusher runs yet.
+pub(crate) fn assemble(
+    config: &Arc<BrokerConfig>,
+    metrics: &Arc<Metrics>,
+    logs: Arc<Logs>,
+    controller: ControllerClient,
+    lifecycle: &Arc<Lifecycle>,
+    cluster_id: String,
+    listeners: &[Listener],
+) -> anyhow::Result<(Arc<State>, Arc<Reconciler>)> {
+    let observer = LogObserver::start(logs.clone(), metrics.clone())?;
+    let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
+    let (credentials, outbox) = (credentials(config)?, observer.outbox.clone());
+    let replication =
+        Replication::new(config.replication, me, listener, credentials, outbox, controller.images());
+    replication.set_broker_epoch(lifecycle.epoch());
+    let groups =
+        Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
+    let topics = Arc::new(Topics::default());
+    let reconciler = Reconciler::new(
+        config.clone(),
+        topics.clone(),
+        observer.clone(),
+        vec![groups.clone()],
+        replication.clone(),
+    );
+    let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
+    let (authorization, reserved) = (Authorization::new(config), ReservedNames::new(config, listeners));
+    let slots = config.max_incremental_fetch_session_cache_slots;
+    let partitions = Arc::new(Partitions {
+        config: config.clone(),
+        metrics: metrics.clone(),
+        topics,
+        logs,
+        observer,
+        replication,
+        images: controller.images(),
+    });
+    let state = State {
+        controller,
+        groups,
+        followers: Arc::default(),
+        sessions: FetchSessions::new(slots, config.by_memory(FETCH_SESSIONS_BYTES_MAX), first_session_id()),
+        early_batches: EarlyBatches::default(),
+        old_clients: OldClients::default(),
+        work_queues: WorkQueues::default(),
+        producer_ids: ProducerIds::default(),
+        metrics: metrics.clone(),
+        cluster_id,
+        authentication: Arc::new(Authentication::new(&config.sasl, reserved, authorization.audit.clone())),
+        authorization,
+        security,
+        partitions,
+        config: config.clone(),
+    };
+    Ok((Arc::new(state), Arc::new(reconciler)))
+}
+
+/// Follows the metadata feed until the stop, and has each image applied on a blocking thread.
+async fn follow(
+    mut feed: MetadataFeed,
+    mut followed: ImageReplica,
+    stop: CancellationToken,
+    apply: impl Fn(Arc<MetadataImage>, MetadataDelta) + Send + Sync + 'static,
+) -> anyhow::Result<()> {
+    let apply = Arc::new(apply);
+    loop {
+        // Both branches are cancel-safe: an entry that was not taken stays in the feed.
+        let entries = tokio::select! {
+            entries = feed.next() => entries?,
+            () = stop.cancelled() => return Ok(()),
+        };
+        let (image, delta) = followed.apply(&entries)?;
+        if !delta.features_changed.is_empty() {
+            Features::known().check(&image)?;
+        }
+        let apply = apply.clone();
+        tokio::task::spawn_blocking(move || apply(Arc::new(image), delta)).await?;
+    }
+}
+
+/// Session ids start at a random number, so that a session of the previous process is not mistaken for a current one.
+fn first_session_id() -> i32 {
+    let Uuid([a, b, c, d, ..]) = random::id();
+    i32::from_be_bytes([a & 0x7f, b, c, d])
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ottla_cluster::image::MetadataRecord;
+    use ottla_coordinator::{CoordinatorHandle, OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, RemoteOptions};
+    use ottla_protocol::generated::fetch_metadata::{FetchMetadataResponse, MetadataEntry};
+    use ottla_protocol::generated::records::FeatureLevelRecord;
+    use ottla_protocol::generated::{ApiKey, RequestHeader, ResponseHeader};
+    use ottla_protocol::wire::{Reader, Writer};
+    use ottla_transport::server::{ConnectionInfo, ListenerOptions, Reply, Service};
+
+    use super::*;
+    use crate::startup::joining::catch_up;
+
+    /// A coordinator of a later release, whose metadata has a feature level that this program does not know.
+    struct Later;
+
+    impl Service for Later {
+        fn call(&self, _: &Arc<ConnectionInfo>, request: Bytes) -> Reply {
+            let feature_level = OTTLA_FEATURE_LEVEL + 1;
+            let level =
+                FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
+            let records = vec![MetadataRecord::from(level).encode().unwrap()];
+            let entries = vec![MetadataEntry { records, ..Default::default() }];
+            let key = ApiKey::FetchMetadata;
+            let asked = RequestHeader::read(&mut Reader::new(request), key.request_header_version(0));
+            let header = ResponseHeader { correlation_id: asked.correlation_id, ..Default::default() };
+            let mut writer = Writer::new();
+            header.write(&mut writer, key.response_header_version(0));
+            FetchMetadataResponse { entries, ..Default::default() }.write(&mut writer, 0);
+            Reply::bytes(writer.finish_bytes().unwrap())
+        }
+    }
+
+    fn later_cluster() -> CoordinatorHandle {
+        let any = "127.0.0.1:0".parse().unwrap();
+        let listener = Listener::bind(&ListenerOptions::new("CONTROLLER", any)).unwrap();
+        let address = listener.local_address().to_string();
+        let (options, stop) = (ServerOptions::default(), CancellationToken::new());
+        Server::start(options, vec![listener], Arc::new(Later), stop).unwrap();
+        CoordinatorHandle::remote(RemoteOptions::new(vec![address], "broker-1".to_owned()))
+    }
+
+    #[tokio::test]
+    async fn a_broker_does_not_join_a_cluster_of_a_level_that_it_does_not_know() {
+        let refused = catch_up(&later_cluster(), 0).await.unwrap_err().to_string();
+        assert!(refused.contains("it is too old"), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn a_broker_ends_when_its_cluster_comes_to_a_level_that_it_does_not_know() {
+        let (feed, stop) = (later_cluster().feed(0), CancellationToken::new());
+        let ended = follow(feed, ImageReplica::default(), stop, |_, _| panic!("the broker continues"));
+        let ended = ended.await.unwrap_err().to_string();
+        assert!(ended.contains("it is too old"), "{ended}");
+    }
+}
