@@ -6,32 +6,38 @@ SHELL := bash
 # Arguments for `make run`, `test`, `bench`, `sim` and `faults`: make run ARGS="--override listeners=PLAINTEXT://127.0.0.1:19092"
 ARGS ?=
 TIMED := scripts/timed
+# One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
+SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test check fix gen bench fuzz sim sim-bugs quick tour images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test optimized check fix gen bench fuzz sim sim-bugs quick tour images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
 
 run: tools ## build the broker and run it on 127.0.0.1:9092, data in ./ottla-data
-	cargo build --release -p ottla-broker
-	exec "$$(scripts/target-directory)/release/ottla-broker" $(ARGS)
+	cargo build --profile quick -p ottla-broker
+	exec "$$(scripts/target-directory)/quick/ottla-broker" $(ARGS)
 
 test: setup ## every test: unit, crash images, recorded sessions, real clients, simulation, clusters of containers
 	$(TIMED) "build" 15 scripts/test-runner build $(ARGS)
-	$(TIMED) "tests" 20 scripts/test-runner run $(ARGS)
+	scripts/beside optimized $(TIMED) "tests" 20 scripts/test-runner run $(ARGS)
 	$(TIMED) "doc tests" 5 cargo test --workspace --doc --quiet
-	$(TIMED) "static programs" 20 scripts/static
-	$(TIMED) "simulation" 10 "$$(scripts/static)/ottla-sim" --jobs "$$(nproc)"
 	$(TIMED) "planted bugs" 10 $(MAKE) --no-print-directory sim-bugs
 	$(TIMED) "quick start" 8 scripts/quick-start
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
 
+# What `make test` does while its tests wait.
+optimized:
+	$(TIMED) "static programs" 20 scripts/static
+	$(TIMED) "build of the simulation" 10 cargo build $(SIMULATION)
+	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
+
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
-	cargo run --release --quiet -p ottla-sim -- $(if $(SEED),--seed $(SEED)) $(ARGS)
+	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 sim-bugs: tools ## plant one bug at a time, and check that the simulation catches it
-	cargo run --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs -- --bugs
+	cargo run $(SIMULATION) -- --bugs
 
 quick: setup ## build and run the README's program in Rust, outside of the workspace
 	cargo build -p ottla-broker -p ottla
