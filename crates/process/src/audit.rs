@@ -8,7 +8,7 @@ use ottla_cluster::acl::{Operation, Principal, ResourceType};
 use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Message;
-use ottla_transport::server::{ConnectionInfo, network};
+use ottla_transport::server::{ClientKey, ConnectionInfo};
 use tracing::field::debug;
 
 /// Most lines per `AUDIT_PERIOD` about refused requests and logins of one user, or of one address without a login. A misconfigured client
@@ -46,17 +46,13 @@ impl ClientIdentity {
         Self { principal: principal_of(connection), host, via: None }
     }
 
-    /// Identifies the client for limits that all share: a user is one client wherever it connects from, and so is an address (for IPv6 a
-    /// network) without a login. Long names are cut to the length of a topic's name, since this is stored with each of the client's topics.
+    /// The [`ClientKey`] as a text. Long names are cut to the length of a topic's name, since this is stored with each of its topics.
     #[must_use]
     pub fn owner(&self) -> String {
-        if self.principal == Principal::anonymous()
-            && let Ok(address) = self.host.parse()
-        {
-            return network(address).to_string();
-        }
-        let name = self.principal.as_str();
-        name[..name.floor_char_boundary(TOPIC_NAME_BYTES_MAX)].to_owned()
+        let user = (self.principal != Principal::anonymous()).then(|| self.principal.as_str());
+        let mut name = ClientKey::from_text(user, &self.host).to_string();
+        name.truncate(name.floor_char_boundary(TOPIC_NAME_BYTES_MAX));
+        name
     }
 }
 
@@ -184,7 +180,7 @@ impl Audit {
     /// Logs a refused login. `user` is the name that the client sent, if it got so far.
     pub fn login_refused(&self, connection: &ConnectionInfo, user: Option<&str>, mechanism: &str, why: &str) {
         let (address, user, mechanism) = (connection.peer().ip(), user.map(cut), cut(mechanism));
-        let subject = Subject { who: network(address).to_string(), what: None };
+        let subject = Subject { who: ClientKey::at(address).to_string(), what: None };
         if !self.may_tell(subject, user.map_or(0, str::len) + mechanism.len()) {
             return;
         }
@@ -319,6 +315,7 @@ mod tests {
         assert_eq!(owner(Principal::user("alice"), "10.0.0.1"), "User:alice");
         assert_eq!(owner(Principal::anonymous(), "10.0.0.1"), "10.0.0.1");
         assert_eq!(owner(Principal::anonymous(), "2001:db8::7"), "2001:db8::");
+        assert_eq!(owner(Principal::anonymous(), "unknown"), Principal::anonymous().as_str());
         assert_eq!(owner(Principal::user(&"ž".repeat(200)), "10.0.0.1").len(), TOPIC_NAME_BYTES_MAX);
     }
 

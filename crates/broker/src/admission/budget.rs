@@ -1,11 +1,9 @@
 //! Shares a bounded resource among clients: once half of it is used, clients that hold much get no more, which leaves some for others.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use ottla_cluster::limits::TOPIC_NAME_BYTES_MAX;
-use ottla_transport::server::{ConnectionInfo, network};
+use ottla_transport::server::ClientKey;
 
 use crate::limits::GROWTH_SHARE;
 
@@ -29,28 +27,6 @@ pub(crate) struct Reservation {
     budget: Arc<Budget>,
     client: ClientKey,
     size: usize,
-}
-
-/// Identifies a client of a budget, in the same way as [`ClientIdentity::owner`](ottla_process::audit::ClientIdentity::owner) but without
-/// allocating a text for each waiting fetch.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum ClientKey {
-    /// A user, by the first bytes of the name.
-    User(Arc<str>),
-    /// The address, for IPv6 the network, of a client that has not logged in.
-    Network(IpAddr),
-}
-
-impl ClientKey {
-    /// The connection's client.
-    #[must_use]
-    pub(crate) fn of(connection: &ConnectionInfo) -> Self {
-        match connection.shared_principal() {
-            Some(user) if user.len() <= TOPIC_NAME_BYTES_MAX => Self::User(user.clone()),
-            Some(user) => Self::User(Arc::from(&user[..user.floor_char_boundary(TOPIC_NAME_BYTES_MAX)])),
-            None => Self::Network(network(connection.peer().ip())),
-        }
-    }
 }
 
 impl Budget {
@@ -100,21 +76,6 @@ impl Drop for Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn users_are_one_wherever_they_come_from_and_strangers_by_their_address() {
-        let client = |user: Option<&str>, host: u8| {
-            let address = ([10, 0, 0, host], 1).into();
-            let connection = ConnectionInfo::new(1, address, address, "TEST".into());
-            if let Some(user) = user {
-                connection.set_principal(user.to_owned());
-            }
-            ClientKey::of(&connection)
-        };
-        assert_eq!(client(Some("User:alice"), 1), client(Some("User:alice"), 2));
-        assert_ne!(client(Some("User:alice"), 1), client(Some("User:bob"), 1));
-        assert_ne!(client(None, 1), client(None, 2));
-    }
 
     #[test]
     fn who_holds_much_gets_no_more_when_half_is_taken() {

@@ -1,13 +1,13 @@
 //! Queues for work that occupies a thread for long. They limit how much of it runs simultaneously, and how much of that is for one client.
+//! Unlike a budget they refuse nobody: a turn ends soon, so it is enough to decide who is next.
 
-use std::collections::HashMap;
 use std::num::NonZero;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_transport::server::{ClientKey, Share, Shares};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::admission::budget::ClientKey;
 use crate::limits::{
     DECOMPRESSIONS_MAX, DESCRIPTIONS_MAX, HINDERED_MAX, HINDERED_PAUSE, LONG_REQUESTS_MAX, LOOKUPS_MAX,
 };
@@ -47,14 +47,24 @@ pub(crate) struct WorkQueue {
     at_once: usize,
     permits: Arc<Semaphore>,
     /// Free places of each client that is in the queue.
-    clients: Mutex<HashMap<ClientKey, Weak<Semaphore>>>,
+    clients: Shares<Semaphore>,
 }
 
 /// Permission to do the work, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct WorkPermit {
     _permit: OwnedSemaphorePermit,
-    _place: OwnedSemaphorePermit,
+    _place: Place,
+}
+
+/// One of a client's places, until this is dropped.
+#[derive(Debug)]
+struct Place(Arc<Share<Semaphore>>);
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.0.add_permits(1);
+    }
 }
 
 impl WorkPermit {
@@ -75,12 +85,14 @@ impl WorkQueue {
     /// A queue with this many simultaneous turns.
     #[must_use]
     pub(crate) fn new(at_once: usize) -> Self {
-        Self { at_once, permits: Arc::new(Semaphore::new(at_once)), clients: Mutex::default() }
+        Self { at_once, permits: Arc::new(Semaphore::new(at_once)), clients: Shares::default() }
     }
 
     /// Waits for the client's turn.
     pub(crate) async fn acquire(&self, client: ClientKey) -> WorkPermit {
-        let place = self.places(client).acquire_owned().await.expect("never closed");
+        let places = self.clients.of(client, || Semaphore::new(self.at_once));
+        places.acquire().await.expect("never closed").forget();
+        let place = Place(places);
         let permit = self.permits.clone().acquire_owned().await.expect("never closed");
         WorkPermit { _permit: permit, _place: place }
     }
@@ -110,21 +122,12 @@ impl WorkQueue {
     ) -> T {
         self.acquire(client).await.run_blocking(work).await
     }
-
-    fn places(&self, client: ClientKey) -> Arc<Semaphore> {
-        let mut clients = self.clients.lock().expect("no code panics while it holds the clients");
-        if let Some(places) = clients.get(&client).and_then(Weak::upgrade) {
-            return places;
-        }
-        clients.retain(|_, places| places.strong_count() > 0);
-        let places = Arc::new(Semaphore::new(self.at_once));
-        clients.insert(client, Arc::downgrade(&places));
-        places
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use super::*;
 
     #[tokio::test]
@@ -138,8 +141,8 @@ mod tests {
         let held = queue.acquire(ClientKey::User("alice".into())).await;
         tokio::join!(biased; work(1, 1), work(1, 2), work(1, 3), work(2, 4), async { drop(held) });
         assert_eq!(*done.lock().unwrap(), [1, 4, 2, 3]);
-        queue.acquire(ClientKey::User("bob".into())).await;
-        assert_eq!(queue.clients.lock().unwrap().len(), 1, "the other clients are forgotten");
+        let _held = queue.acquire(ClientKey::User("bob".into())).await;
+        assert_eq!(queue.clients.count(), 1, "the other clients are forgotten");
     }
 
     #[tokio::test]

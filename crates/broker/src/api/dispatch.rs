@@ -9,7 +9,6 @@ use ottla_protocol::generated::{ApiKey, RequestHeader};
 use ottla_protocol::wire::Reader;
 use ottla_transport::server::{ConnectionInfo, Reply, Service};
 
-use crate::admission::budget::ClientKey;
 use crate::api::call::Call;
 use crate::api::cluster::api_versions;
 use crate::api::records::produce_old;
@@ -39,7 +38,7 @@ impl Dispatch {
     /// A small request may have a large response, so it also waits while memory is short. A large one holds memory already and must not
     /// wait.
     fn reply_blocking(&self, connection: Arc<ConnectionInfo>, frame: Bytes, received: Instant) -> Reply {
-        let (state, client) = (self.state.clone(), ClientKey::of(&connection));
+        let (state, client) = (self.state.clone(), connection.client());
         let dispatch = Self { state: self.state.clone() };
         let is_small = frame.len() <= REQUEST_BYTES_INLINE_MAX;
         Reply::hold(async move {

@@ -9,9 +9,8 @@ use ottla_coordinator::{ErrorResponse, LeaderRequest};
 use ottla_process::audit::{Change, ClientIdentity};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::wire::{Message, Reader, Str};
-use ottla_transport::server::{ConnectionInfo, Reply};
+use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
-use crate::admission::budget::ClientKey;
 use crate::api::call::Call;
 use crate::api::guard::{Guarded, Verdict};
 use crate::api::state::State;
@@ -35,7 +34,7 @@ impl Context {
     }
 
     pub(crate) fn client(&self) -> ClientKey {
-        ClientKey::of(&self.connection)
+        self.connection.client()
     }
 }
 

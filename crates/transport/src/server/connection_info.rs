@@ -1,7 +1,7 @@
 //! Information about one connection.
 
+use super::ClientKey;
 use super::memory::MemoryBudget;
-use super::network;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -104,18 +104,12 @@ impl ConnectionInfo {
 
     /// The identity that the client has proven, if it has.
     pub fn principal(&self) -> Option<&str> {
-        self.shared_principal().map(|principal| &**principal)
+        self.principal.get().map(|principal| &**principal)
     }
 
-    /// Like [`ConnectionInfo::principal`], for callers that keep it.
-    pub fn shared_principal(&self) -> Option<&Arc<str>> {
-        self.principal.get()
-    }
-
-    /// The name under which the connection takes memory and its place: the principal, or the address's network if nobody has logged in.
-    pub(crate) fn payer(&self) -> Arc<str> {
-        let address = || network(self.peer.ip()).to_string().into();
-        self.shared_principal().cloned().unwrap_or_else(address)
+    /// The client in whose name the connection takes whatever clients share. Allocates nothing.
+    pub fn client(&self) -> ClientKey {
+        self.principal.get().cloned().map_or_else(|| ClientKey::at(self.peer.ip()), ClientKey::User)
     }
 
     /// Sets the identity that the client has proven. Only the first call has an effect; returns whether this was it.

@@ -118,7 +118,7 @@ impl FrameReader {
         if self.client.frame_bytes_max() < usize::MAX {
             return &self.unauthenticated;
         }
-        self.share.get_or_init(|| self.memory.share_of(self.client.payer()))
+        self.share.get_or_init(|| self.memory.share_of(self.client.client()))
     }
 
     /// Whether this connection holds the right to exceed the memory for requests.

@@ -2,7 +2,7 @@
 
 use super::frame_reader::{FrameError, FrameReader};
 use super::memory::{ConnectionClass, MemoryBudgets};
-use super::{ConnectionInfo, ServerStats};
+use super::{ClientKey, ConnectionInfo, ServerStats};
 use crate::pool::BufferPool;
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -183,7 +183,10 @@ fn where_much_is_promised_a_frame_gets_room_as_it_comes() {
     let room = |reserved_by: &[&str]| {
         let memories = MemoryBudgets::new(BufferPool::new(1 << 30), &Arc::default(), None);
         let reserve = |client: &&str| {
-            memories.of(ConnectionClass::Clients).share_of((*client).into()).reserve(32 << 20)
+            memories
+                .of(ConnectionClass::Clients)
+                .share_of(ClientKey::from_text(None, client))
+                .reserve(32 << 20)
         };
         let _reservations: Vec<_> = reserved_by.iter().map(reserve).collect();
         let mut reader = reader_of(&memories, usize::MAX);

@@ -1,5 +1,6 @@
 //! TLS handshakes of accepted connections. Each runs on the connection's own task and has a time limit. Addresses take turns, and
-//! the number of concurrent handshakes is limited.
+//! the number of concurrent handshakes is limited. These turns are not those of the broker's work queues: no user is known yet, and a
+//! handshake gives up its turn between its steps.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -19,10 +20,10 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::ConnectionInfo;
 use super::limited_stream::LimitedStream;
 use super::memory::ConnectionClass;
-use super::registry::{Command, Registration, network};
+use super::registry::{Command, Registration};
+use super::{ConnectionInfo, network};
 use crate::limits::{
     ALERT_LINGER_BYTES_MAX, ALERT_LINGER_MAX, HANDSHAKE_MAX, HANDSHAKE_PLACE_MIN, HANDSHAKES_MAX,
     TLS_UNREAD_BYTES_MAX,

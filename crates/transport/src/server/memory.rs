@@ -3,8 +3,10 @@
 //!
 //! What one client takes beyond half of the budget does not count for others. Otherwise it could block all of them with replies that it
 //! leaves unread. A client that has taken more than half is called greedy here.
+//!
+//! The broker's budget, which refuses under a lock, would not do: these bytes exist already when they are charged, with every frame.
 
-use super::ServerStats;
+use super::{ClientKey, ServerStats, Share, Shares};
 use crate::limits::{
     CHUNKS_KEPT_BYTES_MAX, REQUEST_BYTES_PER_TURN, RESERVED_BYTES_MAX, RESERVED_TOGETHER_BYTES_MAX,
     UNAUTHENTICATED_BYTES_MAX, WOKEN_MAX,
@@ -13,7 +15,7 @@ use crate::pool::BufferPool;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 /// A class of connections. Each has its own memory budget, so that none can use up another's.
@@ -53,8 +55,8 @@ impl MemoryBudgets {
             MemoryBudget::new(class, pool.clone(), stats.clone(), limit)
         };
         let by_class = ConnectionClass::ALL.map(of);
-        let unauthenticated =
-            by_class[ConnectionClass::Unauthenticated as usize].share_of("unauthenticated".into());
+        let unauthenticated = by_class[ConnectionClass::Unauthenticated as usize]
+            .share_of(ClientKey::User("unauthenticated".into()));
         MemoryBudgets { pool, unauthenticated, by_class }
     }
 
@@ -85,17 +87,17 @@ pub(crate) struct MemoryBudget {
     kept_bytes: AtomicU64,
     /// Unused room in the buffers of unfinished frames.
     reserved_bytes: AtomicU64,
-    /// By the client's name.
-    shares: Mutex<HashMap<Arc<str>, Weak<ClientShare>>>,
+    shares: Shares<ClientMemory>,
     /// The sum of what individual clients have taken beyond half of the limit.
     excess_bytes: AtomicU64,
 }
 
 /// What one client has taken of a budget, with all its connections.
+pub(crate) type ClientShare = Share<ClientMemory>;
+
 #[derive(Debug)]
-pub(crate) struct ClientShare {
+pub(crate) struct ClientMemory {
     pub(crate) memory: Arc<MemoryBudget>,
-    client: Arc<str>,
     bytes: AtomicU64,
     /// Unused room in the buffers of this client's unfinished frames.
     reserved_bytes: AtomicU64,
@@ -185,25 +187,19 @@ impl MemoryBudget {
             overdrawn_bytes: AtomicU64::new(0),
             kept_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
-            shares: Mutex::default(),
+            shares: Shares::default(),
             excess_bytes: AtomicU64::new(0),
         })
     }
 
     /// The client's share, which all its connections have in common.
-    pub(crate) fn share_of(self: &Arc<MemoryBudget>, client: Arc<str>) -> Arc<ClientShare> {
-        let mut shares = self.shares.lock().expect("no panic under this lock");
-        if let Some(share) = shares.get(&client).and_then(Weak::upgrade) {
-            return share;
-        }
-        let share = Arc::new(ClientShare {
+    pub(crate) fn share_of(self: &Arc<MemoryBudget>, client: ClientKey) -> Arc<ClientShare> {
+        let zero = AtomicU64::default;
+        self.shares.of(client, || ClientMemory {
             memory: self.clone(),
-            client: client.clone(),
-            bytes: AtomicU64::new(0),
-            reserved_bytes: AtomicU64::new(0),
-        });
-        shares.insert(client, Arc::downgrade(&share));
-        share
+            bytes: zero(),
+            reserved_bytes: zero(),
+        })
     }
 
     /// The right to keep a chunk of `bytes` until its client takes it; `None` if too many are kept.
@@ -382,16 +378,6 @@ impl ClientShare {
         self.memory.held().fetch_sub(bytes, Ordering::SeqCst);
         self.memory.count_excess(before, before - bytes);
         self.memory.wake_admitted();
-    }
-}
-
-impl Drop for ClientShare {
-    fn drop(&mut self) {
-        let mut shares = self.memory.shares.lock().expect("no panic under this lock");
-        // The client may have reconnected, and have another share.
-        if shares.get(&self.client).is_some_and(|share| share.strong_count() == 0) {
-            shares.remove(&self.client);
-        }
     }
 }
 

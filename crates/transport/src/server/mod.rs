@@ -1,5 +1,6 @@
 //! The server: listeners, admission, one task per connection, ordered replies.
 
+mod clients;
 mod connection;
 mod connection_info;
 mod connection_rejector;
@@ -22,12 +23,12 @@ mod send_file;
 mod stats;
 mod waiting;
 
+pub use clients::{ClientKey, Share, Shares, network};
 pub use connection_info::ConnectionInfo;
 pub use connection_rejector::ConnectionRejector;
 pub use listener::{BindError, Listener, ListenerOptions};
 pub use log_gate::LogGate;
 pub use options::{ConnectionLimits, ListenerLimits, ServerOptions};
-pub use registry::network;
 pub use reply::{Answer, Body, HeldReply, LaterReply, Reply, ReplyFrame, Splice};
 pub use run::Server;
 pub use stats::ServerStats;

@@ -5,7 +5,7 @@ mod surplus;
 use super::log_gate::LogGate;
 use super::memory::{ConnectionClass, MemoryBudget};
 use super::waiting::TaskWaker;
-use super::{ConnectionInfo, ConnectionLimits, ServerStats, Service};
+use super::{ConnectionInfo, ConnectionLimits, ServerStats, Service, network};
 use crate::limits::{
     ENDED_LINES_MAX, LOGIN_PLACE_MIN, OVERDRAFT_MAX, STALLED_BYTES_MIN, STALLED_MAX, STALLED_PART,
     SWEEP_PAUSE_MAX,
@@ -13,7 +13,7 @@ use crate::limits::{
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
@@ -110,15 +110,6 @@ impl ConnectionControl {
     fn send(&self, command: Command) {
         self.command.store(command as u8, Ordering::Release);
         self.task.wake();
-    }
-}
-
-/// What counts as one address in limits, since a single client may have all of it: an IPv4 address, or a network of IPv6.
-#[must_use]
-pub fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.into(),
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
     }
 }
 

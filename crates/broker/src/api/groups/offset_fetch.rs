@@ -25,7 +25,6 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
 
-use crate::admission::budget::ClientKey;
 use crate::admission::response_budget::ResponseBudget;
 use crate::api::request::RawRequest;
 use crate::api::state::State;
@@ -91,7 +90,7 @@ pub(crate) fn handle(
         if !asks_for_all {
             return answer(is_late);
         }
-        let client = ClientKey::of(&connection);
+        let client = connection.client();
         let permit =
             state.work_queues.requests.acquire_unless(&client, || connection.is_memory_short()).await;
         permit.run_blocking(move || answer(is_late)).await

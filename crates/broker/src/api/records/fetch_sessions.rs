@@ -14,7 +14,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
-use crate::admission::budget::{Budget, ClientKey, Reservation};
+use crate::admission::budget::{Budget, Reservation};
 
 /// How a request names a topic: by name up to version 12, by id from 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -200,7 +200,7 @@ impl FetchSessions {
         connection: &ConnectionInfo,
         wanted: &[FetchTarget],
     ) -> Option<Reservation> {
-        self.waiting_bytes.reserve(&ClientKey::of(connection), bytes_of(wanted))
+        self.waiting_bytes.reserve(&connection.client(), bytes_of(wanted))
     }
 
     /// Determines what to fetch, and updates the session.
@@ -220,7 +220,7 @@ impl FetchSessions {
 
     /// Ends the client's previous session, and starts another if there is room.
     fn start(&self, asked: SessionRequest, now: Instant) -> FetchPlan {
-        let (client, bytes) = (ClientKey::of(&asked.connection), bytes_of(&asked.wanted));
+        let (client, bytes) = (asked.connection.client(), bytes_of(&asked.wanted));
         let take = || Some((self.slots.reserve(&client, 1)?, self.bytes.reserve(&client, bytes)?));
         let mut table = self.lock();
         table.end(asked.session_id, asked.owner.as_ref());

@@ -15,7 +15,6 @@ use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
-use crate::admission::budget::ClientKey;
 use crate::api::records::fetch::DEBUGGING_REPLICA_ID;
 use crate::api::request::RawRequest;
 use crate::api::state::State;
@@ -56,7 +55,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             if !reads_records {
                 return answer();
             }
-            state.work_queues.lookups.run_blocking(ClientKey::of(&connection), answer).await
+            state.work_queues.lookups.run_blocking(connection.client(), answer).await
         }))
     })
 }

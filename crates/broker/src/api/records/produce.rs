@@ -21,9 +21,8 @@ use ottla_protocol::records::{
     BatchHeader, CompressionType, SentBatch, ValidateError, ValidateErrorKind, Validated,
 };
 use ottla_protocol::wire::Records;
-use ottla_transport::server::{Answer, ConnectionInfo, Reply};
+use ottla_transport::server::{Answer, ClientKey, ConnectionInfo, Reply};
 
-use crate::admission::budget::ClientKey;
 use crate::api::call::Call;
 use crate::api::guard::ResponseCompletion;
 use crate::api::guard::{Guarded as _, Verdict};
@@ -129,7 +128,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     Ok(match handle(state, image, request, call.version, rest) {
         Ok(produced) => produced.answer(call, connection),
         Err(deferred) => {
-            let (client, connection) = (ClientKey::of(connection), connection.clone());
+            let (client, connection) = (connection.client(), connection.clone());
             Reply::hold(async move { deferred.finish(client).await.answer(call, &connection) })
         }
     })

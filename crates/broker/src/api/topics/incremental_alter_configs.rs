@@ -12,8 +12,8 @@ use ottla_protocol::generated::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 use ottla_protocol::ids::BrokerId;
+use ottla_transport::server::ClientKey;
 
-use crate::admission::budget::ClientKey;
 use crate::api::request::Context;
 use crate::api::state::State;
 use crate::membership::controller_client::ControllerClient;

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::admission::budget::ClientKey;
 use crate::api::cluster::describe_log_dirs;
 use crate::api::groups::offset_fetch;
 use crate::api::records::produce;
@@ -22,7 +21,7 @@ use ottla_protocol::generated::produce::{PartitionProduceData, ProduceRequest, T
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::records::{Builder, Compression};
 use ottla_protocol::wire::Records;
-use ottla_transport::server::ConnectionInfo;
+use ottla_transport::server::{ClientKey, ConnectionInfo};
 
 use crate::api::request::Context;
 use crate::tests::replicas::cluster::Cluster;

@@ -17,7 +17,7 @@ fn room_wakes_who_waited_longest_and_who_finds_some_the_next() {
     let stats = Arc::new(ServerStats::default());
     let memories = MemoryBudgets::new(BufferPool::new(0), &stats, Some(100));
     let memory = memories.of(ConnectionClass::Clients);
-    let share = memory.share_of("alice".into());
+    let share = memory.share_of(ClientKey::User("alice".into()));
     let full = FrameBuffer::copied(&share, &[0; 100]);
     let tasks: Vec<Arc<Task>> = (0..3 * WOKEN_MAX).map(|_| Arc::default()).collect();
     let admits = |task: &Arc<Task>| share.admits(&Waker::from(task.clone()));
@@ -37,7 +37,8 @@ fn room_wakes_who_waited_longest_and_who_finds_some_the_next() {
 fn whatever_one_has_taken_half_is_left_to_others() {
     let memories = MemoryBudgets::new(BufferPool::new(0), &Arc::default(), Some(100));
     let memory = memories.of(ConnectionClass::Clients);
-    let [eve, alice, bob] = ["eve", "alice", "bob"].map(|client| memory.share_of(client.into()));
+    let [eve, alice, bob] =
+        ["eve", "alice", "bob"].map(|client| memory.share_of(ClientKey::User(client.into())));
     let take = |share: &Arc<ClientShare>, bytes| FrameBuffer::copied(share, &vec![0; bytes]);
     let admits = |share: &Arc<ClientShare>| share.admits(Waker::noop());
     let first = take(&eve, 99);
@@ -57,14 +58,15 @@ fn whatever_one_has_taken_half_is_left_to_others() {
     assert!(admits(&eve) && admits(&alice));
     assert_eq!(memory.excess_bytes.load(Ordering::SeqCst), 0);
     drop((some, more, first_right, eve, alice, bob));
-    assert!(memory.shares.lock().unwrap().is_empty());
+    assert_eq!(memory.shares.count(), 0);
 }
 
 #[test]
 fn what_is_given_back_wakes_those_whom_it_is_for() {
     let memories = MemoryBudgets::new(BufferPool::new(0), &Arc::default(), Some(100));
     let memory = memories.of(ConnectionClass::Clients);
-    let [eve, alice, bob] = ["eve", "alice", "bob"].map(|client| memory.share_of(client.into()));
+    let [eve, alice, bob] =
+        ["eve", "alice", "bob"].map(|client| memory.share_of(ClientKey::User(client.into())));
     let take = |share: &Arc<ClientShare>, bytes| FrameBuffer::copied(share, &vec![0; bytes]);
     let admits = |share: &Arc<ClientShare>, task: &Arc<Task>| share.admits(&Waker::from(task.clone()));
     let [early, late] = [(); 2].map(|()| [(); WOKEN_MAX].map(|()| Arc::<Task>::default()));

@@ -1,8 +1,9 @@
 //! If all places are taken and one client has more than half of them, connections of others are admitted nevertheless, and that
-//! client loses some of its own.
+//! client loses some of its own. A budget that refuses would not do: a place is taken before the login tells whose it is.
 
-use super::{Command, ConnectionControl, State, network};
+use super::{Command, ConnectionControl, State};
 use crate::limits::UNAUTHENTICATED_PLACES_PART;
+use crate::server::ClientKey;
 use crate::server::memory::ConnectionClass;
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -13,8 +14,7 @@ use std::sync::atomic::Ordering;
 /// The connections that one client has beyond half of the places; the default if no client has that many.
 #[derive(Default)]
 pub(super) struct Surplus {
-    /// The name from `ConnectionInfo::payer`.
-    client: Arc<str>,
+    client: Option<ClientKey>,
     /// The next one to be closed is last: the one that has been idle longest. Those that wait for the service are closed after all others.
     connections: Vec<Arc<ConnectionControl>>,
 }
@@ -22,9 +22,9 @@ pub(super) struct Surplus {
 impl Surplus {
     /// Determines it for this number of places, and the connections that have them.
     fn of<'a>(connections: impl Iterator<Item = &'a Arc<ConnectionControl>>, places: usize) -> Surplus {
-        let mut by_client: HashMap<Arc<str>, Vec<&Arc<ConnectionControl>>> = HashMap::new();
+        let mut by_client: HashMap<ClientKey, Vec<&Arc<ConnectionControl>>> = HashMap::new();
         for control in connections {
-            by_client.entry(control.info.payer()).or_default().push(control);
+            by_client.entry(control.info.client()).or_default().push(control);
         }
         let half = places.div_ceil(2);
         let most = by_client.into_iter().max_by_key(|(_, own)| own.len());
@@ -35,7 +35,7 @@ impl Surplus {
             let active_at_ms = control.active_at_ms.load(Ordering::Relaxed);
             Reverse((control.waits.load(Ordering::Relaxed), active_at_ms, control.info.id()))
         });
-        Surplus { client, connections: own.into_iter().skip(half).cloned().collect() }
+        Surplus { client: Some(client), connections: own.into_iter().skip(half).cloned().collect() }
     }
 
     fn pop(&mut self) -> Option<Arc<ConnectionControl>> {
@@ -63,7 +63,7 @@ impl State {
     pub(super) fn may_exceed(&mut self, listener: Option<&str>, places: usize, ip: IpAddr) -> bool {
         let surplus = self.surplus(listener, places);
         !surplus.connections.is_empty()
-            && *surplus.client != *network(ip).to_string()
+            && surplus.client != Some(ClientKey::at(ip))
             && self.unauthenticated_on(listener) <= places / UNAUTHENTICATED_PLACES_PART
     }
 
@@ -81,7 +81,7 @@ impl State {
             (open.saturating_sub(self.unauthenticated_on(listener)) > places).then_some((listener, places))
         })?;
         let surplus = self.surplus(listener, places);
-        let other = if *surplus.client == *newcomer.info.payer() { None } else { surplus.pop() };
+        let other = if surplus.client == Some(newcomer.info.client()) { None } else { surplus.pop() };
         other.or_else(|| Some(newcomer.clone()))
     }
 

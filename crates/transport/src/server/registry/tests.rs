@@ -1,5 +1,6 @@
 use super::*;
 use crate::pool::BufferPool;
+use crate::server::ClientKey;
 use crate::server::memory::{FrameBuffer, MemoryBudgets};
 use crate::server::{ListenerLimits, Reply};
 use bytes::Bytes;
@@ -226,7 +227,7 @@ fn who_moves_a_byte_now_and_then_is_closed_when_others_wait_for_the_memory_it_ho
     let registry = registry(ConnectionLimits::default());
     let memories = MemoryBudgets::new(BufferPool::new(0), &registry.stats, Some(100_000));
     let memory = memories.of(ConnectionClass::Clients);
-    let share = memory.share_of("10.0.0.1".into());
+    let share = memory.share_of(ClientKey::at([10, 0, 0, 1].into()));
     let _held = FrameBuffer::copied(&share, &[0; 100_000]);
     assert!(!share.admits(Waker::noop()), "somebody waits");
     let mut both = [(); 2].map(|()| admitted(&registry, "10.0.0.1").expect("no limits"));
@@ -240,7 +241,7 @@ fn nobody_is_closed_for_what_another_has_taken_beyond_half() {
     let registry = registry(ConnectionLimits::default());
     let memories = MemoryBudgets::new(BufferPool::new(0), &registry.stats, Some(100_000));
     let memory = memories.of(ConnectionClass::Clients);
-    let [eve, alice] = ["eve", "alice"].map(|client| memory.share_of(client.into()));
+    let [eve, alice] = ["eve", "alice"].map(|client| memory.share_of(ClientKey::User(client.into())));
     let _unread = FrameBuffer::copied(&eve, &[0; 300_000]);
     let _some = FrameBuffer::copied(&alice, &[0; 20_000]);
     let mut both = [(); 2].map(|()| admitted(&registry, "10.0.0.1").expect("no limits"));
