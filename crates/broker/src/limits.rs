@@ -102,15 +102,14 @@ pub(crate) const BROKER_CONNECTIONS_SHARE: usize = 16;
 /// A broker whose connection limit is lower than this logs that at its start.
 pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 
-/// Once half of `ottla.groups.bytes.max` is used, a client that has taken more than one part in this many of it within [`GROWTH_MEMORY`]
-/// gets no more. So one client would need eight days for the other half, and by then its first groups have expired
-/// (`offsets.retention.minutes`, 7 days). Fetch sessions and waiting fetches are bounded by the same rule while they last.
-pub(crate) const GROWTH_SHARE: usize = 16;
+/// Once half of a budget is used, a client that has one part in this many of it gets no more.
+pub(crate) const BUDGET_SHARE: usize = 16;
 
-/// How long the memory that a client has taken counts for [`GROWTH_SHARE`].
+/// How long the memory that a client has taken for groups counts for [`BUDGET_SHARE`]. So one client would need eight days for the other
+/// half of `ottla.groups.bytes.max`, and by then its first groups have expired (`offsets.retention.minutes`, 7 days).
 pub(crate) const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Clients whose taken memory is tracked for [`GROWTH_SHARE`].
+/// Clients whose taken memory is tracked for [`BUDGET_SHARE`].
 pub(crate) const GROWTH_CLIENTS_MAX: usize = 10_000;
 
 /// Delay before a client receives the error that a group has no room for it. Kafka's clients pause as long anyway before they retry

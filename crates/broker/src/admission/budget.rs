@@ -5,7 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use ottla_transport::server::ClientKey;
 
-use crate::limits::GROWTH_SHARE;
+use crate::limits::BUDGET_SHARE;
+
+/// The rule: whether a client would take what is left for others, if it had `own` and all together had `sum` of `most`.
+pub(crate) fn is_beyond_share(own: usize, sum: usize, most: usize) -> bool {
+    sum > most / 2 && own > most / BUDGET_SHARE
+}
 
 /// A resource with one limit for all clients together.
 #[derive(Debug)]
@@ -52,8 +57,8 @@ impl Reservation {
         let before = held.by_client.get(&self.client).copied().unwrap_or(0);
         let (sum, own) = (held.sum - self.size + size, before - self.size + size);
         // A client that holds nothing gets some while any is left.
-        let is_much = before > 0 && own > most / GROWTH_SHARE;
-        if size > self.size && (sum > most || is_much && sum > most / 2) {
+        let is_much = before > 0 && is_beyond_share(own, sum, most);
+        if size > self.size && (sum > most || is_much) {
             return false;
         }
         held.sum = sum;

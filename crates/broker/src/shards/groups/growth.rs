@@ -1,19 +1,19 @@
-//! Shares the memory for groups among clients: once half of it is used, a client that has taken much gets no more, which leaves some for
-//! others.
+//! Shares the memory for groups among clients, by the rule of the [budget](crate::admission::budget). It cannot be reserved there: a group
+//! belongs to no client and outlives connections and brokers, so what counts is what each client has added lately.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Instant;
 
 use ottla_cluster::groups::Client;
-use ottla_protocol::wire::Str;
-use ottla_transport::server::network;
+use ottla_transport::server::ClientKey;
 
-use crate::limits::{GROWTH_CLIENTS_MAX, GROWTH_MEMORY, GROWTH_SHARE};
+use crate::admission::budget::is_beyond_share;
+use crate::limits::{GROWTH_CLIENTS_MAX, GROWTH_MEMORY};
 
 /// How many bytes each client has added to the groups of this broker.
 #[derive(Debug, Default)]
-pub(super) struct MemoryGrowth(Mutex<HashMap<Str, ClientGrowth>>);
+pub(super) struct MemoryGrowth(Mutex<HashMap<ClientKey, ClientGrowth>>);
 
 #[derive(Debug)]
 struct ClientGrowth {
@@ -24,12 +24,14 @@ struct ClientGrowth {
 impl MemoryGrowth {
     /// How many bytes the groups may hold after a request of the client. They hold `held` now, and `most` is the limit for all clients.
     pub(super) fn limit(&self, client: &Client, held: usize, most: usize, now: Instant) -> usize {
-        if held < most / 2 {
+        let is_refused = |own: usize| is_beyond_share(own.saturating_add(1), held + 1, most);
+        // Mostly not even a client that had everything would be refused, and nobody has to be looked up.
+        if !is_refused(most) {
             return most;
         }
         let all = self.0.lock().expect("no code panics while it holds the growth");
         let grown = all.get(&who(client)).filter(|grown| !grown.is_forgotten(now));
-        if grown.is_some_and(|grown| grown.bytes >= most / GROWTH_SHARE) { 0 } else { most }
+        if grown.is_some_and(|grown| is_refused(grown.bytes)) { 0 } else { most }
     }
 
     /// Notes that a request of the client made the groups grow, or shrink.
@@ -59,18 +61,15 @@ impl ClientGrowth {
     }
 }
 
-/// Identifies the client: a user wherever it connects from, or an address if it has not logged in.
-fn who(client: &Client) -> Str {
-    if !client.principal.is_empty() {
-        return client.principal.clone();
-    }
-    let address = client.host.trim_start_matches('/').parse();
-    address.map_or_else(|_| client.host.clone(), |address| network(address).to_string().into())
+fn who(client: &Client) -> ClientKey {
+    let principal = Some(&*client.principal).filter(|principal| !principal.is_empty());
+    ClientKey::from_text(principal, client.host.trim_start_matches('/'))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::BUDGET_SHARE;
 
     #[test]
     fn who_took_much_gets_no_more_when_half_is_taken() {
@@ -82,7 +81,7 @@ mod tests {
             ..Client::default()
         };
         let (stranger, alice) = (client("", "/10.0.0.1"), client("User:alice", "/10.0.0.1"));
-        growth.add(&stranger, (MOST / GROWTH_SHARE + 1).cast_signed(), now);
+        growth.add(&stranger, (MOST / BUDGET_SHARE + 1).cast_signed(), now);
         growth.add(&stranger, -1, now);
         assert_eq!(growth.limit(&stranger, MOST / 2 - 1, MOST, now), MOST);
         assert_eq!(growth.limit(&stranger, MOST / 2, MOST, now), 0);
