@@ -4,7 +4,8 @@
 //! The state of an item (wanted, running, queued) is one atomic inside the item, so there is no map, and nothing is allocated per
 //! request. Queue entries are hints: the thread that takes one checks the state to see whether there is still something to do.
 //! Without work, all threads sleep without a timeout. Owners take turns, and none of them can use all threads, so that an owner
-//! with little to flush need not wait for the end of another's long sync.
+//! with little to flush need not wait for the end of another's long sync. These turns are not those of the broker's work queues:
+//! a flush serves all clients that have written to the item, and no task waits in line for it.
 
 #[cfg(test)]
 mod tests;

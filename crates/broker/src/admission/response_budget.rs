@@ -1,4 +1,5 @@
 //! Limits the size of the answers to everything that one request names: a few bytes can name any number of things with long answers.
+//! Nothing is shared among clients here: each request has the whole limit.
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::{Str, Writer};

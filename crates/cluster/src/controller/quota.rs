@@ -1,5 +1,8 @@
 //! Quotas for what clients may store in the metadata, since every node holds all of it. They also limit what one request changes: an entry
 //! that is too large for the other nodes could never be committed.
+//!
+//! The rule is not that of the broker's budget, which keeps half for others: topics stay, and a cluster with a single user has to be able
+//! to use most of its limits.
 
 use ottla_protocol::generated::ErrorCode;
 
