@@ -10,7 +10,9 @@ use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
+use ottla_protocol::generated::create_acls::CreateAclsRequest;
 use ottla_protocol::generated::create_partitions::CreatePartitionsRequest;
+use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
 use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
@@ -79,7 +81,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::SaslHandshake, &[], LARGE, security::sasl_handshake::serve),
     row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve),
     row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)],
-        LARGE, |raw| raw.later(topics::create_topics::handle)),
+        LARGE, |raw| raw.later(async |context, request| context.controller().create_topics(request).await)),
     row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
@@ -87,9 +89,9 @@ const TABLE: &[Api] = &[
         LARGE, |raw| raw.later(records::init_producer_id::handle)),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
         LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
-    row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::describe_acls::handle)),
-    row(ApiKey::CreateAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::create_acls::handle)),
-    row(ApiKey::DeleteAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::delete_acls::handle)),
+    row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::acls::describe)),
+    row(ApiKey::CreateAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<CreateAclsRequest>)),
+    row(ApiKey::DeleteAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<DeleteAclsRequest>)),
     row(ApiKey::DescribeConfigs, &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)],
         Always, |raw| raw.now(topics::describe_configs::handle)),
     row(ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
-use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-use ottla_protocol::generated::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-};
+use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
+use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
 };
@@ -21,7 +19,7 @@ use ottla_protocol::generated::describe_client_quotas::{
 };
 use ottla_protocol::generated::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::generated::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use ottla_protocol::generated::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
 use ottla_protocol::generated::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
@@ -29,12 +27,10 @@ use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
-use ottla_protocol::generated::list_partition_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-};
-use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use ottla_protocol::generated::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use ottla_protocol::generated::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
+use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
+use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 
 use crate::api::cluster::alter_replica_log_dirs;
 use crate::api::guard::{Guarded, Verdict, code, refusal, text};
@@ -63,22 +59,15 @@ macro_rules! whole {
 }
 
 whole! {
-    AddRaftVoterRequest => AddRaftVoterResponse { error_message },
-    AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse { error_message },
     DescribeAclsRequest => DescribeAclsResponse { error_message },
     DescribeClientQuotasRequest => DescribeClientQuotasResponse { error_message },
     DescribeLogDirsRequest => DescribeLogDirsResponse {},
-    DescribeQuorumRequest => DescribeQuorumResponse { error_message },
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse { error_message },
     ListConfigResourcesRequest => ListConfigResourcesResponse {},
-    ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse { error_message },
-    RemoveRaftVoterRequest => RemoveRaftVoterResponse { error_message },
-    UnregisterBrokerRequest => UnregisterBrokerResponse { error_message },
-    UpdateFeaturesRequest => UpdateFeaturesResponse { error_message },
 }
 
-/// Requests to the controller whose response has an error for each thing that they name. `with changes` logs what they change.
-macro_rules! each {
+/// Requests to the controller, which are refused with their error response. `with changes` logs what they change.
+macro_rules! forwarded {
     ($($request:ty $(: with $changes:ident)?,)*) => {$(
         impl Guarded for $request {
             type Response = <Self as LeaderRequest>::Response;
@@ -97,11 +86,18 @@ macro_rules! each {
     )*};
 }
 
-each! {
+forwarded! {
+    AddRaftVoterRequest,
+    AlterPartitionReassignmentsRequest,
     AlterUserScramCredentialsRequest: with changes,
     CreateAclsRequest: with changes,
     DeleteAclsRequest: with changes,
+    DescribeQuorumRequest,
     ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
+    RemoveRaftVoterRequest,
+    UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
 }
 
 impl Guarded for AlterReplicaLogDirsRequest {

@@ -1,6 +1,5 @@
 //! Topics, their replicas and settings.
 
-pub(crate) mod create_topics;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_configs;
 pub(crate) mod describe_topic_partitions;
