@@ -12,3 +12,4 @@ pub mod limits;
 pub mod machine;
 pub mod planted;
 pub mod replica;
+pub mod transactions;

@@ -116,8 +116,8 @@ pub enum Action<Reply, Event> {
         /// Never empty.
         records: Vec<StateRecord>,
     },
-    /// Write one line to the program's log.
-    Log(Event),
+    /// Tell the host, which writes a line to the program's log, counts, or sends something.
+    Tell(Event),
 }
 
 /// Key and value in Kafka's format.

@@ -243,7 +243,7 @@ impl<H: Host> Shard<H> {
                         actions.extend(inner.machine.handle_stored(self.context.clock.now(), id, Err(error)));
                     }
                 },
-                Action::Log(event) => self.context.host.tell(&event),
+                Action::Tell(event) => self.context.host.tell(&event),
             }
         }
         self.count_held(inner, client);

@@ -50,7 +50,9 @@ pub use log_directories::DirectoryAssignment;
 pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use tick::TickEvent;
-pub use topic_name::{INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, validate_topic_name};
+pub use topic_name::{
+    INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, validate_topic_name,
+};
 
 /// The result of a request: the records to commit, and the response to the client.
 #[derive(Clone, Debug, PartialEq)]

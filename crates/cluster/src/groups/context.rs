@@ -22,7 +22,7 @@ impl Context<'_> {
     }
 
     pub fn log(&mut self, event: Event) {
-        self.actions.push(Action::Log(event));
+        self.actions.push(Action::Tell(event));
     }
 
     pub fn store(&mut self, group_id: &Str, records: Vec<StateRecord>, write: Write) -> StoreId {

@@ -27,6 +27,14 @@ pub struct AutoCreateTopicsRequest {
     pub offsets_replication_factor: i32,
     /// Likewise its `offsets.topic.segment.bytes`. (versions 0+, tag 5)
     pub offsets_segment_bytes: i32,
+    /// Likewise its `transaction.state.log.num.partitions`. (versions 0+, tag 6)
+    pub transactions_partitions: i32,
+    /// Likewise its `transaction.state.log.replication.factor`. (versions 0+, tag 7)
+    pub transactions_replication_factor: i32,
+    /// Likewise its `transaction.state.log.segment.bytes`. (versions 0+, tag 8)
+    pub transactions_segment_bytes: i32,
+    /// Likewise its `transaction.state.log.min.isr`. (versions 0+, tag 9)
+    pub transactions_min_isr: i32,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -41,6 +49,10 @@ impl Default for AutoCreateTopicsRequest {
             offsets_partitions: -1,
             offsets_replication_factor: -1,
             offsets_segment_bytes: -1,
+            transactions_partitions: -1,
+            transactions_replication_factor: -1,
+            transactions_segment_bytes: -1,
+            transactions_min_isr: -1,
             unknown_tags: Tags::default(),
         }
     }
@@ -60,6 +72,10 @@ impl AutoCreateTopicsRequest {
                 3 => out.offsets_partitions = r.i32(),
                 4 => out.offsets_replication_factor = r.i32(),
                 5 => out.offsets_segment_bytes = r.i32(),
+                6 => out.transactions_partitions = r.i32(),
+                7 => out.transactions_replication_factor = r.i32(),
+                8 => out.transactions_segment_bytes = r.i32(),
+                9 => out.transactions_min_isr = r.i32(),
                 _ => return false,
             }
             true
@@ -101,6 +117,26 @@ impl AutoCreateTopicsRequest {
             if self.offsets_segment_bytes != -1 {
                 w.tag(5, |w| {
                     w.i32(self.offsets_segment_bytes);
+                });
+            }
+            if self.transactions_partitions != -1 {
+                w.tag(6, |w| {
+                    w.i32(self.transactions_partitions);
+                });
+            }
+            if self.transactions_replication_factor != -1 {
+                w.tag(7, |w| {
+                    w.i32(self.transactions_replication_factor);
+                });
+            }
+            if self.transactions_segment_bytes != -1 {
+                w.tag(8, |w| {
+                    w.i32(self.transactions_segment_bytes);
+                });
+            }
+            if self.transactions_min_isr != -1 {
+                w.tag(9, |w| {
+                    w.i32(self.transactions_min_isr);
                 });
             }
         });

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// Commits offsets of a consumer group as part of a transaction.
 ///
-/// request 28, versions 0-5, flexible 3+.
+/// request 28, versions 0-6, flexible 3+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommitRequest {
     /// (versions 0+)
@@ -21,8 +21,8 @@ pub struct TxnOffsetCommitRequest {
     pub producer_id: i64,
     /// Epoch of the producer id; producers with a lower epoch are fenced. (versions 0+)
     pub producer_epoch: i16,
-    /// Generation of the group; increases with each rebalance. (versions 3+)
-    pub generation_id: i32,
+    /// Generation of a classic group, or the epoch of the member in a consumer group. (versions 3+)
+    pub generation_id_or_member_epoch: i32,
     /// (versions 3+)
     pub member_id: Str,
     /// `group.instance.id` of a static member; null for a dynamic one. (versions 3+, nullable in 3+)
@@ -40,7 +40,7 @@ impl Default for TxnOffsetCommitRequest {
             group_id: Str::default(),
             producer_id: 0,
             producer_epoch: 0,
-            generation_id: -1,
+            generation_id_or_member_epoch: -1,
             member_id: Str::default(),
             group_instance_id: None,
             topics: Vec::new(),
@@ -59,7 +59,7 @@ impl TxnOffsetCommitRequest {
         out.producer_id = r.i64();
         out.producer_epoch = r.i16();
         if version >= 3 {
-            out.generation_id = r.i32();
+            out.generation_id_or_member_epoch = r.i32();
             out.member_id = r.str();
             out.group_instance_id = r.nullable_str();
         }
@@ -76,10 +76,10 @@ impl TxnOffsetCommitRequest {
         w.i64(self.producer_id);
         w.i16(self.producer_epoch);
         if version >= 3 {
-            w.i32(self.generation_id);
+            w.i32(self.generation_id_or_member_epoch);
         }
-        if version < 3 && self.generation_id != -1 {
-            w.refuse("TxnOffsetCommitRequest.GenerationId", version);
+        if version < 3 && self.generation_id_or_member_epoch != -1 {
+            w.refuse("TxnOffsetCommitRequest.GenerationIdOrMemberEpoch", version);
         }
         if version >= 3 {
             w.str(&self.member_id);
@@ -101,7 +101,7 @@ impl TxnOffsetCommitRequest {
 impl crate::wire::Message for TxnOffsetCommitRequest {
     const NAME: &'static str = "TxnOffsetCommitRequest";
     const KEY: Option<i16> = Some(28);
-    const VERSIONS: (i16, i16) = (0, 5);
+    const VERSIONS: (i16, i16) = (0, 6);
     const FLEXIBLE_SINCE: Option<i16> = Some(3);
 
     fn read(r: &mut Reader, version: i16) -> Self {
@@ -169,8 +169,10 @@ impl TxnOffsetCommitRequestPartition {
 /// Part of `TxnOffsetCommitRequest`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitRequestTopic {
-    /// (versions 0+)
+    /// (versions 0-5)
     pub name: Str,
+    /// Id of the topic; a topic that is deleted and created again gets a new one. (versions 6+)
+    pub topic_id: Uuid,
     /// (versions 0+)
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
@@ -181,7 +183,12 @@ impl TxnOffsetCommitRequestTopic {
     /// Decodes the struct in `version`. The reader keeps the first error.
     pub fn read(r: &mut Reader, version: i16) -> Self {
         let mut out = Self::default();
-        out.name = r.str();
+        if version <= 5 {
+            out.name = r.str();
+        }
+        if version >= 6 {
+            out.topic_id = r.uuid();
+        }
         out.partitions = r.array(14, |r| TxnOffsetCommitRequestPartition::read(r, version));
         out.unknown_tags = r.unknown_tags();
         out
@@ -189,7 +196,12 @@ impl TxnOffsetCommitRequestTopic {
 
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
-        w.str(&self.name);
+        if version <= 5 {
+            w.str(&self.name);
+        }
+        if version >= 6 {
+            w.uuid(&self.topic_id);
+        }
         w.array(&self.partitions, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
@@ -197,7 +209,7 @@ impl TxnOffsetCommitRequestTopic {
 
 /// Commits offsets of a consumer group as part of a transaction.
 ///
-/// response 28, versions 0-5, flexible 3+.
+/// response 28, versions 0-6, flexible 3+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitResponse {
     /// How long the client has to pause because of a quota, in milliseconds. (versions 0+)
@@ -236,7 +248,7 @@ impl TxnOffsetCommitResponse {
 impl crate::wire::Message for TxnOffsetCommitResponse {
     const NAME: &'static str = "TxnOffsetCommitResponse";
     const KEY: Option<i16> = Some(28);
-    const VERSIONS: (i16, i16) = (0, 5);
+    const VERSIONS: (i16, i16) = (0, 6);
     const FLEXIBLE_SINCE: Option<i16> = Some(3);
 
     fn read(r: &mut Reader, version: i16) -> Self {
@@ -289,8 +301,10 @@ impl TxnOffsetCommitResponsePartition {
 /// Part of `TxnOffsetCommitResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitResponseTopic {
-    /// (versions 0+)
+    /// (versions 0-5)
     pub name: Str,
+    /// Id of the topic; a topic that is deleted and created again gets a new one. (versions 6+)
+    pub topic_id: Uuid,
     /// (versions 0+)
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
@@ -301,7 +315,12 @@ impl TxnOffsetCommitResponseTopic {
     /// Decodes the struct in `version`. The reader keeps the first error.
     pub fn read(r: &mut Reader, version: i16) -> Self {
         let mut out = Self::default();
-        out.name = r.str();
+        if version <= 5 {
+            out.name = r.str();
+        }
+        if version >= 6 {
+            out.topic_id = r.uuid();
+        }
         out.partitions = r.array(6, |r| TxnOffsetCommitResponsePartition::read(r, version));
         out.unknown_tags = r.unknown_tags();
         out
@@ -309,7 +328,12 @@ impl TxnOffsetCommitResponseTopic {
 
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
-        w.str(&self.name);
+        if version <= 5 {
+            w.str(&self.name);
+        }
+        if version >= 6 {
+            w.uuid(&self.topic_id);
+        }
         w.array(&self.partitions, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }

@@ -160,7 +160,7 @@ impl Process {
                         actions.extend(shard.machine.handle_stored(self.now(env), id, Err(error)));
                     }
                 },
-                Action::Log(event) => env.trace.tell(|| format!("broker {}: {event}", self.id)),
+                Action::Tell(event) => env.trace.tell(|| format!("broker {}: {event}", self.id)),
             }
         }
     }

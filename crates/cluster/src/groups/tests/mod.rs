@@ -242,8 +242,8 @@ impl Script {
                 Action::Reply { request_id, reply } => {
                     out.push(format!("#{} {}", request_id.0, show::reply(&reply)))
                 }
-                Action::Log(event) if self.tells => out.push(format!("tell {event}")),
-                Action::Log(_) => {}
+                Action::Tell(event) if self.tells => out.push(format!("tell {event}")),
+                Action::Tell(_) => {}
                 Action::Store { id, records } => {
                     out.extend(records.iter().map(show::record));
                     self.in_flight.push_back((id, records));

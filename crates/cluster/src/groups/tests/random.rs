@@ -310,7 +310,7 @@ impl World {
                         self.writes.push_back((id, records));
                     }
                 }
-                Action::Log(_) => {}
+                Action::Tell(_) => {}
                 Action::Reply { request_id, reply } => {
                     let pending = self.open.remove(&request_id.0);
                     let pending = pending.unwrap_or_else(|| panic!("seed {}: answered twice", self.seed));

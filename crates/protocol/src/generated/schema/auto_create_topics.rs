@@ -37,6 +37,22 @@ pub(super) static AUTO_CREATE_TOPICS_REQUEST: Schema = Schema {
             .tag(5, 0, i16::MAX)
             .default("-1")
             .about("Likewise its `offsets.topic.segment.bytes`."),
+        FieldSchema::new("TransactionsPartitions", Type::Int32, 0, i16::MAX)
+            .tag(6, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `transaction.state.log.num.partitions`."),
+        FieldSchema::new("TransactionsReplicationFactor", Type::Int32, 0, i16::MAX)
+            .tag(7, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `transaction.state.log.replication.factor`."),
+        FieldSchema::new("TransactionsSegmentBytes", Type::Int32, 0, i16::MAX)
+            .tag(8, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `transaction.state.log.segment.bytes`."),
+        FieldSchema::new("TransactionsMinIsr", Type::Int32, 0, i16::MAX)
+            .tag(9, 0, i16::MAX)
+            .default("-1")
+            .about("Likewise its `transaction.state.log.min.isr`."),
     ],
     recode: recode::<crate::generated::auto_create_topics::AutoCreateTopicsRequest>,
     decode: decode::<crate::generated::auto_create_topics::AutoCreateTopicsRequest>,

@@ -19,7 +19,10 @@ static TXN_OFFSET_COMMIT_REQUEST_PARTITION: StructSchema = StructSchema {
 static TXN_OFFSET_COMMIT_REQUEST_TOPIC: StructSchema = StructSchema {
     name: "TxnOffsetCommitRequestTopic",
     fields: &[
-        FieldSchema::new("Name", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("Name", Type::Str, 0, 5).is("topicName").ignorable(),
+        FieldSchema::new("TopicId", Type::Uuid, 6, i16::MAX)
+            .ignorable()
+            .about("Id of the topic; a topic that is deleted and created again gets a new one."),
         FieldSchema::new("Partitions", Type::Struct(&TXN_OFFSET_COMMIT_REQUEST_PARTITION), 0, i16::MAX)
             .array(),
     ],
@@ -29,7 +32,7 @@ pub(super) static TXN_OFFSET_COMMIT_REQUEST: Schema = Schema {
     name: "TxnOffsetCommitRequest",
     kind: Kind::Request,
     key: Some(28),
-    versions: Versions { min: 0, max: 5 },
+    versions: Versions { min: 0, max: 6 },
     flexible_since: Some(3),
     description: "Commits offsets of a consumer group as part of a transaction.",
     fields: &[
@@ -38,9 +41,9 @@ pub(super) static TXN_OFFSET_COMMIT_REQUEST: Schema = Schema {
         FieldSchema::new("ProducerId", Type::Int64, 0, i16::MAX).is("producerId"),
         FieldSchema::new("ProducerEpoch", Type::Int16, 0, i16::MAX)
             .about("Epoch of the producer id; producers with a lower epoch are fenced."),
-        FieldSchema::new("GenerationId", Type::Int32, 3, i16::MAX)
+        FieldSchema::new("GenerationIdOrMemberEpoch", Type::Int32, 3, i16::MAX)
             .default("-1")
-            .about("Generation of the group; increases with each rebalance."),
+            .about("Generation of a classic group, or the epoch of the member in a consumer group."),
         FieldSchema::new("MemberId", Type::Str, 3, i16::MAX).default(""),
         FieldSchema::new("GroupInstanceId", Type::Str, 3, i16::MAX)
             .nullable(3, i16::MAX)
@@ -63,7 +66,10 @@ static TXN_OFFSET_COMMIT_RESPONSE_PARTITION: StructSchema = StructSchema {
 static TXN_OFFSET_COMMIT_RESPONSE_TOPIC: StructSchema = StructSchema {
     name: "TxnOffsetCommitResponseTopic",
     fields: &[
-        FieldSchema::new("Name", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("Name", Type::Str, 0, 5).is("topicName").ignorable(),
+        FieldSchema::new("TopicId", Type::Uuid, 6, i16::MAX)
+            .ignorable()
+            .about("Id of the topic; a topic that is deleted and created again gets a new one."),
         FieldSchema::new("Partitions", Type::Struct(&TXN_OFFSET_COMMIT_RESPONSE_PARTITION), 0, i16::MAX)
             .array(),
     ],
@@ -73,7 +79,7 @@ pub(super) static TXN_OFFSET_COMMIT_RESPONSE: Schema = Schema {
     name: "TxnOffsetCommitResponse",
     kind: Kind::Response,
     key: Some(28),
-    versions: Versions { min: 0, max: 5 },
+    versions: Versions { min: 0, max: 6 },
     flexible_since: Some(3),
     description: "Commits offsets of a consumer group as part of a transaction.",
     fields: &[
