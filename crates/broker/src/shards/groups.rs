@@ -16,6 +16,7 @@ use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequest;
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ConnectionInfo, LogGate};
 
@@ -49,7 +50,7 @@ impl Host for GroupHost {
     type Machine = GroupShard;
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
-    fn machine(&self) -> GroupShard {
+    fn machine(&self, _epoch: LeaderEpoch) -> GroupShard {
         GroupShard::new(self.config.machine.clone())
     }
 

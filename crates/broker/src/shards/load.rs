@@ -58,6 +58,7 @@ pub(super) struct Loaded<M: Machine> {
 /// batch if that is larger.
 pub(super) fn load<H: Host>(
     partition: &Arc<Partition>,
+    began_in: LeaderEpoch,
     context: &ShardContext<H>,
 ) -> Result<Loaded<H::Machine>, LoadError> {
     let ShardContext { host, clock, stop, .. } = context;
@@ -67,7 +68,7 @@ pub(super) fn load<H: Host>(
     let epoch = LeaderEpoch::NONE;
     let mut from = partition.bounds(epoch, now_ms())?.log_start_offset;
     let mut loaded =
-        Loaded { machine: host.machine(), actions: Vec::new(), records: 0, took: Duration::ZERO };
+        Loaded { machine: host.machine(began_in), actions: Vec::new(), records: 0, took: Duration::ZERO };
     let limits = ReadLimits { max_bytes: context.load_buffer_bytes, at_least_one_batch: true };
     while let Some(slice) = partition.read_to_end(from, limits, epoch, now_ms())?.slice {
         if stop.is_cancelled() {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
 use ottla_partition::Partition;
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::records::Compression;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -33,8 +34,8 @@ pub(crate) trait Host: Send + Sync + 'static {
     type Machine: Machine<Reply: Send, Event: Send> + Send;
     const TOPIC: &'static str;
 
-    /// An empty machine.
-    fn machine(&self) -> Self::Machine;
+    /// An empty machine, for a shard that began in this epoch of its partition.
+    fn machine(&self, epoch: LeaderEpoch) -> Self::Machine;
     fn before_request(&self, _machine: &mut Self::Machine, _client: &Client) {}
     /// A machine has grown, or shrunk, perhaps by a request of a client.
     fn count_held(&self, _grown_bytes: isize, _client: Option<&Client>) {}
@@ -148,9 +149,10 @@ impl<H: Host> InternalTopic for Shards<H> {
             return;
         }
         let is_new = self.logs.directory_of(key).is_none();
+        let epoch = led.epoch;
         let shard = Shard::new(self.context.clone(), led);
         if is_new {
-            shard.serve(self.context.host.machine(), Vec::new());
+            shard.serve(self.context.host.machine(epoch), Vec::new());
         }
         let before = self.shards().insert(index, shard.clone());
         if let Some(before) = before {

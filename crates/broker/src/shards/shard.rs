@@ -104,7 +104,7 @@ impl<H: Host> Shard<H> {
     pub(super) fn new(context: Arc<ShardContext<H>>, led: InternalPartition) -> Arc<Self> {
         let inner = Inner {
             stage: Stage::Loading,
-            machine: context.host.machine(),
+            machine: context.host.machine(led.epoch),
             held_bytes: 0,
             waiting: BTreeMap::new(),
             next_request_id: 0,
@@ -301,7 +301,7 @@ impl<H: Host> Shard<H> {
     /// the lock, so that new requests are refused immediately.
     fn unload(&self, mut inner: MutexGuard<'_, Inner<H>>, stage: Stage) {
         inner.stage = stage;
-        let mut machine = std::mem::replace(&mut inner.machine, self.context.host.machine());
+        let mut machine = std::mem::replace(&mut inner.machine, self.context.host.machine(self.epoch));
         H::hand_over(&machine, &mut inner.machine);
         // Dropping a sender notifies clients that have no reply, so that nobody waits forever.
         let mut waiting = std::mem::take(&mut inner.waiting);
@@ -420,7 +420,7 @@ impl<H: Host> Shard<H> {
         }
         let _permit = self.load_permit().await?;
         let shard = self.clone();
-        blocking(move || load(&shard.partition, &shard.context)).await
+        blocking(move || load(&shard.partition, shard.epoch, &shard.context)).await
     }
 
     /// Informs the machine about finished writes and the time, until the shard is resigned or, when it is `ending`, until all writes are

@@ -41,7 +41,7 @@ impl Host for Keys {
     type Machine = Self;
     const TOPIC: &'static str = "keys";
 
-    fn machine(&self) -> Self {
+    fn machine(&self, _epoch: ottla_protocol::ids::LeaderEpoch) -> Self {
         Self(Vec::new())
     }
     fn tell(&self, (): &()) {}
