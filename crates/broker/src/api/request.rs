@@ -18,7 +18,7 @@ use crate::handler_response::HandlerResponse;
 use crate::membership::controller_client::ControllerClient;
 use crate::partitions::replication::leader;
 use crate::security::authorization::Right;
-use crate::shards::groups;
+use crate::shards;
 
 /// What a handler gets beside its request.
 pub(crate) struct Context {
@@ -124,9 +124,9 @@ impl RawRequest<'_> {
         handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
     ) -> Result<Reply, String> {
         let (state, version) = (self.state, self.call.version);
-        let client = groups::client(self.client_id, self.connection);
+        let client = shards::client(self.client_id, self.connection);
         self.respond_as_of(&state.image(), |request| {
-            with_offsets_topic(state, move |state| handle(state, &client, request, version))
+            with_internal_topic(state, OFFSETS_TOPIC, move |state| handle(state, &client, request, version))
         })
     }
 
@@ -158,18 +158,19 @@ pub(crate) fn hold_next_requests(reply: Reply) -> Reply {
     }
 }
 
-/// Runs `handle` when there is a `__consumer_offsets`. The first request that needs this topic has it created.
-pub(crate) fn with_offsets_topic<T: Send + 'static>(
+/// Runs `handle` when the internal topic exists. The first request that needs it has it created.
+pub(crate) fn with_internal_topic<T: Send + 'static>(
     state: &Arc<State>,
+    topic: &'static str,
     handle: impl FnOnce(&Arc<State>) -> HandlerResponse<T> + Send + 'static,
 ) -> HandlerResponse<T> {
-    if state.image().topic_by_name(OFFSETS_TOPIC).is_some() {
+    if state.image().topic_by_name(topic).is_some() {
         return handle(state);
     }
     let state = state.clone();
     HandlerResponse::Later(Box::pin(async move {
         // If it cannot be created, the handler does not find it, and responds with COORDINATOR_NOT_AVAILABLE.
-        state.controller.auto_create(vec![OFFSETS_TOPIC.into()], &state.config.fixed).await;
+        state.controller.auto_create(vec![topic.into()], &state.config.fixed).await;
         handle(&state).ready().await
     }))
 }

@@ -1,10 +1,7 @@
 //! The consumer groups that this broker coordinates: one shard for each partition of `__consumer_offsets` that it leads. The decisions are
 //! made by `ottla_cluster::groups`; this module has their memory, log lines and metrics, and passes requests on.
 
-mod growth;
-
 use std::error::Error;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -17,19 +14,19 @@ use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::ids::LeaderEpoch;
-use ottla_protocol::wire::Str;
-use ottla_transport::server::{ConnectionInfo, LogGate};
+use ottla_transport::server::LogGate;
 
+use super::memory::SharedMemory;
+use super::placement::{older_partition_of, partition_of};
 use super::shard::{Shard, Stage};
-use super::{Host, Shards};
+use super::{Host, Shards, answered_within};
 use crate::config::groups::GroupsConfig;
 use crate::disks::logs::Logs;
 use crate::handler_response::HandlerResponse;
-use crate::limits::{GROUP_LINES_MAX, SHARD_PAUSE, SUMMARIES_AT_ONCE_MAX};
+use crate::limits::{GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::metrics::groups::GroupsView;
-use growth::MemoryGrowth;
 
 pub(crate) type Groups = Shards<GroupHost>;
 
@@ -37,9 +34,7 @@ pub(crate) type Groups = Shards<GroupHost>;
 pub(crate) struct GroupHost {
     config: GroupsConfig,
     metrics: Arc<Metrics>,
-    /// Bytes that the groups of all shards hold.
-    held_bytes: AtomicUsize,
-    growth: MemoryGrowth,
+    memory: SharedMemory,
     /// Limits log lines about rebalances.
     rebalance_lines: Mutex<LogGate>,
     /// Limits log lines about assignments that were not stored, separately so that rebalances do not suppress them.
@@ -55,18 +50,11 @@ impl Host for GroupHost {
     }
 
     fn before_request(&self, machine: &mut GroupShard, client: &Client) {
-        let (now, held_bytes) = (Instant::now(), self.held_bytes.load(Ordering::Relaxed));
-        let most = self.growth.limit(client, held_bytes, self.config.bytes_max, now);
-        let others = held_bytes.saturating_sub(machine.held_bytes());
-        machine.set_bytes_max(most.saturating_sub(others));
+        machine.set_bytes_max(self.memory.bytes_max_of(machine.held_bytes(), Some(client)));
     }
 
     fn count_held(&self, grown_bytes: isize, client: Option<&Client>) {
-        // Sums wrap, so that negative differences are added correctly, too.
-        self.held_bytes.fetch_add(grown_bytes.cast_unsigned(), Ordering::Relaxed);
-        if let Some(client) = client {
-            self.growth.add(client, grown_bytes, Instant::now());
-        }
+        self.memory.count(grown_bytes, client);
     }
 
     /// Offsets whose deletion is unfinished when a shard ends stay until they expire. Requests for all offsets do not return them, and a
@@ -121,10 +109,9 @@ impl Groups {
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
         let GroupsConfig { compression, load_buffer_bytes, .. } = config;
-        let (held_bytes, growth) = (AtomicUsize::new(0), MemoryGrowth::default());
+        let memory = SharedMemory::new(config.bytes_max);
         let gate = || Mutex::new(LogGate::new(GROUP_LINES_MAX));
-        let host =
-            GroupHost { config, metrics, held_bytes, growth, rebalance_lines: gate(), failure_lines: gate() };
+        let host = GroupHost { config, metrics, memory, rebalance_lines: gate(), failure_lines: gate() };
         Self::of(host, compression, load_buffer_bytes, logs, lifecycle)
     }
 
@@ -172,8 +159,7 @@ impl Groups {
         }
     }
 
-    /// [`Groups::ask`] for requests that only wait for the disk: after `offsets.commit.timeout.ms` the client gets
-    /// COORDINATOR_NOT_AVAILABLE, as in Kafka. What was written may still take effect.
+    /// [`Groups::ask`], [`answered_within`] `offsets.commit.timeout.ms`.
     pub(crate) fn ask_to_store(
         &self,
         image: &MetadataImage,
@@ -181,13 +167,7 @@ impl Groups {
         client: &Client,
         request: Request,
     ) -> HandlerResponse<Result<Reply, ErrorCode>> {
-        let timeout = self.context.host.config.commit_timeout;
-        match self.ask(image, group_id, client, request) {
-            HandlerResponse::Later(reply) => HandlerResponse::Later(Box::pin(async move {
-                tokio::time::timeout(timeout, reply).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
-            })),
-            reply => reply,
-        }
+        answered_within(self.context.host.config.commit_timeout, self.ask(image, group_id, client, request))
     }
 
     /// Waits for commits of the requested offsets that are not on disk yet, for at most `offsets.commit.timeout.ms`, and returns whether
@@ -227,19 +207,12 @@ impl Shard<GroupHost> {
     /// # Errors
     /// See [`Shard::read`]; some groups may have been visited.
     pub(crate) fn for_each_group(&self, mut look: impl FnMut(GroupSummary<'_>)) -> Result<(), ErrorCode> {
-        let mut last: Option<Str> = None;
-        loop {
-            last = self.read(|machine| {
-                let some: Vec<_> = machine.summaries(last.as_deref()).take(SUMMARIES_AT_ONCE_MAX).collect();
-                some.iter().copied().for_each(&mut look);
-                // If there are fewer, they were the last.
-                some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|group| group.id().clone())
-            })?;
-            if last.is_none() {
-                return Ok(());
-            }
-            std::thread::sleep(SHARD_PAUSE);
-        }
+        self.read_in_steps(|machine, after| {
+            let some: Vec<_> = machine.summaries(after.map(|id| &**id)).take(SUMMARIES_AT_ONCE_MAX).collect();
+            some.iter().copied().for_each(&mut look);
+            // If there are fewer, they were the last.
+            some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|group| group.id().clone())
+        })
     }
 
     fn count(&self, view: &mut GroupsView) {
@@ -263,57 +236,7 @@ pub(crate) fn partition_in(offsets_topic: &TopicImage, group_id: &str) -> i32 {
     place(group_id, offsets_topic.partitions.len())
 }
 
-/// Kafka's partition of a group, out of `count`: the absolute value of its hash decides, or 0 for the smallest integer, which has none.
-#[must_use]
-pub(crate) fn partition_of(group_id: &str, count: usize) -> i32 {
-    hash(group_id).checked_abs().unwrap_or(0) % divisor(count)
-}
-
-/// The partition of a group in a topic that was created before `KAFKA_HASH_LEVEL`: the hash without its sign bit decides.
-fn older_partition_of(group_id: &str, count: usize) -> i32 {
-    (hash(group_id) & i32::MAX) % divisor(count)
-}
-
-/// Java's `String.hashCode`, over UTF-16 units.
-fn hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
-}
-
-fn divisor(count: usize) -> i32 {
-    i32::try_from(count.max(1)).expect("a topic has fewer than 2^31 partitions")
-}
-
-/// The client's identity as it is stored with a group member. `host` has Java's format of addresses.
-#[must_use]
-pub(crate) fn client(id: Option<&Str>, connection: &ConnectionInfo) -> Client {
-    Client {
-        id: id.map(Str::detached).unwrap_or_default(),
-        host: format!("/{}", connection.peer().ip()).into(),
-        principal: connection.principal().unwrap_or_default().into(),
-        connection: connection.id(),
-    }
-}
-
 /// Panics: a state machine that answers one request with the reply to another is broken.
 pub(crate) fn unexpected_reply(api: &str, reply: &Reply) -> ! {
     panic!("{api} is answered with {reply:?}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{older_partition_of, partition_of};
-
-    #[test]
-    fn groups_live_where_kafka_puts_them() {
-        // The hashes are Java's: "" 0, "a" 97, "polygenelubricants" Integer.MIN_VALUE, "\u{1f600}" 1772899.
-        for (group_id, of_50) in [("", 0), ("a", 47), ("polygenelubricants", 0), ("\u{1f600}", 49)] {
-            assert_eq!(partition_of(group_id, 50), of_50, "{group_id}");
-        }
-        assert_eq!(partition_of("a", 1), 0);
-        // Negative hashes: the partition in Kafka, and the one in an older topic.
-        for (group_id, of_50, older) in [("my-group", 12, 36), ("orders", 31, 17), ("group1", 40, 8)] {
-            let places = (partition_of(group_id, 50), older_partition_of(group_id, 50));
-            assert_eq!(places, (of_50, older), "{group_id}");
-        }
-    }
 }

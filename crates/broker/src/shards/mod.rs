@@ -4,6 +4,8 @@
 mod clock;
 pub(crate) mod groups;
 mod load;
+mod memory;
+pub(crate) mod placement;
 mod shard;
 mod store;
 
@@ -14,14 +16,18 @@ use std::time::Duration;
 
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
 use ottla_partition::Partition;
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::records::Compression;
+use ottla_protocol::wire::Str;
+use ottla_transport::server::ConnectionInfo;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disks::logs::Logs;
+use crate::handler_response::HandlerResponse;
 use crate::limits::SHARD_LOADS_MAX;
 use crate::membership::lifecycle::Lifecycle;
 use crate::partitions::reconciler::{InternalPartition, InternalTopic};
@@ -179,5 +185,30 @@ impl<H: Host> InternalTopic for Shards<H> {
         for shard in self.all() {
             shard.schedule(|machine| H::delete_topics(machine, deleted));
         }
+    }
+}
+
+/// For requests that only wait for the disk: after `timeout` the client gets COORDINATOR_NOT_AVAILABLE, as in Kafka. What was written may
+/// still take effect.
+fn answered_within<T: 'static>(
+    timeout: Duration,
+    reply: HandlerResponse<Result<T, ErrorCode>>,
+) -> HandlerResponse<Result<T, ErrorCode>> {
+    match reply {
+        HandlerResponse::Later(reply) => HandlerResponse::Later(Box::pin(async move {
+            tokio::time::timeout(timeout, reply).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+        })),
+        reply => reply,
+    }
+}
+
+/// The client's identity as it is stored with a group member. `host` has Java's format of addresses.
+#[must_use]
+pub(crate) fn client(id: Option<&Str>, connection: &ConnectionInfo) -> Client {
+    Client {
+        id: id.map(Str::detached).unwrap_or_default(),
+        host: format!("/{}", connection.peer().ip()).into(),
+        principal: connection.principal().unwrap_or_default().into(),
+        connection: connection.id(),
     }
 }

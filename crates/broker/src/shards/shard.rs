@@ -14,6 +14,7 @@ use ottla_partition::append::{Appended, PendingCommit};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::wire::Str;
 use tokio::sync::{Notify, SemaphorePermit, oneshot, watch};
 
 use super::clock::sleep_until;
@@ -190,6 +191,25 @@ impl<H: Host> Shard<H> {
         let inner = self.lock();
         self.check(&inner)?;
         Ok(look(&inner.machine))
+    }
+
+    /// Reads much of the machine's state, with pauses in which requests get a turn. `step` gets the id that it has returned last, and
+    /// returns `None` when it is done. Blocks.
+    ///
+    /// # Errors
+    /// See [`Shard::read`]; some steps may have been taken.
+    pub(super) fn read_in_steps(
+        &self,
+        mut step: impl FnMut(&H::Machine, Option<&Str>) -> Option<Str>,
+    ) -> Result<(), ErrorCode> {
+        let mut last = None;
+        loop {
+            last = self.read(|machine| step(machine, last.as_ref()))?;
+            if last.is_none() {
+                return Ok(());
+            }
+            std::thread::sleep(SHARD_PAUSE);
+        }
     }
 
     /// If the machine `is_storing` something of interest, returns a receiver whose sender is dropped when the machine knows the outcome.

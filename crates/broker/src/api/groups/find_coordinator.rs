@@ -14,7 +14,7 @@ use ottla_transport::server::Reply;
 use crate::api::leaders::LeaderView;
 use crate::api::request::Context;
 use crate::api::request::RawRequest;
-use crate::api::request::with_offsets_topic;
+use crate::api::request::with_internal_topic;
 use crate::api::state::{NodeEndpoint, State};
 use crate::handler_response::HandlerResponse;
 use crate::shards::groups::partition_in;
@@ -43,7 +43,7 @@ pub(crate) fn handle(
         return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
     }
     let connection = connection.clone();
-    with_offsets_topic(state, move |state| {
+    with_internal_topic(state, OFFSETS_TOPIC, move |state| {
         let image = state.image();
         let endpoints = state.endpoints(&image, connection.listener());
         HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, key)))

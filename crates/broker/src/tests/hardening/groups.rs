@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::limits::SUMMARIES_AT_ONCE_MAX;
-use crate::shards::groups::partition_of;
+use crate::shards::placement::partition_of;
 use ottla_process::shutdown::Reason;
 use ottla_protocol::generated::ErrorCode::{
     CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, InvalidRequest,

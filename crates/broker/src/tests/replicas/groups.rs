@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
-use crate::shards::groups::partition_of;
+use crate::shards::placement::partition_of;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,

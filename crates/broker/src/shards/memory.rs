@@ -1,19 +1,54 @@
-//! Shares the memory for groups among clients, by the rule of the [budget](crate::admission::budget). It cannot be reserved there: a group
-//! belongs to no client and outlives connections and brokers, so what counts is what each client has added lately.
+//! The memory of all shards of a topic. Clients share it by the rule of the [budget](crate::admission::budget). It cannot be reserved there:
+//! a group or a transactional id belongs to no client and outlives connections and brokers, so what counts is what each client has added
+//! lately.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use ottla_cluster::groups::Client;
+use ottla_cluster::machine::Client;
 use ottla_transport::server::ClientKey;
 
 use crate::admission::budget::is_beyond_share;
 use crate::limits::{GROWTH_CLIENTS_MAX, GROWTH_MEMORY};
 
-/// How many bytes each client has added to the groups of this broker.
+#[derive(Debug)]
+pub(super) struct SharedMemory {
+    bytes_max: usize,
+    held_bytes: AtomicUsize,
+    growth: MemoryGrowth,
+}
+
+impl SharedMemory {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, held_bytes: AtomicUsize::new(0), growth: MemoryGrowth::default() }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many bytes a machine that holds `own_bytes` may hold after a request. Without a client, nobody's share applies.
+    pub(super) fn bytes_max_of(&self, own_bytes: usize, client: Option<&Client>) -> usize {
+        let (held, most) = (self.held_bytes(), self.bytes_max);
+        let most = client.map_or(most, |client| self.growth.limit(client, held, most, Instant::now()));
+        most.saturating_sub(held.saturating_sub(own_bytes))
+    }
+
+    /// A machine has grown, or shrunk, perhaps by a request of a client.
+    pub(super) fn count(&self, grown_bytes: isize, client: Option<&Client>) {
+        // Sums wrap, so that negative differences are added correctly, too.
+        self.held_bytes.fetch_add(grown_bytes.cast_unsigned(), Ordering::Relaxed);
+        if let Some(client) = client {
+            self.growth.add(client, grown_bytes, Instant::now());
+        }
+    }
+}
+
+/// How many bytes each client has added.
 #[derive(Debug, Default)]
-pub(super) struct MemoryGrowth(Mutex<HashMap<ClientKey, ClientGrowth>>);
+struct MemoryGrowth(Mutex<HashMap<ClientKey, ClientGrowth>>);
 
 #[derive(Debug)]
 struct ClientGrowth {
@@ -22,8 +57,8 @@ struct ClientGrowth {
 }
 
 impl MemoryGrowth {
-    /// How many bytes the groups may hold after a request of the client. They hold `held` now, and `most` is the limit for all clients.
-    pub(super) fn limit(&self, client: &Client, held: usize, most: usize, now: Instant) -> usize {
+    /// How many bytes the shards may hold after a request of the client. They hold `held` now, and `most` is the limit for all clients.
+    fn limit(&self, client: &Client, held: usize, most: usize, now: Instant) -> usize {
         let is_refused = |own: usize| is_beyond_share(own.saturating_add(1), held + 1, most);
         // Mostly not even a client that had everything would be refused, and nobody has to be looked up.
         if !is_refused(most) {
@@ -34,8 +69,8 @@ impl MemoryGrowth {
         if grown.is_some_and(|grown| is_refused(grown.bytes)) { 0 } else { most }
     }
 
-    /// Notes that a request of the client made the groups grow, or shrink.
-    pub(super) fn add(&self, client: &Client, bytes: isize, now: Instant) {
+    /// Notes that a request of the client made the shards grow, or shrink.
+    fn add(&self, client: &Client, bytes: isize, now: Instant) {
         if bytes == 0 {
             return;
         }
