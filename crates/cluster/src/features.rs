@@ -4,6 +4,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_protocol::generated::api_versions::{
+    ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+};
+
 use crate::image::MetadataImage;
 
 /// The feature whose level says what the nodes of a cluster may write to each other and to disk.
@@ -26,6 +30,12 @@ pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// A broker that lists this feature enforces access control entries for networks, and for every spelling of an address. It is never
 /// finalized either.
 pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
+
+/// Kafka's features that clients look for, each with its level here and the level of [`OTTLA_FEATURE`] from which it is on. They are
+/// derived, and never stored: a node refuses metadata with a feature that it does not know.
+const KAFKA_FEATURES: &[(&str, i16, i16)] = &[("transaction.version", 2, TRANSACTIONS_LEVEL)];
+/// Clients that ask with an earlier version of ApiVersions fail on a feature whose lowest level is 0 (KAFKA-17011).
+const LEVEL_ZERO_SINCE: i16 = 4;
 
 /// The levels of one feature that a program can work with, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +135,42 @@ impl Features {
     }
 }
 
+/// If `feature` is one of Kafka's: its present level, and the level of [`OTTLA_FEATURE`] from which it is on.
+pub(crate) fn derived(image: &MetadataImage, feature: &str) -> Option<(i16, i16)> {
+    let &(_, level, since) = KAFKA_FEATURES.iter().find(|(name, ..)| *name == feature)?;
+    Some((if image.feature(OTTLA_FEATURE) >= since { level } else { 0 }, since))
+}
+
+/// A response to ApiVersions in this `version`, with nothing but the features: the levels that this program supports, and those that the
+/// cluster has finalized.
+#[must_use]
+pub fn api_versions(image: &MetadataImage, version: i16) -> ApiVersionsResponse {
+    let known = Features::known();
+    let kafkas = KAFKA_FEATURES.iter().map(|&(name, max, _)| (name, Levels { min: 0, max }));
+    let supported =
+        known.iter().chain(kafkas).filter(|(_, levels)| levels.min > 0 || version >= LEVEL_ZERO_SINCE);
+    let supported = supported.map(|(name, levels)| SupportedFeatureKey {
+        name: name.into(),
+        min_version: levels.min,
+        max_version: levels.max,
+        ..SupportedFeatureKey::default()
+    });
+    let on = KAFKA_FEATURES.iter().filter(|(.., since)| image.feature(OTTLA_FEATURE) >= *since);
+    let finalized = image.features().chain(on.map(|&(name, level, _)| (name, level)));
+    let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
+        name: name.into(),
+        max_version_level: level,
+        min_version_level: level,
+        ..FinalizedFeatureKey::default()
+    });
+    ApiVersionsResponse {
+        supported_features: supported.collect(),
+        finalized_features_epoch: image.index(),
+        finalized_features: finalized.collect(),
+        ..ApiVersionsResponse::default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_protocol::generated::records::FeatureLevelRecord;
@@ -148,6 +194,22 @@ mod tests {
         assert!(judged("f", 4).unwrap_err().ends_with("knows up to 3: it is too old"));
         assert!(judged("f", 1).unwrap_err().ends_with("needs at least 2: it is too new"));
         assert!(judged("g", 1).unwrap_err().ends_with("knows up to 0: it is too old"));
+    }
+
+    #[test]
+    fn kafkas_features_follow_the_finalized_level() {
+        let told = |level, version| {
+            let response = api_versions(&finalized(OTTLA_FEATURE, level), version);
+            let supported = response.supported_features.iter().find(|key| key.name == "transaction.version");
+            let finalized = response.finalized_features.iter().find(|key| key.name == "transaction.version");
+            (
+                supported.map(|key| (key.min_version, key.max_version)),
+                finalized.map(|key| key.max_version_level),
+            )
+        };
+        assert_eq!(told(TRANSACTIONS_LEVEL - 1, 4), (Some((0, 2)), None));
+        assert_eq!(told(TRANSACTIONS_LEVEL, 4), (Some((0, 2)), Some(2)));
+        assert_eq!(told(TRANSACTIONS_LEVEL, 3), (None, Some(2)), "KAFKA-17011");
     }
 
     #[test]

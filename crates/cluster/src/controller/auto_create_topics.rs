@@ -5,7 +5,7 @@ use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::wire::Str;
 
-use super::{Context, Controller, OFFSETS_TOPIC, Outcome};
+use super::{Context, Controller, Outcome};
 use crate::config::ConfigMap;
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
 
@@ -20,12 +20,16 @@ pub fn auto_create_request(names: Vec<Str>, fixed: &ConfigMap) -> AutoCreateTopi
         offsets_partitions: set("offsets.topic.num.partitions"),
         offsets_replication_factor: set("offsets.topic.replication.factor"),
         offsets_segment_bytes: set("offsets.topic.segment.bytes"),
+        transactions_partitions: set("transaction.state.log.num.partitions"),
+        transactions_replication_factor: set("transaction.state.log.replication.factor"),
+        transactions_segment_bytes: set("transaction.state.log.segment.bytes"),
+        transactions_min_isr: set("transaction.state.log.min.isr"),
         ..AutoCreateTopicsRequest::default()
     }
 }
 
 impl Controller<'_> {
-    /// Creates topics with the broker's or else the default number of partitions and replicas, `__consumer_offsets` with its own
+    /// Creates topics with the broker's or else the default number of partitions and replicas, internal ones with their own
     /// settings. An existing topic is no error: two clients may have requested it at the same time.
     pub fn auto_create_topics(
         &mut self,
@@ -36,14 +40,13 @@ impl Controller<'_> {
         distinct.sort_unstable();
         distinct.dedup();
         // The others remain missing, and are requested again.
-        let topics = distinct.into_iter().take(PARTITIONS_PER_REQUEST_MAX).map(|name| match name.as_str() {
-            OFFSETS_TOPIC => self.offsets_topic(request),
-            _ => CreatableTopic {
+        let topics = distinct.into_iter().take(PARTITIONS_PER_REQUEST_MAX).map(|name| {
+            self.internal_topic(name, request).unwrap_or_else(|| CreatableTopic {
                 name: name.clone(),
                 num_partitions: request.num_partitions,
                 replication_factor: i16::try_from(request.replication_factor).unwrap_or(i16::MAX),
                 ..CreatableTopic::default()
-            },
+            })
         });
         let (topics, owner) = (topics.collect(), request.owner.clone());
         let request = CreateTopicsRequest { topics, owner, ..CreateTopicsRequest::default() };

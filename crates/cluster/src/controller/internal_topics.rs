@@ -1,36 +1,69 @@
-//! The topic that stores groups: it is created on demand with its own settings, and clients may neither delete it nor add partitions.
+//! The topics that store groups and transactions: they are created on demand with their own settings, and clients may neither delete them
+//! nor add partitions.
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 use super::placement::active_count;
-use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal};
+use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, TRANSACTIONS_TOPIC};
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 
+/// The settings with which an internal topic is created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InternalTopicSettings {
+    pub num_partitions: i32,
+    pub replication_factor: i16,
+    pub segment_bytes: i32,
+    /// `None` leaves it to the cluster's `min.insync.replicas`.
+    pub min_isr: Option<i32>,
+}
+
 impl Controller<'_> {
-    /// `__consumer_offsets` as configured by `offsets.topic.*` of the broker that asks, or else of the controller, with at most as
-    /// many replicas as there are live brokers.
-    pub(super) fn offsets_topic(&self, request: &AutoCreateTopicsRequest) -> CreatableTopic {
-        let settings = &self.settings.offsets_topic;
+    /// The internal topics that are in use, with the controller's settings for them.
+    pub(super) fn internal_topics(&self) -> [(&'static str, InternalTopicSettings); 2] {
+        [(OFFSETS_TOPIC, self.settings.offsets_topic), (TRANSACTIONS_TOPIC, self.settings.transactions_topic)]
+    }
+
+    /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as
+    /// there are live brokers.
+    pub(super) fn internal_topic(
+        &self,
+        name: &str,
+        request: &AutoCreateTopicsRequest,
+    ) -> Option<CreatableTopic> {
+        let (name, settings) = self.internal_topics().into_iter().find(|(known, _)| *known == name)?;
+        let (partitions, factor, segment_bytes) = if name == OFFSETS_TOPIC {
+            (request.offsets_partitions, request.offsets_replication_factor, request.offsets_segment_bytes)
+        } else {
+            (
+                request.transactions_partitions,
+                request.transactions_replication_factor,
+                request.transactions_segment_bytes,
+            )
+        };
         let asked_or = |asked: i32, own| if asked > 0 { asked } else { own };
-        let segment_bytes = asked_or(request.offsets_segment_bytes, settings.segment_bytes);
+        let segment_bytes = asked_or(segment_bytes, settings.segment_bytes);
         // With fewer replicas than its own setting, the controller would add the others a moment later.
-        let factor = i16::try_from(request.offsets_replication_factor).unwrap_or(i16::MAX);
-        let factor = factor.max(settings.replication_factor);
+        let factor = i16::try_from(factor).unwrap_or(i16::MAX).max(settings.replication_factor);
         let live = i16::try_from(active_count(&self.image)).unwrap_or(i16::MAX);
-        let configs = [
+        let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),
             ("compression.type", "producer".to_owned()),
             ("segment.bytes", segment_bytes.max(SEGMENT_BYTES_MIN).to_string()),
             // This must not depend on the brokers' default: an acknowledged offset must not be lost.
             ("ottla.durability", "durable".to_owned()),
         ];
-        CreatableTopic {
-            name: OFFSETS_TOPIC.into(),
-            num_partitions: asked_or(request.offsets_partitions, settings.num_partitions),
+        if let Some(own) = settings.min_isr {
+            configs.push(("min.insync.replicas", asked_or(request.transactions_min_isr, own).to_string()));
+            // A decision that is lost could be made again, and the other way.
+            configs.push(("unclean.leader.election.enable", "false".to_owned()));
+        }
+        Some(CreatableTopic {
+            name: name.into(),
+            num_partitions: asked_or(partitions, settings.num_partitions),
             replication_factor: factor.min(live).max(1),
             configs: configs
                 .into_iter()
@@ -41,7 +74,7 @@ impl Controller<'_> {
                 })
                 .collect(),
             ..CreatableTopic::default()
-        }
+        })
     }
 }
 

@@ -44,6 +44,7 @@ use crate::limits::{ERROR_TEXT_BYTES_MAX, SETTINGS_BYTES_MAX};
 pub use alter_user_scram_credentials::describe_user_scram_credentials;
 pub use auto_create_topics::auto_create_request;
 pub use delete_topics::UNKNOWN_TOPIC_ID;
+pub use internal_topics::InternalTopicSettings;
 pub use list_config_resources::list_config_resources;
 pub use list_partition_reassignments::list_partition_reassignments;
 pub use log_directories::DirectoryAssignment;
@@ -91,22 +92,13 @@ pub struct Settings {
     /// `leader.imbalance.check.interval.seconds` in milliseconds; `None` when `auto.leader.rebalance.enable` is false.
     pub leader_rebalance_ms: Option<i64>,
     /// `offsets.topic.*`
-    pub offsets_topic: OffsetsTopicSettings,
+    pub offsets_topic: InternalTopicSettings,
+    /// `transaction.state.log.*`
+    pub transactions_topic: InternalTopicSettings,
     /// The features that this controller knows.
     pub features: Features,
     /// The static configuration values.
     pub fixed: ConfigMap,
-}
-
-/// The settings with which `__consumer_offsets` is created.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetsTopicSettings {
-    /// `offsets.topic.num.partitions`
-    pub num_partitions: i32,
-    /// `offsets.topic.replication.factor`
-    pub replication_factor: i16,
-    /// `offsets.topic.segment.bytes`
-    pub segment_bytes: i32,
 }
 
 impl Settings {
@@ -127,10 +119,17 @@ impl Settings {
             broker_session_ms: value("broker.session.timeout.ms").parse().unwrap_or(4000),
             leader_rebalance_ms: is_on("auto.leader.rebalance.enable")
                 .then_some(rebalance_seconds.max(1) * 1000),
-            offsets_topic: OffsetsTopicSettings {
+            offsets_topic: InternalTopicSettings {
                 num_partitions: value("offsets.topic.num.partitions").parse().unwrap_or(50),
                 replication_factor: value("offsets.topic.replication.factor").parse().unwrap_or(3),
                 segment_bytes: value("offsets.topic.segment.bytes").parse().unwrap_or(100 << 20),
+                min_isr: None,
+            },
+            transactions_topic: InternalTopicSettings {
+                num_partitions: value("transaction.state.log.num.partitions").parse().unwrap_or(50),
+                replication_factor: value("transaction.state.log.replication.factor").parse().unwrap_or(3),
+                segment_bytes: value("transaction.state.log.segment.bytes").parse().unwrap_or(100 << 20),
+                min_isr: Some(value("transaction.state.log.min.isr").parse().unwrap_or(2)),
             },
             features: Features::known(),
             fixed,

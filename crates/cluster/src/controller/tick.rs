@@ -1,5 +1,5 @@
 //! What the controller does without a request: it fences silent brokers, returns leadership to preferred leaders, raises
-//! `__consumer_offsets` to its replication factor, and re-evaluates eligible replicas and reassignments.
+//! internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use ottla_protocol::ids::BrokerId;
 use super::placement::{Loads, active_count};
 use super::reassignment::{is_in_progress, start};
 use super::soft_state::SoftState;
-use super::{Context, Controller, OFFSETS_TOPIC, Outcome};
+use super::{Context, Controller, Outcome};
 use crate::image::{MetadataImage, MetadataRecord, PartitionImage};
 
 /// Something that a tick has done, for the log.
@@ -18,8 +18,8 @@ pub enum TickEvent {
     Fenced(BrokerId),
     /// This many partitions are led by their preferred leader again.
     Rebalanced(usize),
-    /// This many partitions of `__consumer_offsets` get more replicas.
-    Raised(usize),
+    /// This many partitions of an internal topic get more replicas.
+    Raised(&'static str, usize),
 }
 
 impl fmt::Display for TickEvent {
@@ -27,7 +27,7 @@ impl fmt::Display for TickEvent {
         match self {
             Self::Fenced(id) => write!(f, "broker {id} is fenced: its session expired"),
             Self::Rebalanced(count) => write!(f, "{count} partition(s) return to their preferred leader"),
-            Self::Raised(count) => write!(f, "{count} partition(s) of {OFFSETS_TOPIC} get more replicas"),
+            Self::Raised(topic, count) => write!(f, "{count} partition(s) of {topic} get more replicas"),
         }
     }
 }
@@ -63,21 +63,23 @@ impl Controller<'_> {
             let is_open =
                 |partition: &PartitionImage| !partition.eligible.is_empty() || is_in_progress(partition);
             records.extend(self.change_partitions(is_open, |_| ()));
-            let new = self.raise_offsets_topic(context);
-            if !new.is_empty() {
-                response.push(TickEvent::Raised(new.len()));
+            for (name, settings) in self.internal_topics() {
+                let new = self.raise_topic(name, settings.replication_factor, context);
+                if !new.is_empty() {
+                    response.push(TickEvent::Raised(name, new.len()));
+                }
+                records.extend(new);
             }
-            records.extend(new);
         }
         soft_state.schedule(now_ms, rebalance_again);
         Outcome { records, response }
     }
 
-    /// Adds replicas to partitions of `__consumer_offsets` that have fewer than the configured factor, as far as there are brokers, and
+    /// Adds replicas to partitions of an internal topic that have fewer than the configured factor, as far as there are brokers, and
     /// spreads their preferred leaders over all brokers.
-    fn raise_offsets_topic(&mut self, context: &mut Context<'_>) -> Vec<MetadataRecord> {
-        let Some(topic) = self.image.topic_by_name(OFFSETS_TOPIC).cloned() else { return Vec::new() };
-        let configured = usize::try_from(self.settings.offsets_topic.replication_factor).unwrap_or(1);
+    fn raise_topic(&mut self, name: &str, configured: i16, context: &mut Context<'_>) -> Vec<MetadataRecord> {
+        let Some(topic) = self.image.topic_by_name(name).cloned() else { return Vec::new() };
+        let configured = usize::try_from(configured).unwrap_or(1);
         let factor = configured.min(active_count(&self.image));
         let low = |partition: &PartitionImage| {
             let kept = without_lost(&self.image, partition);

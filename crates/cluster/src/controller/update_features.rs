@@ -9,7 +9,7 @@ use ottla_protocol::generated::update_features::{
 };
 
 use super::{Controller, Outcome, Refusal, named_twice};
-use crate::features::{Features, Levels};
+use crate::features::{Features, Levels, OTTLA_FEATURE, derived};
 use crate::image::MetadataRecord;
 
 /// `UpgradeType`: to a higher level.
@@ -84,6 +84,15 @@ impl Controller<'_> {
             let text = format!("Invalid update version {level} for feature {feature}. {why}");
             Err((ErrorCode::InvalidUpdateVersion, text))
         };
+        match derived(&self.image, feature) {
+            Some((present, _)) if present == level => return Ok(None),
+            Some((_, since)) => {
+                return refuse(&format!(
+                    "It cannot be set: it is on once {OTTLA_FEATURE} {since} is finalized (`ottla cluster upgrade`)."
+                ));
+            }
+            None => {}
+        }
         let present = self.image.feature(feature);
         if level == present && present > 0 {
             return Ok(None);

@@ -3,11 +3,9 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::Features;
+use ottla_cluster::features;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::api_versions::{
-    ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
-};
+use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse};
 use ottla_protocol::generated::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -23,28 +21,12 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 /// ApiVersions: the APIs served here, the feature levels that this program supports, and those that the cluster has finalized.
-pub(super) fn api_versions(state: &ServerState, api_keys: Vec<ApiVersion>) -> ApiVersionsResponse {
-    let image = state.driver.published.image();
-    let known = Features::known();
-    let supported = known.iter().map(|(name, levels)| SupportedFeatureKey {
-        name: name.into(),
-        min_version: levels.min,
-        max_version: levels.max,
-        ..SupportedFeatureKey::default()
-    });
-    let finalized = image.features().map(|(name, level)| FinalizedFeatureKey {
-        name: name.into(),
-        max_version_level: level,
-        min_version_level: level,
-        ..FinalizedFeatureKey::default()
-    });
-    ApiVersionsResponse {
-        api_keys,
-        supported_features: supported.collect(),
-        finalized_features_epoch: image.index(),
-        finalized_features: finalized.collect(),
-        ..ApiVersionsResponse::default()
-    }
+pub(super) fn api_versions(
+    state: &ServerState,
+    api_keys: Vec<ApiVersion>,
+    version: i16,
+) -> ApiVersionsResponse {
+    ApiVersionsResponse { api_keys, ..features::api_versions(&state.driver.published.image(), version) }
 }
 
 /// DescribeCluster: the leader and the members of the quorum, with their addresses on the listener named `listener`, or else those for

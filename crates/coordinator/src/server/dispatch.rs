@@ -121,7 +121,7 @@ impl Dispatch {
         Ok(match call.key {
             ApiKey::ApiVersions => {
                 let _software: ApiVersionsRequest = decode(r, version)?;
-                call.reply(&administration::api_versions(state, ranges()))
+                call.reply(&administration::api_versions(state, ranges(), version))
             }
             ApiKey::DescribeCluster => {
                 let request = decode(r, version)?;

@@ -1,10 +1,8 @@
 //! ApiVersions: lists the API versions that this broker serves, plus the oldest Produce versions because librdkafka looks for them, the
 //! feature levels that it supports, and those that the cluster has finalized.
 
-use ottla_cluster::features::Features;
-use ottla_protocol::generated::api_versions::{
-    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
-};
+use ottla_cluster::features;
+use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
 use ottla_protocol::wire::Writer;
 use ottla_transport::server::{Reply, ReplyFrame};
@@ -27,31 +25,7 @@ pub(crate) fn handle(state: &State, request: &ApiVersionsRequest, version: i16) 
     if let Some(code) = refusal(state, request, version) {
         return ApiVersionsResponse { error_code: code.code(), ..Default::default() };
     }
-    let image = state.image();
-    let features: Vec<_> = image.features().collect();
-    ApiVersionsResponse {
-        api_keys: ranges(),
-        supported_features: Features::known()
-            .iter()
-            .map(|(name, levels)| SupportedFeatureKey {
-                name: name.into(),
-                min_version: levels.min,
-                max_version: levels.max,
-                ..Default::default()
-            })
-            .collect(),
-        finalized_features_epoch: image.index(),
-        finalized_features: features
-            .iter()
-            .map(|(name, level)| FinalizedFeatureKey {
-                name: (*name).into(),
-                max_version_level: *level,
-                min_version_level: *level,
-                ..Default::default()
-            })
-            .collect(),
-        ..Default::default()
-    }
+    ApiVersionsResponse { api_keys: ranges(), ..features::api_versions(&state.image(), version) }
 }
 
 /// A client may say whom it expects here. If the address now belongs to another broker, its metadata is out of date (KIP-1242).

@@ -37,8 +37,8 @@ fn wants_creation(state: &State, image: &MetadataImage, request: &MetadataReques
     by_name.filter(|name| image.topic_by_name(name).is_none() && is_made_on_use(name)).cloned().collect()
 }
 
-/// Whether a topic is created on first use. Those for the state of transactions and share groups are not: they need partitions and settings
-/// of their own, and will exist when these features are served.
+/// Whether a topic is created on first use. Those for the state of transactions and share groups are not: they exist only once
+/// a coordinator for them is needed.
 fn is_made_on_use(name: &str) -> bool {
     validate_topic_name(name).is_ok() && (name == OFFSETS_TOPIC || !is_internal(name))
 }

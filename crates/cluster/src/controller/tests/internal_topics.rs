@@ -1,10 +1,10 @@
-//! `__consumer_offsets`: how it is created, and which requests of clients are refused.
+//! Internal topics: how they are created, and which requests of clients are refused.
 
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::records::FeatureLevelRecord;
 
 use super::{Script, topic};
-use crate::controller::{OFFSETS_TOPIC, OffsetsTopicSettings, auto_create_request};
+use crate::controller::{InternalTopicSettings, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, auto_create_request};
 use crate::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, Resource};
 
@@ -41,6 +41,19 @@ fn the_offsets_topic_is_made_with_settings_of_its_own() {
         s.auto_create(OFFSETS_TOPIC);
         assert_eq!(s.image().topic_by_name(OFFSETS_TOPIC).unwrap().partitions[0].replicas.len(), replicas);
     }
+}
+
+#[test]
+fn the_transactions_topic_is_made_with_settings_of_its_own() {
+    let mut s = Script::with_brokers(2, &[("transaction.state.log.num.partitions", "2")]);
+    let fixed = [("transaction.state.log.min.isr".to_owned(), "1".to_owned())].into();
+    let request = auto_create_request(vec![TRANSACTIONS_TOPIC.into()], &fixed);
+    s.decide(|controller, context| controller.auto_create_topics(&request, context));
+    s.show();
+    s.check(
+        r#"__transaction_state [0: 2 of 2,1 isr 2,1 epoch 0; 1: 1 of 1,2 isr 1,2 epoch 0]
+        Topic("__transaction_state") {"cleanup.policy": "compact", "compression.type": "producer", "min.insync.replicas": "1", "ottla.durability": "durable", "segment.bytes": "104857600", "unclean.leader.election.enable": "false"}"#,
+    );
 }
 
 #[test]
@@ -83,8 +96,12 @@ fn groups_live_where_kafka_puts_them_if_the_topic_was_made_when_all_knew_how() {
 #[test]
 fn the_offsets_topic_keeps_its_partitions() {
     let mut s = Script::with_brokers(1, &[]);
-    let defaults =
-        OffsetsTopicSettings { num_partitions: 50, replication_factor: 3, segment_bytes: 104_857_600 };
+    let defaults = InternalTopicSettings {
+        num_partitions: 50,
+        replication_factor: 3,
+        segment_bytes: 104_857_600,
+        min_isr: None,
+    };
     assert_eq!(s.settings.offsets_topic, defaults);
     // As in Kafka, an operator may create the topic beforehand.
     s.create(vec![topic(OFFSETS_TOPIC, 5, 1)], false);
