@@ -7,6 +7,8 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
+use crate::transactions::{Marker, Producer};
+
 /// The state of one partition while this broker leads it. It has no clock, log or network.
 pub trait Machine {
     type Request;
@@ -116,6 +118,11 @@ pub enum Action<Reply, Event> {
         /// Never empty.
         records: Vec<StateRecord>,
     },
+    /// [`Action::Store`] as a batch of the producer's transaction. Only [`Machine::handle`] returns it, for the request that it was given:
+    /// the driver knows how that request was verified.
+    StoreInTransaction { id: StoreId, producer: Producer, records: Vec<StateRecord> },
+    /// [`Action::Store`] for the marker that ends a transaction.
+    StoreMarker { id: StoreId, marker: Marker },
     /// Tell the host, which writes a line to the program's log, counts, or sends something.
     Tell(Event),
 }
@@ -141,6 +148,15 @@ pub enum StoreError {
     /// The batch is larger than the topic allows.
     #[error("too large")]
     TooLarge,
+    /// The log has a later epoch of the transaction's producer.
+    #[error("the producer is fenced")]
+    ProducerFenced,
+    /// The log has a marker from a later coordinator of the transaction.
+    #[error("the transaction's coordinator is fenced")]
+    CoordinatorFenced,
+    /// The transaction is not open in this partition, or has ended since it was verified.
+    #[error("the transaction is not open")]
+    InvalidTxnState,
     /// Anything else.
     #[error("failed")]
     Failed,
@@ -153,6 +169,9 @@ impl StoreError {
         match self {
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             Self::NotAvailable => ErrorCode::CoordinatorNotAvailable,
+            Self::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+            Self::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
+            Self::InvalidTxnState => ErrorCode::InvalidTxnState,
             Self::TooLarge | Self::Failed => ErrorCode::UnknownServerError,
         }
     }

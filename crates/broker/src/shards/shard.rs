@@ -263,6 +263,9 @@ impl<H: Host> Shard<H> {
                         actions.extend(inner.machine.handle_stored(self.context.clock.now(), id, Err(error)));
                     }
                 },
+                Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => {
+                    unreachable!("no handler sends transactions to a shard")
+                }
                 Action::Tell(event) => self.context.host.tell(&event),
             }
         }

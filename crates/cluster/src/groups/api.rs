@@ -14,6 +14,7 @@ pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
 use super::sync::assigned_bytes;
+use crate::transactions::{Marker, Producer};
 
 /// The broker's settings for groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +83,16 @@ pub enum Request {
         /// Version of the request.
         version: i16,
     },
+    /// TxnOffsetCommit, in the form of [`Request::Commit`]. The driver has verified that the producer's transaction includes this shard's
+    /// partition.
+    CommitInTransaction {
+        request: OffsetCommitRequest,
+        /// Version of TxnOffsetCommit.
+        version: i16,
+        producer: Producer,
+    },
+    /// A marker for this shard's partition. It is stored by the shard, so that the log has it where it takes effect.
+    EndTransaction(Marker),
     /// OffsetDelete; partitions that do not exist have been removed.
     DeleteOffsets(OffsetDeleteRequest),
     /// One group of DeleteGroups.
@@ -117,8 +128,10 @@ pub enum Reply {
     Heartbeat(HeartbeatResponse),
     /// To [`Request::Leave`], in the format of its version.
     Leave(LeaveGroupResponse),
-    /// To [`Request::Commit`]; topics and partitions in the order of the request.
+    /// To [`Request::Commit`] and [`Request::CommitInTransaction`]; topics and partitions in the order of the request.
     Commit(OffsetCommitResponse),
+    /// To [`Request::EndTransaction`].
+    EndTransaction(Result<(), ErrorCode>),
     /// To [`Request::DeleteOffsets`].
     DeleteOffsets(OffsetDeleteResponse),
     /// To [`Request::DeleteGroup`].

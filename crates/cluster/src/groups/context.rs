@@ -1,4 +1,4 @@
-//! What a group uses while it handles an event: the time, the settings, the shard's timers and writes, and a list of actions.
+//! What a group uses while it handles an event: the time, the settings, the shard's timers, writes and transactions, and a list of actions.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use ottla_protocol::wire::Str;
 
 use super::pending_stores::{PendingStores, Write};
 use super::timers::Timers;
+use super::transactions::Transactions;
 use super::{Action, Event, GroupConfig, Now, Reply, RequestId, StateRecord, StoreId};
 
 pub(super) struct Context<'a> {
@@ -13,6 +14,7 @@ pub(super) struct Context<'a> {
     pub config: &'a GroupConfig,
     pub timers: &'a mut Timers,
     pub stores: &'a mut PendingStores,
+    pub transactions: &'a mut Transactions,
     pub actions: &'a mut Vec<Action>,
 }
 
@@ -26,8 +28,12 @@ impl Context<'_> {
     }
 
     pub fn store(&mut self, group_id: &Str, records: Vec<StateRecord>, write: Write) -> StoreId {
+        let producer = write.producer();
         let id = self.stores.add(group_id, write);
-        self.actions.push(Action::Store { id, records });
+        self.actions.push(match producer {
+            Some(producer) => Action::StoreInTransaction { id, producer, records },
+            None => Action::Store { id, records },
+        });
         id
     }
 }

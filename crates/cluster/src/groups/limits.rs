@@ -28,6 +28,8 @@ pub const SHOWN_BYTES_MAX: usize = 300;
 pub const OFFSET_BYTES: usize = 150;
 /// Approximate size of a topic with committed offsets in a group: its map has room for several partitions, even if it has one.
 pub const TOPIC_BYTES: usize = 1200;
+/// Approximate size of an open transaction without its offsets: its set has room for several.
+pub const TRANSACTION_BYTES: usize = 1200;
 /// Approximate size of a group without its names, members, offsets and history.
 pub const GROUP_BYTES: usize = 1000;
 /// Approximate size of a member without its names, protocols and assignment.

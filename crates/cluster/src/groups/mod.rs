@@ -24,6 +24,7 @@ mod shard;
 mod static_members;
 mod sync;
 mod timers;
+mod transactions;
 
 pub use crate::machine::{
     Client, DeletedTopics, Machine, Now, Replayed, RequestId, StateRecord, StoreError, StoreId,

@@ -1,6 +1,6 @@
 //! Committed offsets of a group: the visible ones, those being written, and those that a transaction may still change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
@@ -11,16 +11,17 @@ use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_protocol::ids::Uuid;
+use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
 use super::cleanup::is_deleted;
 use super::context::Context;
 use super::group::{Group, State};
 use super::limits::{ID_BYTES_MAX, OFFSET_BYTES, TOPIC_BYTES};
-use super::pending_stores::Write;
+use super::pending_stores::{Commit, Write};
 use super::record::offset_record;
-use super::{DeletedTopics, Reply, RequestId, StateRecord, StoreError};
+use super::{Client, DeletedTopics, Reply, RequestId, StateRecord, StoreError};
+use crate::transactions::Producer;
 
 /// Topic and partition.
 pub(super) type OffsetKey = (Str, i32);
@@ -52,71 +53,138 @@ impl CommittedOffset {
     }
 }
 
-/// All offsets of a group.
+/// Offsets by topic, and by `K` within it.
 #[derive(Debug, Default)]
-pub(super) struct Offsets {
-    topics: BTreeMap<Str, BTreeMap<i32, CommittedOffset>>,
+struct OffsetTable<K> {
+    topics: BTreeMap<Str, BTreeMap<K, CommittedOffset>>,
     count: usize,
     held_bytes: usize,
-    /// For each partition, how many commits are being written, and the topic id of the last one.
-    writing: BTreeMap<OffsetKey, (usize, Uuid)>,
-    /// For each partition, how many open transactions have an offset for it.
-    unstable: BTreeMap<OffsetKey, usize>,
 }
 
-impl Offsets {
-    pub fn len(&self) -> usize {
-        self.count
+impl<K: Ord + Copy> OffsetTable<K> {
+    fn get(&self, topic: &str, key: K) -> Option<&CommittedOffset> {
+        self.topics.get(topic)?.get(&key)
     }
 
-    pub fn held_bytes(&self) -> usize {
-        self.held_bytes
+    fn iter(&self) -> impl Iterator<Item = (&Str, K, &CommittedOffset)> {
+        self.topics.iter().flat_map(|(topic, all)| all.iter().map(move |(key, offset)| (topic, *key, offset)))
     }
 
-    /// Whether nothing is committed or being committed.
-    pub fn is_empty(&self) -> bool {
-        self.count == 0 && self.writing.is_empty() && self.unstable.is_empty()
-    }
-
-    pub fn has_unstable(&self) -> bool {
-        !self.unstable.is_empty()
-    }
-
-    pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
-        self.topics.get(topic)?.get(&partition)
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = (&Str, i32, &CommittedOffset)> {
-        self.topics.iter().flat_map(|(topic, all)| all.iter().map(move |(p, offset)| (topic, *p, offset)))
-    }
-
-    pub fn insert(&mut self, (topic, partition): OffsetKey, offset: CommittedOffset) {
+    fn insert(&mut self, topic: Str, key: K, offset: CommittedOffset) {
         self.held_bytes += offset.held_bytes();
-        let partitions = self.topics.entry(topic).or_default();
-        if partitions.is_empty() {
+        let of_topic = self.topics.entry(topic).or_default();
+        if of_topic.is_empty() {
             self.held_bytes += TOPIC_BYTES;
         }
-        match partitions.insert(partition, offset) {
+        match of_topic.insert(key, offset) {
             Some(old) => self.held_bytes -= old.held_bytes(),
             None => self.count += 1,
         }
     }
 
-    pub fn remove(&mut self, (topic, partition): &OffsetKey) {
-        let Some(partitions) = self.topics.get_mut(topic) else { return };
-        if let Some(old) = partitions.remove(partition) {
-            self.held_bytes -= old.held_bytes();
-            self.count -= 1;
-        }
-        if partitions.is_empty() {
+    fn remove(&mut self, topic: &str, key: K) -> Option<CommittedOffset> {
+        let of_topic = self.topics.get_mut(topic)?;
+        let old = of_topic.remove(&key)?;
+        self.held_bytes -= old.held_bytes();
+        self.count -= 1;
+        if of_topic.is_empty() {
             self.held_bytes -= TOPIC_BYTES;
             self.topics.remove(topic);
+        }
+        if self.count == 0 {
+            // An empty map keeps its last node.
+            self.topics = BTreeMap::new();
+        }
+        Some(old)
+    }
+}
+
+/// All offsets of a group.
+#[derive(Debug, Default)]
+pub(super) struct Offsets {
+    /// By partition.
+    committed: OffsetTable<i32>,
+    /// Those of open transactions, by partition and producer. They count at least as much as they will when they are committed.
+    pending: OffsetTable<(i32, ProducerId)>,
+    /// For each partition, how many commits are being written, and the topic id of the last one.
+    writing: BTreeMap<OffsetKey, (usize, Uuid)>,
+}
+
+impl Offsets {
+    /// How many are committed.
+    pub fn len(&self) -> usize {
+        self.committed.count
+    }
+
+    pub fn held_bytes(&self) -> usize {
+        self.committed.held_bytes + self.pending.held_bytes
+    }
+
+    /// Whether nothing is committed or being committed.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0 && self.writing.is_empty() && !self.has_pending()
+    }
+
+    pub fn has_pending(&self) -> bool {
+        self.pending.count > 0
+    }
+
+    pub fn is_pending(&self, (topic, partition): &OffsetKey) -> bool {
+        self.producers_of(topic, *partition).next().is_some()
+    }
+
+    /// The producers that have a pending offset of the partition.
+    fn producers_of(&self, topic: &str, partition: i32) -> impl Iterator<Item = ProducerId> {
+        let any = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
+        let pending = self.pending.topics.get(topic).map(|of_topic| of_topic.range(any));
+        pending.into_iter().flatten().map(|((_, producer), _)| *producer)
+    }
+
+    pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
+        self.committed.get(topic, partition)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Str, i32, &CommittedOffset)> {
+        self.committed.iter()
+    }
+
+    pub fn iter_pending(&self) -> impl Iterator<Item = (&Str, i32, &CommittedOffset)> {
+        self.pending.iter().map(|(topic, (partition, _), offset)| (topic, partition, offset))
+    }
+
+    pub fn insert(&mut self, (topic, partition): OffsetKey, offset: CommittedOffset) {
+        self.committed.insert(topic, partition, offset);
+    }
+
+    pub fn insert_pending(
+        &mut self,
+        (topic, partition): OffsetKey,
+        producer: ProducerId,
+        offset: CommittedOffset,
+    ) {
+        self.pending.insert(topic, (partition, producer), offset);
+    }
+
+    /// The producer's transaction has ended. Of committed records the last in the log counts, whichever was committed first: compaction
+    /// keeps no other.
+    pub fn end_pending(&mut self, key: OffsetKey, producer: ProducerId, is_commit: bool) {
+        let Some(offset) = self.pending.remove(&key.0, (key.1, producer)) else { return };
+        if is_commit && self.get(&key.0, key.1).is_none_or(|committed| committed.order < offset.order) {
+            self.insert(key, offset);
+        }
+    }
+
+    /// A tombstone is in the log. It also removes pending offsets, since it is later than their records.
+    pub fn remove(&mut self, (topic, partition): &OffsetKey) {
+        self.committed.remove(topic, *partition);
+        for producer in self.producers_of(topic, *partition).collect::<Vec<_>>() {
+            self.pending.remove(topic, (*partition, producer));
         }
     }
 
     /// Whether a tombstone is needed. A commit that is being written precedes the tombstone in the log.
     pub fn has_or_writes(&self, key: &OffsetKey) -> bool {
-        self.get(&key.0, key.1).is_some() || self.writing.contains_key(key)
+        self.get(&key.0, key.1).is_some() || self.is_pending(key) || self.is_writing(key)
     }
 
     pub fn is_writing(&self, key: &OffsetKey) -> bool {
@@ -134,24 +202,28 @@ impl Offsets {
         asked.topics.as_ref().is_none_or(|topics| topics.iter().any(is_writing))
     }
 
-    /// Every partition with an offset that is committed or being written.
+    /// Every partition with an offset that is committed, pending or being written.
     pub fn keys(&self) -> Vec<OffsetKey> {
-        let committed = self.iter().map(|(topic, partition, _)| (topic.clone(), partition));
-        let mut keys: Vec<OffsetKey> = committed.chain(self.writing.keys().cloned()).collect();
+        let stored =
+            self.iter().chain(self.iter_pending()).map(|(topic, partition, _)| (topic.clone(), partition));
+        let mut keys: Vec<OffsetKey> = stored.chain(self.writing.keys().cloned()).collect();
         keys.sort_unstable();
         keys.dedup();
         keys
     }
 
-    /// The partitions whose offsets belong to a deleted topic. An offset that is being written has precedence over the committed one.
+    /// The partitions whose last offset in the log belongs to a deleted topic.
     pub fn of_deleted(&self, deleted: &DeletedTopics) -> Vec<OffsetKey> {
-        let mut topic_ids = BTreeMap::new();
-        for (topic, partitions) in &self.topics {
+        let mut stored = Vec::new();
+        for (topic, partitions) in &self.committed.topics {
             if is_deleted(deleted, topic, Uuid::ZERO) {
-                let committed = partitions.iter().map(|(p, offset)| ((topic.clone(), *p), offset.topic_id));
-                topic_ids.extend(committed);
+                stored.extend(partitions.iter().map(|(partition, offset)| (topic, *partition, offset)));
             }
         }
+        stored.extend(self.iter_pending());
+        stored.sort_unstable_by_key(|(_, _, offset)| offset.order);
+        let mut topic_ids = BTreeMap::new();
+        topic_ids.extend(stored.into_iter().map(|(topic, p, offset)| ((topic.clone(), p), offset.topic_id)));
         topic_ids.extend(self.writing.iter().map(|(key, (_, topic_id))| (key.clone(), *topic_id)));
         topic_ids.retain(|(topic, _), topic_id| is_deleted(deleted, topic, *topic_id));
         topic_ids.into_keys().collect()
@@ -170,36 +242,40 @@ impl Offsets {
             self.writing.remove(key);
         }
     }
-
-    pub fn begin_unstable(&mut self, key: &OffsetKey) {
-        *self.unstable.entry(key.clone()).or_default() += 1;
-    }
-
-    pub fn end_unstable(&mut self, key: &OffsetKey) {
-        let Some(count) = self.unstable.get_mut(key) else { return };
-        *count -= 1;
-        if *count == 0 {
-            self.unstable.remove(key);
-        }
-    }
-
-    pub fn is_unstable(&self, key: &OffsetKey) -> bool {
-        self.unstable.contains_key(key)
-    }
 }
 
-/// By how many bytes a commit makes a group with these `offsets` grow.
-pub(super) fn growth(offsets: Option<&Offsets>, request: &OffsetCommitRequest) -> usize {
+/// OffsetCommit, or with a `producer` TxnOffsetCommit.
+#[derive(Clone, Copy)]
+pub(super) struct CommitRequest<'a> {
+    pub request_id: RequestId,
+    pub client: &'a Client,
+    pub request: &'a OffsetCommitRequest,
+    pub version: i16,
+    pub producer: Option<Producer>,
+}
+
+/// By how many bytes a commit makes a group with these `offsets` grow. The first pending offset of a partition counts as the replacement
+/// of the committed one that it will be, so that applications that run can go on when memory is full.
+pub(super) fn growth(offsets: Option<&Offsets>, commit: &CommitRequest<'_>) -> usize {
+    let replaced = |topic: &Str, partition: i32| {
+        let offsets = offsets?;
+        match commit.producer {
+            Some(producer) if offsets.is_pending(&(topic.clone(), partition)) => {
+                offsets.pending.get(topic, (partition, producer.id))
+            }
+            Some(_) | None => offsets.get(topic, partition),
+        }
+    };
     let of_topic = |topic: &OffsetCommitRequestTopic| {
-        let held = offsets.and_then(|offsets| offsets.topics.get(&topic.name));
+        let is_held = offsets.is_some_and(|offsets| offsets.committed.topics.contains_key(&topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
             let metadata = partition.committed_metadata.as_ref().map_or(0, Str::len);
-            let before = held.and_then(|held| held.get(&partition.partition_index));
+            let before = replaced(&topic.name, partition.partition_index);
             (OFFSET_BYTES + metadata).saturating_sub(before.map_or(0, CommittedOffset::held_bytes))
         });
-        partitions.sum::<usize>() + if held.is_none() { TOPIC_BYTES } else { 0 }
+        partitions.sum::<usize>() + if is_held { 0 } else { TOPIC_BYTES }
     };
-    request.topics.iter().map(of_topic).sum()
+    commit.request.topics.iter().map(of_topic).sum()
 }
 
 /// Approximate size of the records of a commit, each of which contains the names of the group and the topic.
@@ -232,16 +308,13 @@ pub(super) fn commit_refused(request: &OffsetCommitRequest, code: ErrorCode) -> 
 }
 
 impl Group {
-    pub(super) fn commit(
-        &mut self,
-        cx: &mut Context<'_>,
-        request_id: RequestId,
-        request: &OffsetCommitRequest,
-    ) {
-        if let Err(code) = self.check_commit(request) {
+    pub(super) fn commit(&mut self, cx: &mut Context<'_>, commit: &CommitRequest<'_>) {
+        let CommitRequest { request_id, client, request, producer, .. } = *commit;
+        if let Err(code) = self.check_commit(request, producer.is_some()) {
             return cx.reply(request_id, Reply::Commit(commit_refused(request, code)));
         }
-        if matches!(self.state, State::Stable | State::PreparingRebalance) {
+        // A producer is no sign that the consumer lives.
+        if producer.is_none() && matches!(self.state, State::Stable | State::PreparingRebalance) {
             self.touch_session(cx, &request.member_id);
         }
         let mut response = commit_refused(request, ErrorCode::None);
@@ -270,26 +343,21 @@ impl Group {
         if offsets.is_empty() {
             return cx.reply(request_id, Reply::Commit(response));
         }
-        self.store_offsets(cx, request_id, response, offsets);
-    }
-
-    fn store_offsets(
-        &mut self,
-        cx: &mut Context<'_>,
-        request_id: RequestId,
-        response: OffsetCommitResponse,
-        offsets: Vec<(OffsetKey, CommittedOffset)>,
-    ) {
         let mut records: Vec<StateRecord> = Vec::with_capacity(offsets.len());
         for (key, offset) in &offsets {
             records.push(offset_record(&self.id, key, offset));
             self.offsets.begin_writing(key, offset.topic_id);
         }
-        self.store(cx, records, Write::Commit { request_id, response, offsets });
+        let transaction = producer.map(|producer| {
+            let (host, principal) = (client.host.detached(), client.principal.detached());
+            (producer, Client { host, principal, ..Client::default() })
+        });
+        self.store(cx, records, Write::Commit(Commit { request_id, response, offsets, transaction }));
     }
 
-    /// Members commit in their generation; other clients may commit only while the group has no members.
-    fn check_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    /// Members commit in their generation; other clients may commit only while the group has no members. Producers that name no member,
+    /// as those before KIP-447 cannot, always may. Nor need producers wait for the assignment: its owners wait for pending offsets.
+    fn check_commit(&self, request: &OffsetCommitRequest, is_transactional: bool) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         if self.state == State::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
@@ -302,31 +370,35 @@ impl Group {
             if generation != self.generation {
                 return Err(ErrorCode::IllegalGeneration);
             }
-        } else if self.state != State::Empty {
+        } else if self.state != State::Empty && !is_transactional {
             return Err(ErrorCode::UnknownMemberId);
         }
-        if self.state == State::CompletingRebalance {
+        if self.state == State::CompletingRebalance && !is_transactional {
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
     }
 
-    /// The offsets are in the log, or could not be stored. They become visible, and the commit is answered. `order` counts the shard's
-    /// records.
+    /// The offsets are in the log, or could not be stored. They become visible or pending, and the commit is answered. `order` counts the
+    /// shard's records.
     pub(super) fn offsets_stored(
         &mut self,
         cx: &mut Context<'_>,
-        (request_id, mut response): (RequestId, OffsetCommitResponse),
-        offsets: Vec<(OffsetKey, CommittedOffset)>,
+        commit: Commit,
         outcome: Result<(), StoreError>,
         order: u64,
     ) {
+        let Commit { request_id, mut response, offsets, transaction } = commit;
+        let producer = transaction.as_ref().map(|(producer, _)| producer.id);
         for (key, mut offset) in offsets {
             self.offsets.end_writing(&key);
             if outcome.is_ok() {
                 offset.order = order;
-                self.offsets.insert(key, offset);
+                self.apply_offset(cx.transactions, producer, key, offset);
             }
+        }
+        if let (Some((producer, client)), Ok(())) = (transaction, outcome) {
+            cx.transactions.set_committer(producer.id, client);
         }
         if let Err(error) = outcome {
             let answers = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -359,14 +431,19 @@ impl Group {
                 })
                 .collect();
         }
-        let topics = self.offsets.topics.iter().map(|(name, partitions)| {
-            let id = id_of(name);
-            let partitions = partitions.iter().filter(|(_, offset)| offset.is_of(id));
-            OffsetFetchResponseTopics {
-                name: name.clone(),
-                partitions: partitions.map(|(p, _)| self.fetched((name, id), *p, require_stable)).collect(),
-                ..OffsetFetchResponseTopics::default()
+        // A client that wants stable offsets must not take a partition whose first offset is pending for one without any.
+        let pending = self.offsets.iter_pending().filter(|_| require_stable);
+        let mut known: BTreeMap<&Str, (Uuid, BTreeSet<i32>)> = BTreeMap::new();
+        for (name, partition, offset) in self.offsets.iter().chain(pending) {
+            let (id, partitions) = known.entry(name).or_insert_with(|| (id_of(name), BTreeSet::new()));
+            if offset.is_of(*id) {
+                partitions.insert(partition);
             }
+        }
+        let topics = known.into_iter().map(|(name, (id, partitions))| OffsetFetchResponseTopics {
+            name: name.clone(),
+            partitions: partitions.into_iter().map(|p| self.fetched((name, id), p, require_stable)).collect(),
+            ..OffsetFetchResponseTopics::default()
         });
         topics.filter(|topic| !topic.partitions.is_empty()).collect()
     }
@@ -377,7 +454,7 @@ impl Group {
         partition: i32,
         require_stable: bool,
     ) -> OffsetFetchResponsePartitions {
-        if require_stable && self.offsets.is_unstable(&(topic.clone(), partition)) {
+        if require_stable && self.offsets.is_pending(&(topic.clone(), partition)) {
             return nothing_committed(partition, ErrorCode::UnstableOffsetCommit);
         }
         match self.offsets.get(topic, partition).filter(|offset| offset.is_of(topic_id)) {

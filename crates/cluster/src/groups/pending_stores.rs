@@ -10,13 +10,18 @@ use super::consumer::Owners;
 use super::context::Assignments;
 use super::members::Member;
 use super::offsets::{CommittedOffset, OffsetKey};
-use super::{RequestId, StoreId};
+use super::{Client, RequestId, StoreId};
+use crate::transactions::{Marker, Producer};
 
 /// What to do when a write is committed or has failed.
 #[derive(Debug)]
 pub(super) enum Write {
     /// The leader's assignment of a generation, with the owners of partitions.
-    Assignment { generation: i32, assignments: Assignments, owners: Option<Owners> },
+    Assignment {
+        generation: i32,
+        assignments: Assignments,
+        owners: Option<Owners>,
+    },
     /// A generation without members.
     Empty,
     /// A static member has returned under a new id; `old` is its previous state.
@@ -27,14 +32,29 @@ pub(super) enum Write {
         old: Box<Member>,
         old_leader: Option<Str>,
     },
-    /// Offsets, with the response for the client.
-    Commit {
-        request_id: RequestId,
-        response: OffsetCommitResponse,
-        offsets: Vec<(OffsetKey, CommittedOffset)>,
-    },
+    Commit(Commit),
     /// Tombstones of offsets; `then` is for the last write of a removal.
-    Remove { keys: Vec<OffsetKey>, then: Removal },
+    Remove {
+        keys: Vec<OffsetKey>,
+        then: Removal,
+    },
+}
+
+impl Write {
+    /// The producer to whose transaction it belongs.
+    pub fn producer(&self) -> Option<Producer> {
+        let Self::Commit(commit) = self else { return None };
+        commit.transaction.as_ref().map(|(producer, _)| *producer)
+    }
+}
+
+/// Offsets, with the response for the client.
+#[derive(Debug)]
+pub(super) struct Commit {
+    pub request_id: RequestId,
+    pub response: OffsetCommitResponse,
+    pub offsets: Vec<(OffsetKey, CommittedOffset)>,
+    pub transaction: Option<(Producer, Client)>,
 }
 
 /// What is finished by the last tombstones of a removal.
@@ -53,12 +73,32 @@ pub(super) enum Removal {
 pub(super) struct PendingStores {
     next: u64,
     in_flight: BTreeMap<StoreId, (Str, Write)>,
+    /// Markers belong to no group.
+    markers: BTreeMap<StoreId, (RequestId, Marker)>,
 }
 
 impl PendingStores {
-    pub fn add(&mut self, group_id: &Str, write: Write) -> StoreId {
+    fn next_id(&mut self) -> StoreId {
         self.next += 1;
-        let id = StoreId(self.next);
+        StoreId(self.next)
+    }
+
+    pub fn add_marker(&mut self, request_id: RequestId, marker: Marker) -> StoreId {
+        let id = self.next_id();
+        self.markers.insert(id, (request_id, marker));
+        id
+    }
+
+    pub fn take_marker(&mut self, id: StoreId) -> Option<(RequestId, Marker)> {
+        self.markers.remove(&id)
+    }
+
+    pub fn drain_markers(&mut self) -> impl Iterator<Item = (RequestId, Marker)> {
+        std::mem::take(&mut self.markers).into_values()
+    }
+
+    pub fn add(&mut self, group_id: &Str, write: Write) -> StoreId {
+        let id = self.next_id();
         self.in_flight.insert(id, (group_id.clone(), write));
         id
     }

@@ -31,7 +31,7 @@ impl Group {
             return;
         }
         let expired = self.expired_offsets(cx);
-        let all = expired.len() == self.offsets.len() && !self.offsets.has_unstable();
+        let all = expired.len() == self.offsets.len() && !self.offsets.has_pending();
         let in_use = self.state != State::Empty || !self.pending.is_empty() || self.stores_count > 0;
         if all && !in_use {
             self.delete(cx, expired, None);
@@ -60,7 +60,7 @@ impl Group {
             .iter()
             .filter(|(topic, _, offset)| !self.is_subscribed(topic) && is_expired(offset))
             .map(|(topic, partition, _)| (topic.clone(), partition))
-            .filter(|key| !self.offsets.is_writing(key) && !self.offsets.is_unstable(key))
+            .filter(|key| !self.offsets.is_writing(key) && !self.offsets.is_pending(key))
             .collect()
     }
 

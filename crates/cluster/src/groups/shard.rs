@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::HeartbeatResponse;
-use ottla_protocol::generated::offset_commit::OffsetCommitRequest;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
@@ -16,19 +15,21 @@ use super::limits::{
     ACTIONS_AT_ONCE_MAX, COMMIT_BYTES_MAX, DUE_AT_ONCE_MAX, GROUP_ID_BYTES_MAX, GROUPS_MAX, OVERDUE_MS,
     TICK_INTERVAL_MS,
 };
-use super::offsets::{commit_refused, growth, record_bytes};
-use super::pending_stores::{PendingStores, Removal, Write};
-use super::replay::Transactions;
+use super::offsets::{CommitRequest, commit_refused, growth, record_bytes};
+use super::pending_stores::{Commit, PendingStores, Removal, Write};
 use super::retention::offsets_not_deleted;
 use super::sync::sync_error;
 use super::timers::{Timer, Timers};
+use super::transactions::Transactions;
 use super::{
     Action, Client, Event, GroupConfig, Machine, Now, ReplayError, Replayed, Reply, Request, RequestId,
-    StateRecord, StoreError, StoreId, leave, replay,
+    StateRecord, StoreError, StoreId, leave,
 };
 
 /// From this version on OffsetCommit distinguishes a group that does not exist from a wrong generation.
 const COMMIT_GROUP_NOT_FOUND_SINCE: i16 = 9;
+/// The same for TxnOffsetCommit (KIP-1319).
+const TXN_COMMIT_GROUP_NOT_FOUND_SINCE: i16 = 6;
 
 /// The groups of one partition of `__consumer_offsets` while this broker leads it. `limits` and the settings bound the memory that
 /// clients can make it use.
@@ -44,9 +45,10 @@ pub struct GroupShard {
     /// [`Self::tick_or_defer`] has deferred what was due.
     is_deferred: bool,
     stores: PendingStores,
-    transactions: Transactions,
+    pub(super) transactions: Transactions,
     /// Counts the records that were replayed and stored.
     order: u64,
+    /// What the groups hold.
     held_bytes: usize,
     bytes_max: usize,
 }
@@ -77,7 +79,7 @@ impl GroupShard {
     }
 
     fn has_room_for(&self, growth: usize) -> bool {
-        growth == 0 || self.held_bytes.saturating_add(growth) <= self.bytes_max
+        growth == 0 || self.held_bytes().saturating_add(growth) <= self.bytes_max
     }
 
     /// Passes a request to its group; `missing` builds the answer when the group does not exist.
@@ -125,19 +127,13 @@ impl GroupShard {
         self.with_group(now, group_id, out, |group, cx| group.join(cx, join));
     }
 
-    /// A group may have the empty id here, as in Kafka.
-    fn commit(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        request: &OffsetCommitRequest,
-        version: i16,
-        out: &mut Vec<Action>,
-    ) {
+    /// Outside of transactions a group may have the empty id here, as in Kafka.
+    fn commit(&mut self, now: Now, commit: &CommitRequest<'_>, out: &mut Vec<Action>) {
+        let CommitRequest { request_id, request, version, producer, .. } = *commit;
         let group_id = &request.group_id;
         let group = self.groups.get(group_id);
-        let (exists, growth) = (group.is_some(), growth(group.map(|group| &group.offsets), request));
-        let refused = if group_id.len() > GROUP_ID_BYTES_MAX {
+        let (exists, growth) = (group.is_some(), growth(group.map(|group| &group.offsets), commit));
+        let refused = if group_id.len() > GROUP_ID_BYTES_MAX || (group_id.is_empty() && producer.is_some()) {
             Some(ErrorCode::InvalidGroupId)
         } else if record_bytes(request) > COMMIT_BYTES_MAX {
             // The log would refuse this, too, but only after the records have been built.
@@ -147,8 +143,12 @@ impl GroupShard {
         } else if exists {
             None
         } else if request.generation_id_or_member_epoch >= 0 {
-            let knows = version >= COMMIT_GROUP_NOT_FOUND_SINCE;
-            Some(if knows { ErrorCode::GroupIdNotFound } else { ErrorCode::IllegalGeneration })
+            let since = if producer.is_some() {
+                TXN_COMMIT_GROUP_NOT_FOUND_SINCE
+            } else {
+                COMMIT_GROUP_NOT_FOUND_SINCE
+            };
+            Some(if version >= since { ErrorCode::GroupIdNotFound } else { ErrorCode::IllegalGeneration })
         } else {
             (self.groups.len() >= GROUPS_MAX).then_some(ErrorCode::CoordinatorNotAvailable)
         };
@@ -159,7 +159,7 @@ impl GroupShard {
         if !exists {
             self.create_group(group_id);
         }
-        self.with_group(now, group_id, out, |group, cx| group.commit(cx, request_id, request));
+        self.with_group(now, group_id, out, |group, cx| group.commit(cx, commit));
     }
 
     /// Handles due deadlines and cleanup, limited so that requests do not wait long.
@@ -202,15 +202,35 @@ impl GroupShard {
         actions: &mut Vec<Action>,
         f: impl FnOnce(&mut Group, &mut Context<'_>),
     ) {
-        let Self { config, groups, timers, stores, .. } = self;
-        let Some(group) = groups.get_mut(group_id) else { return };
-        let before = group.held_bytes();
-        f(group, &mut Context { now, config, timers, stores, actions });
-        self.held_bytes = self.held_bytes + group.held_bytes() - before;
-        if group.is_forgettable() {
-            self.held_bytes -= group.held_bytes();
-            groups.remove(group_id);
+        let Self { config, groups, timers, stores, transactions, held_bytes, .. } = self;
+        let mut cx = Context { now, config, timers, stores, transactions, actions };
+        change_counted(groups, held_bytes, group_id, |group| f(group, &mut cx));
+    }
+
+    /// Applies a record of the log to its group, which need not exist.
+    pub(super) fn change_group(&mut self, group_id: &Str, f: impl FnOnce(&mut Group, &mut Transactions)) {
+        if !self.groups.contains_key(group_id) {
+            self.create_group(group_id);
         }
+        let Self { groups, transactions, held_bytes, .. } = self;
+        change_counted(groups, held_bytes, group_id, |group| f(group, transactions));
+    }
+}
+
+/// Changes a group if it exists, counts what it holds afterwards, and forgets it if nothing is left of it.
+fn change_counted(
+    groups: &mut BTreeMap<Str, Group>,
+    held_bytes: &mut usize,
+    group_id: &Str,
+    change: impl FnOnce(&mut Group),
+) {
+    let Some(group) = groups.get_mut(group_id) else { return };
+    *held_bytes -= group.held_bytes();
+    change(group);
+    if group.is_forgettable() {
+        groups.remove(group_id);
+    } else {
+        *held_bytes += group.held_bytes();
     }
 }
 
@@ -227,20 +247,20 @@ impl Machine for GroupShard {
         transaction: Option<ProducerId>,
     ) -> Result<Replayed, ReplayError> {
         self.order += 1;
-        replay::replay(&mut self.groups, &mut self.transactions, (key, value), transaction, self.order)
+        self.replay_record((key, value), transaction, self.order)
     }
 
     fn replay_marker(&mut self, producer: ProducerId, committed: bool) {
-        replay::replay_marker(&mut self.groups, &mut self.transactions, producer, committed);
+        self.apply_marker(producer, committed);
     }
 
     /// The log has been replayed: sessions of loaded members begin now. Iterates over all groups, which is fine before requests are
     /// handled.
     fn loaded(&mut self, now: Now) -> Vec<Action> {
         let mut actions = Vec::new();
-        let Self { config, groups, timers, stores, .. } = self;
+        let Self { config, groups, timers, stores, transactions, .. } = self;
         groups.retain(|_, group| {
-            group.begin(&mut Context { now, config, timers, stores, actions: &mut actions });
+            group.begin(&mut Context { now, config, timers, stores, transactions, actions: &mut actions });
             !group.is_forgettable()
         });
         self.held_bytes = self.groups.values().map(Group::held_bytes).sum();
@@ -280,7 +300,21 @@ impl Machine for GroupShard {
                     |group: &mut Group, cx: &mut Context<'_>| group.leave(cx, request_id, &request, version);
                 self.dispatch(now, request_id, &request.group_id, out, missing, ask);
             }
-            Request::Commit { request, version } => self.commit(now, request_id, &request, version, out),
+            Request::Commit { ref request, version } => {
+                self.commit(
+                    now,
+                    &CommitRequest { request_id, client, request, version, producer: None },
+                    out,
+                );
+            }
+            Request::CommitInTransaction { ref request, version, producer } => {
+                let producer = Some(producer);
+                self.commit(now, &CommitRequest { request_id, client, request, version, producer }, out);
+            }
+            // Never refused for lack of memory, which it frees. The log needs it even if nothing is pending: it fences the producer.
+            Request::EndTransaction(marker) => {
+                out.push(Action::StoreMarker { id: self.stores.add_marker(request_id, marker), marker });
+            }
             Request::DeleteOffsets(request) => {
                 let missing = |code| Reply::DeleteOffsets(offsets_not_deleted(not_found(code)));
                 let ask =
@@ -306,6 +340,12 @@ impl Machine for GroupShard {
             self.with_group(now, &group_id, &mut actions, |group, cx| {
                 group.stored(cx, id, write, outcome, order)
             });
+        } else if let Some((request_id, marker)) = self.stores.take_marker(id) {
+            if outcome.is_ok() {
+                self.apply_marker(marker.producer.id, marker.is_commit);
+            }
+            let reply = Reply::EndTransaction(outcome.map_err(StoreError::code));
+            actions.push(Action::Reply { request_id, reply });
         }
         actions
     }
@@ -329,7 +369,7 @@ impl Machine for GroupShard {
     }
 
     fn held_bytes(&self) -> usize {
-        self.held_bytes
+        self.held_bytes + self.transactions.held_bytes()
     }
 
     fn resign(&mut self) -> Vec<Action> {
@@ -350,7 +390,7 @@ impl Machine for GroupShard {
             match write {
                 // The requests that wait for these are answered with their members above.
                 Write::Assignment { .. } | Write::Empty | Write::StaticMember { .. } => {}
-                Write::Commit { request_id, mut response, .. } => {
+                Write::Commit(Commit { request_id, mut response, .. }) => {
                     let answers = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                     answers.for_each(|answer| answer.error_code = code.code());
                     reply(request_id, Reply::Commit(response));
@@ -363,6 +403,9 @@ impl Machine for GroupShard {
                 }
                 Write::Remove { then: Removal::Part | Removal::Group { request_id: None }, .. } => {}
             }
+        }
+        for (request_id, _) in self.stores.drain_markers() {
+            reply(request_id, Reply::EndTransaction(Err(code)));
         }
         *self = Self::new(self.config.clone());
         actions
@@ -381,7 +424,7 @@ impl Group {
     /// Stores records of the group. All of its writes go through here.
     pub(super) fn store(&mut self, cx: &mut Context<'_>, records: Vec<StateRecord>, write: Write) -> StoreId {
         self.stores_count += 1;
-        self.recorded |= !matches!(write, Write::Commit { .. } | Write::Remove { .. });
+        self.recorded |= !matches!(write, Write::Commit(_) | Write::Remove { .. });
         cx.store(&self.id, records, write)
     }
 
@@ -407,9 +450,7 @@ impl Group {
             (Write::StaticMember { request_id, new_id, old, .. }, Err(error)) => {
                 self.static_not_stored(cx, request_id, &new_id, *old, error);
             }
-            (Write::Commit { request_id, response, offsets }, outcome) => {
-                self.offsets_stored(cx, (request_id, response), offsets, outcome, order);
-            }
+            (Write::Commit(commit), outcome) => self.offsets_stored(cx, commit, outcome, order),
             (Write::Remove { keys, then }, outcome) => self.removal_stored(cx, &keys, then, outcome),
         }
     }

@@ -160,6 +160,9 @@ impl Process {
                         actions.extend(shard.machine.handle_stored(self.now(env), id, Err(error)));
                     }
                 },
+                Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => {
+                    unreachable!("no client sends transactions to groups")
+                }
                 Action::Tell(event) => env.trace.tell(|| format!("broker {}: {event}", self.id)),
             }
         }

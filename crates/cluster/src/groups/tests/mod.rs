@@ -7,15 +7,18 @@ mod explain;
 mod joining;
 mod leaving;
 mod loading;
+mod log;
 mod notation;
 mod offsets;
 mod random;
+mod random_offsets;
 mod rebalancing;
 mod shard;
 mod show;
 mod sizes;
 mod static_members;
 mod storing;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,10 +35,12 @@ use ottla_protocol::generated::offset_delete::{
 };
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_protocol::ids::Uuid;
+use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
 use super::*;
+use crate::transactions::{Marker, Producer, TransactionVersion};
+use log::Entry;
 use notation::{assignment, partition_name, subscription};
 use show::Show;
 
@@ -94,8 +99,8 @@ struct Script {
     last_request_id: u64,
     holds: bool,
     tells: bool,
-    in_flight: VecDeque<(StoreId, Vec<StateRecord>)>,
-    log: Vec<StateRecord>,
+    in_flight: VecDeque<(StoreId, Vec<Entry>)>,
+    log: Vec<Entry>,
 }
 
 impl Default for Script {
@@ -154,6 +159,8 @@ impl Script {
             "stored" => self.finish(Ok(()), out),
             "fail" => self.finish(Err(error_named(words.group)), out),
             "restart" => self.restart(out),
+            "compact" => self.log = log::compacted(&self.log),
+            "held" => out.push(self.shard.held_bytes().to_string()),
             "resign" => {
                 let actions = self.shard.resign();
                 self.take(actions, out);
@@ -185,6 +192,7 @@ impl Script {
         config.offset_metadata_bytes_max = words.number("metadata", config.offset_metadata_bytes_max);
         config.offsets_retention_ms = words.number("retention", config.offsets_retention_ms);
         self.shard.set_config(config.clone());
+        self.shard.set_bytes_max(words.number("bytes", usize::MAX));
     }
 
     fn request(&self, verb: &str, words: &Words<'_>) -> Option<Request> {
@@ -192,6 +200,7 @@ impl Script {
         let group_instance_id = words.text("instance").map(Str::from);
         let version = words.number("v", 9);
         let generation_id = words.number("gen", -1);
+        let producer = Producer { id: ProducerId(words.number("producer", -1)), epoch: 0 };
         Some(match verb {
             "join" => Request::join(join(words), version, words.str("as")),
             "sync" => Request::sync(SyncGroupRequest {
@@ -212,6 +221,15 @@ impl Script {
                 ..HeartbeatRequest::default()
             }),
             "leave" => Request::Leave { request: leave(words), version },
+            "commit" if producer.id != ProducerId::NONE => {
+                Request::CommitInTransaction { request: commit(words), version, producer }
+            }
+            "end" => Request::EndTransaction(Marker {
+                producer,
+                is_commit: words.group == "commit",
+                coordinator_epoch: 0,
+                version: TransactionVersion::V1,
+            }),
             "commit" => Request::Commit { request: commit(words), version },
             "delete-offsets" => Request::DeleteOffsets(OffsetDeleteRequest {
                 group_id,
@@ -244,9 +262,10 @@ impl Script {
                 }
                 Action::Tell(event) if self.tells => out.push(format!("tell {event}")),
                 Action::Tell(_) => {}
-                Action::Store { id, records } => {
-                    out.extend(records.iter().map(show::record));
-                    self.in_flight.push_back((id, records));
+                Action::Store { .. } | Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => {
+                    let (id, entries) = log::written(action);
+                    out.extend(entries.iter().map(show::entry));
+                    self.in_flight.push_back((id, entries));
                 }
             }
         }
@@ -267,10 +286,7 @@ impl Script {
     /// Loads the shard anew. Unfinished writes are lost, and so are the requests that wait for them.
     fn restart(&mut self, out: &mut Vec<String>) {
         self.in_flight.clear();
-        self.shard = GroupShard::new(self.config.clone());
-        for record in &self.log {
-            self.shard.replay(&record.key, record.value.as_deref(), None).expect("our own record");
-        }
+        self.shard = log::replayed(&self.log, &self.config);
         let actions = self.shard.loaded(self.now());
         self.take(actions, out);
     }
@@ -284,6 +300,9 @@ fn error_named(name: &str) -> StoreError {
     match name {
         "not-coordinator" => StoreError::NotCoordinator,
         "not-available" => StoreError::NotAvailable,
+        "producer-fenced" => StoreError::ProducerFenced,
+        "coordinator-fenced" => StoreError::CoordinatorFenced,
+        "invalid-state" => StoreError::InvalidTxnState,
         "too-large" => StoreError::TooLarge,
         other => panic!("no such error: {other}"),
     }

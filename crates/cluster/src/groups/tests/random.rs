@@ -15,10 +15,14 @@ const PARTITIONS: i32 = 4;
 const GROUP: &str = "g";
 
 /// xorshift64*: equal seeds give equal schedules.
-struct Rng(u64);
+pub(super) struct Rng(u64);
 
 impl Rng {
-    fn below(&mut self, end: u64) -> u64 {
+    pub(super) fn new(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
+    }
+
+    pub(super) fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
@@ -73,7 +77,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+        let mut rng = Rng::new(seed);
         let delay = [0, 50, 300][rng.below(3) as usize];
         let size_max = 3 + rng.below(3) as usize;
         let config = GroupConfig {
@@ -309,6 +313,9 @@ impl World {
                     } else {
                         self.writes.push_back((id, records));
                     }
+                }
+                Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => {
+                    unreachable!("transactions have schedules of their own")
                 }
                 Action::Tell(_) => {}
                 Action::Reply { request_id, reply } => {

@@ -1,6 +1,4 @@
-//! Tests that need more than a script: transactions in the log, malformed records, limits, and many members.
-
-use ottla_protocol::ids::ProducerId;
+//! Tests that need more than a script: malformed records, limits, and many members.
 
 use super::*;
 use crate::groups::limits::{
@@ -18,46 +16,7 @@ fn log_of(events: &[&str]) -> Vec<StateRecord> {
     for event in events {
         script.run(event);
     }
-    script.log
-}
-
-fn shown(shard: &GroupShard, stable: bool) -> Vec<String> {
-    let group = OffsetFetchRequestGroup {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopics {
-            name: "t".into(),
-            partition_indexes: vec![0],
-            ..OffsetFetchRequestTopics::default()
-        }]),
-        ..OffsetFetchRequestGroup::default()
-    };
-    Show { shard }.fetched(&group, Uuid::ZERO, stable)
-}
-
-#[test]
-fn what_a_transaction_wrote_counts_once_it_is_committed() {
-    let log = log_of(&["commit g of=t-0:1", "commit g of=t-0:2"]);
-    for (committed, expected) in [(true, "t-0:2"), (false, "t-0:1")] {
-        let mut shard = GroupShard::new(GroupConfig::default());
-        shard.replay(&log[0].key, log[0].value.as_deref(), None).unwrap();
-        shard.replay(&log[1].key, log[1].value.as_deref(), Some(ProducerId(7))).unwrap();
-        assert_eq!(shown(&shard, false), ["t-0:1"]);
-        assert_eq!(shown(&shard, true), ["t-0:-1 UNSTABLE_OFFSET_COMMIT"]);
-        shard.replay_marker(ProducerId(8), true);
-        assert_eq!(shown(&shard, false), ["t-0:1"]);
-        shard.replay_marker(ProducerId(7), committed);
-        assert_eq!(shown(&shard, true), [expected]);
-    }
-}
-
-#[test]
-fn a_group_of_an_aborted_transaction_alone_does_not_stay() {
-    let log = log_of(&["commit g of=t-0:1"]);
-    let mut shard = GroupShard::new(GroupConfig::default());
-    shard.replay(&log[0].key, log[0].value.as_deref(), Some(ProducerId(7))).unwrap();
-    assert_eq!(shard.groups_count(), 1);
-    shard.replay_marker(ProducerId(7), false);
-    assert_eq!(shard.groups_count(), 0);
+    log::records(&script.log).map(|(_, record, _)| record.clone()).collect()
 }
 
 #[test]

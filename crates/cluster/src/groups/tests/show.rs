@@ -6,6 +6,7 @@ use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::generated::records::group::{GroupMetadataValue, OffsetCommitValue};
 use ottla_protocol::ids::Uuid;
 
+use super::log::Entry;
 use super::notation::{partitions_text, topics_text};
 use crate::groups::record::{Key, read_key, read_value};
 use crate::groups::{GroupShard, GroupSummary, Reply, StateRecord};
@@ -35,6 +36,7 @@ pub(super) fn reply(reply: &Reply) -> String {
             });
             format!("commit{}", partitions.collect::<String>())
         }
+        Reply::EndTransaction(outcome) => format!("end {}", outcome.err().unwrap_or(ErrorCode::None).name()),
         Reply::DeleteOffsets(r) => {
             let partitions = r.topics.iter().flat_map(|t| {
                 t.partitions
@@ -63,7 +65,16 @@ fn joined(r: &JoinGroupResponse) -> String {
     out
 }
 
-pub(super) fn record(record: &StateRecord) -> String {
+pub(super) fn entry(entry: &Entry) -> String {
+    match entry {
+        Entry::Record(stored, None) => record(stored),
+        Entry::Record(stored, Some(producer)) => format!("{} by {producer}", record(stored)),
+        Entry::Marker { producer, is_commit: true } => format!("store commit of {producer}"),
+        Entry::Marker { producer, is_commit: false } => format!("store abort of {producer}"),
+    }
+}
+
+fn record(record: &StateRecord) -> String {
     match read_key(&record.key).expect("our own key") {
         Key::Other => "store other".to_owned(),
         Key::Offset { group_id, key: (topic, partition) } => match &record.value {
