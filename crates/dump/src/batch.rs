@@ -12,6 +12,7 @@ use ottla_protocol::records::{
     TimestampType, compute_crc, decompress,
 };
 
+use crate::contents::Contents;
 use crate::failure::{Failure, Reason};
 use crate::tree::{Node, Value};
 
@@ -218,6 +219,8 @@ pub struct Batches {
     pub rest: Range<usize>,
     /// Why the rest is not a batch.
     pub failure: Option<Failure>,
+    /// What their records mean.
+    pub contents: Contents,
 }
 
 impl Batches {
@@ -237,7 +240,7 @@ impl Batches {
                 Err(found) => failure = Some(found),
             }
         }
-        Self { list, rest: at..span.end, failure }
+        Self { list, rest: at..span.end, failure, contents: Contents::Data }
     }
 
     /// The first error in any of them.

@@ -1,7 +1,6 @@
 //! Reads files: segments, indexes, snapshots, checkpoints and recordings. Ottla's and Kafka's have the same formats,
 //! except for the entries of the metadata log.
 
-mod contents;
 mod indexes;
 mod producers;
 mod recording;
@@ -14,7 +13,7 @@ use std::path::{Path, PathBuf};
 use crate::filter::Filter;
 use crate::printer::Printer;
 
-pub use contents::Contents;
+pub use crate::contents::Contents;
 pub use recording::{FrameWriter, Recording};
 pub use segment::RecordRow;
 

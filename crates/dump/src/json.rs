@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::text::escaped;
 
 use crate::batch::{Batch, Batches, Record};
+use crate::contents::{Contents, transaction_state};
 use crate::file::RecordRow;
 use crate::frame::Frame;
 use crate::tree::{Label, Message, Node, Value};
@@ -186,10 +187,10 @@ fn message(out: &mut dyn Write, message: &Message) -> io::Result<()> {
 }
 
 fn record_batches(out: &mut dyn Write, batches: &Batches) -> io::Result<()> {
-    list(out, batches.list.iter(), batch)
+    list(out, batches.list.iter(), |out, one| batch(out, one, batches.contents))
 }
 
-fn batch(out: &mut dyn Write, batch: &Batch) -> io::Result<()> {
+fn batch(out: &mut dyn Write, batch: &Batch, contents: Contents) -> io::Result<()> {
     let header = &batch.header;
     let mut members = ObjectWriter::open(out)?;
     members.int("base_offset", header.base_offset)?;
@@ -208,6 +209,8 @@ fn batch(out: &mut dyn Write, batch: &Batch) -> io::Result<()> {
         members.int("offset", record.offset)?;
         members.int("timestamp_ms", record.timestamp_ms)?;
         plain_record(&mut members, &record, readable)?;
+        let inside = contents.inside_frame(header, &record);
+        decoded(&mut members, inside.control, &inside.messages)?;
         members.close()
     })?;
     if let Some(failure) = &batch.failure {
@@ -227,6 +230,24 @@ fn plain_record(members: &mut ObjectWriter<'_>, record: &Record, bytes: WriteByt
         optional(out, value.as_ref(), bytes)?;
         out.write_all(b"]")
     })
+}
+
+/// Writes what a control record, or a record of an internal topic, means.
+fn decoded(
+    members: &mut ObjectWriter<'_>,
+    control: Option<&str>,
+    messages: &[(&str, Message)],
+) -> io::Result<()> {
+    if let Some(control) = control {
+        members.text("control", control)?;
+    }
+    for (name, inside) in messages {
+        message(members.key(&format!("{name}_decoded"))?, inside)?;
+        if let Some(state) = inside.nodes.iter().find_map(transaction_state) {
+            members.text("transaction_state", state)?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes a record of a segment, with bytes in base64.
@@ -253,12 +274,7 @@ pub(crate) fn record(out: &mut dyn Write, row: &RecordRow<'_>) -> io::Result<()>
     if header.base_sequence >= 0 {
         members.int("sequence", row.sequence())?;
     }
-    if let Some(control) = row.control {
-        members.text("control", control)?;
-    }
-    for (name, inside) in &row.inside {
-        message(members.key(&format!("{name}_decoded"))?, inside)?;
-    }
+    decoded(&mut members, row.control, &row.inside)?;
     if let Some(failure) = &row.failure {
         members.text("error", &failure.to_string())?;
     }

@@ -6,6 +6,7 @@
 //! the storage or the coordinator. All input may be damaged or hostile: see [`limits`].
 
 pub mod batch;
+mod contents;
 mod cursor;
 pub mod failure;
 pub mod file;

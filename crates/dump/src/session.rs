@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use ottla_protocol::schema::{self, Kind};
 
+use crate::contents::Contents;
 use crate::failure::{Failure, Reason};
 use crate::filter::{Filter, TopicNames};
 use crate::frame::{self, Api, DecodedFrame, Direction, Frame, decode_request, decode_response};
@@ -131,7 +132,7 @@ impl Sessions {
             return Some(Frame { time_us: raw.time_us, ..token });
         }
         let request = connection.take(&raw.bytes);
-        let decoded = match &request {
+        let mut decoded = match &request {
             Some(request) => decode_response(&raw.bytes, request.api, &mut Budget::new()),
             None => unmatched(&raw.bytes),
         };
@@ -142,6 +143,7 @@ impl Sessions {
         if matches!(api, Some(Api { key: METADATA | CREATE_TOPICS, .. })) {
             self.topic_names.learn(&decoded.body);
         }
+        Contents::Data.assign(&mut decoded.body, &self.topic_names);
         let mut frame = decoded.into_frame(raw.direction, raw.connection, raw.bytes, self.show_secrets);
         frame.time_us = raw.time_us;
         let is_selected = request.as_ref().map(|request| request.is_selected);

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use ottla_protocol::generated::ErrorCode;
 
 use crate::batch::{Batch, Batches, Header, Record};
+use crate::contents::transaction_state;
 use crate::file::RecordRow;
 use crate::frame::{Api, Direction, Frame};
 use crate::json::masked;
@@ -81,12 +82,11 @@ impl TextWriter<'_> {
     /// Writes a record of a file.
     pub fn record(&mut self, row: &RecordRow<'_>) -> io::Result<()> {
         let record = row.record;
-        let mut title = record_title(record);
+        let mut title = record_title(record, row.control);
         match (row.control, row.committed) {
-            (Some(control), _) => write!(title, ", control: {control}"),
             (None, Some(false)) => write!(title, ", aborted or never committed"),
             (None, None) => write!(title, ", whether committed is not told here"),
-            (None, Some(true)) => Ok(()),
+            (None, Some(true)) | (Some(_), _) => Ok(()),
         }
         .map_err(io::Error::other)?;
         writeln!(self.out, "{:15}  {}", "", self.colors.style(Style::Title, &title))?;
@@ -95,12 +95,19 @@ impl TextWriter<'_> {
         if !row.is_raw_secret {
             self.nodes(&record.nodes(at), source, 2, None)?;
         }
-        for (name, inside) in &row.inside {
-            writeln!(self.out, "{:15}    in the {name}: {} v{}", "", inside.name, inside.version)?;
-            self.nodes(&inside.nodes, Source { bytes: &[], at: 0 }, 3, None)?;
-        }
+        self.inside(&row.inside, 2)?;
         if let Some(failure) = &row.failure {
             self.error(4, failure)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the decoded key and value of a record.
+    fn inside(&mut self, messages: &[(&str, Message)], depth: usize) -> io::Result<()> {
+        for (name, inside) in messages {
+            let indent = 15 + 2 * depth;
+            writeln!(self.out, "{:indent$}in the {name}: {} v{}", "", inside.name, inside.version)?;
+            self.nodes(&inside.nodes, Source { bytes: &[], at: 0 }, depth + 1, None)?;
         }
         Ok(())
     }
@@ -197,9 +204,11 @@ impl TextWriter<'_> {
             let records = Source { bytes: &batch.records, at };
             for record in batch.records().map_while(Result::ok) {
                 let span = record.span.start + at..record.span.end + at;
-                let title = record_title(&record);
+                let inside = batches.contents.inside_frame(&batch.header, &record);
+                let title = record_title(&record, inside.control);
                 self.line(span, &[], depth + 1, &self.colors.style(Style::Title, &title))?;
                 self.nodes(&record.nodes(at), records, depth + 2, None)?;
+                self.inside(&inside.messages, depth + 2)?;
             }
         }
         if !batches.rest.is_empty() {
@@ -297,8 +306,9 @@ fn batch_title(batch: &Batch) -> String {
     title
 }
 
-fn record_title(record: &Record) -> String {
-    format!("Record {} at {}", record.offset, instant(record.timestamp_ms))
+fn record_title(record: &Record, control: Option<&str>) -> String {
+    let control = control.map_or(String::new(), |control| format!(", control: {control}"));
+    format!("Record {} at {}{control}", record.offset, instant(record.timestamp_ms))
 }
 
 fn clipped(text: &str, size: usize) -> String {
@@ -358,6 +368,9 @@ fn meaning(node: &Node, value: i64) -> String {
     if matches!(name, "ApiKey" | "RequestApiKey") {
         let api = i16::try_from(value).ok().and_then(|key| Api { key, version: 0 }.name());
         return api.map_or(String::new(), |name| format!(" ({name})"));
+    }
+    if let Some(state) = transaction_state(node) {
+        return format!(" ({state})");
     }
     let is_instant =
         name.ends_with("imestamp") || name.ends_with("timestamp_ms") || name.ends_with("imestampMs");

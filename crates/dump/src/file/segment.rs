@@ -9,8 +9,8 @@ use std::path::Path;
 use bytes::Bytes;
 use ottla_protocol::records::HEADER_BYTES;
 
-use super::contents::Contents;
 use crate::batch::{Batch, Header, Record, header};
+use crate::contents::Contents;
 use crate::failure::Failure;
 use crate::limits::{BATCH_BYTES_MAX, DECOMPRESSED_BYTES_MAX, REST_BYTES_MAX};
 use crate::printer::Printer;

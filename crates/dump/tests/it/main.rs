@@ -13,6 +13,7 @@ mod sessions;
 mod support;
 mod tables;
 mod texts;
+mod transactions;
 
 #[path = "../../../protocol/tests/codec/filler.rs"]
 #[allow(dead_code, reason = "the codec's tests use more of it")]

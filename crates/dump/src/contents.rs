@@ -1,4 +1,5 @@
-//! The meaning of a segment's records: data, or records of an internal topic, which have schemas.
+//! The meaning of records, in segments and in frames: data, or control records and records of an internal topic, which have
+//! schemas.
 
 use std::path::Path;
 
@@ -7,14 +8,16 @@ use ottla_protocol::schema::{self, Kind, Schema};
 
 use crate::batch::{Header, Record};
 use crate::failure::{Failure, Reason};
+use crate::filter::TopicNames;
 use crate::inner::{Budget, decode_known, metadata_record};
 use crate::mask::mask;
 use crate::tree::{Decoded, Message, Node, Value, find};
 
-/// The meaning of a segment's records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The meaning of a partition's records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Contents {
     /// Data of producers.
+    #[default]
     Data,
     /// `__consumer_offsets`.
     Offsets,
@@ -27,7 +30,8 @@ pub enum Contents {
 }
 
 /// The decoded contents of a record, by field (`key` or `value`).
-pub(super) struct Inside {
+#[derive(Default)]
+pub(crate) struct Inside {
     pub messages: Vec<(&'static str, Message)>,
     pub control: Option<&'static str>,
     pub failure: Option<Failure>,
@@ -41,22 +45,49 @@ impl Contents {
         let whole = std::path::absolute(segment).unwrap_or_else(|_| segment.to_owned());
         let directory = whole.parent().and_then(Path::file_name).and_then(|name| name.to_str());
         match directory.and_then(|name| name.rsplit_once('-')).map(|(topic, _)| topic) {
-            Some("__consumer_offsets") => Self::Offsets,
-            Some("__transaction_state") => Self::Transactions,
             Some("__cluster_metadata") => Self::Metadata,
-            _ => Self::Data,
+            topic => topic.and_then(Self::of_coordinator).unwrap_or_default(),
         }
     }
 
+    fn of_coordinator(topic: &str) -> Option<Self> {
+        match topic {
+            "__consumer_offsets" => Some(Self::Offsets),
+            "__transaction_state" => Some(Self::Transactions),
+            _ => None,
+        }
+    }
+
+    /// Tells the batches in a frame what they contain, by the topic that is named beside or above them.
+    pub(crate) fn assign(self, nodes: &mut [Node], names: &TopicNames) {
+        let topic = nodes.iter().find_map(|node| match &node.value {
+            Value::Uuid(id) => names.get(id),
+            _ => node.text().filter(|_| node.label.domain() == Some("topicName")),
+        });
+        let contents = topic.and_then(Self::of_coordinator).unwrap_or(self);
+        for node in nodes {
+            match &mut node.value {
+                Value::Batches(batches) => batches.contents = contents,
+                Value::Struct(nodes) | Value::Array(nodes) => contents.assign(nodes, names),
+                _ => {}
+            }
+        }
+    }
+
+    /// Decodes a record of a frame. Like other opaque fields of frames, it stays bytes if that fails.
+    pub(crate) fn inside_frame(self, header: &Header, record: &Record) -> Inside {
+        Some(self.inside(header, record, false)).filter(|inside| inside.failure.is_none()).unwrap_or_default()
+    }
+
     /// Whether the records can contain secrets.
-    pub(super) const fn may_hold_secrets(self) -> bool {
+    pub(crate) const fn may_hold_secrets(self) -> bool {
         matches!(self, Self::Metadata | Self::Snapshot)
     }
 
     /// Decodes a record.
-    pub(super) fn inside(self, header: &Header, record: &Record, show_secrets: bool) -> Inside {
+    pub(crate) fn inside(self, header: &Header, record: &Record, show_secrets: bool) -> Inside {
         let mut budget = Budget::new();
-        let mut inside = Inside { messages: Vec::new(), control: None, failure: None };
+        let mut inside = Inside::default();
         if header.attributes.is_control() {
             inside.control(record, &mut budget);
         } else {
@@ -72,6 +103,22 @@ impl Contents {
         }
         inside
     }
+}
+
+/// The name of a transaction's state, if this field of `__transaction_state` is one.
+pub(crate) fn transaction_state(node: &Node) -> Option<&'static str> {
+    const STATES: [&str; 8] = [
+        "Empty",
+        "Ongoing",
+        "PrepareCommit",
+        "PrepareAbort",
+        "CompleteCommit",
+        "CompleteAbort",
+        "Dead",
+        "PrepareEpochFence",
+    ];
+    let number = node.int().filter(|_| node.label.name() == Some("TransactionStatus"))?;
+    STATES.get(usize::try_from(number).ok()?).copied()
 }
 
 fn int16(bytes: &[u8], at: usize) -> Option<i16> {
