@@ -185,8 +185,8 @@ struct Shared {
     refreshing: tokio::sync::Mutex<()>,
     /// Shared connections by address, for requests that never wait in the broker. Locked only to find the slot.
     connections: Mutex<HashMap<String, ConnectionSlot>>,
-    /// The coordinator's broker id for each group; removed when a request to it fails.
-    coordinators: Mutex<HashMap<String, i32>>,
+    /// The coordinator's broker id for each key type and key; removed when a request to it fails.
+    coordinators: Mutex<HashMap<(i8, Str), i32>>,
     /// When connecting to an address last failed, unless a later attempt succeeded. Such addresses are tried last.
     failures: Mutex<HashMap<String, Instant>>,
     /// Time limits above `SILENCE_MAX`, by address and name of the request, while a broker is slow to answer it.
@@ -446,8 +446,8 @@ impl Client {
         Err(Error::Bootstrap { addresses: addresses.join(", "), last })
     }
 
-    /// The last known coordinators, by group id.
-    pub(crate) fn coordinators(&self) -> MutexGuard<'_, HashMap<String, i32>> {
+    /// The last known coordinators, by key type and key.
+    pub(crate) fn coordinators(&self) -> MutexGuard<'_, HashMap<(i8, Str), i32>> {
         self.shared.coordinators.lock().expect("no panic under this lock")
     }
 

@@ -137,9 +137,8 @@ pub(crate) async fn commit_with_metadata(
     let judge = |response: &OffsetCommitResponse| {
         for topic in &response.topics {
             for partition in topic.partitions.iter().filter(|partition| !is_gone(partition)) {
-                check(partition.error_code, |code| match Error::group(&committer.group, code) {
-                    error if is_of_group(&error) => error,
-                    _ => Error::partition(&topic.name, partition.partition_index, code),
+                check(partition.error_code, |code| {
+                    refusal(&committer.group, &topic.name, partition.partition_index, code)
                 })?;
             }
         }
@@ -163,6 +162,14 @@ pub(crate) async fn commit_with_metadata(
 
 fn is_gone(partition: &OffsetCommitResponsePartition) -> bool {
     partition.error_code == ErrorCode::UnknownTopicOrPartition.code()
+}
+
+/// The error for a code that a commit got for a partition. Some codes concern the whole group.
+pub(crate) fn refusal(group: &str, topic: &str, partition: i32, code: ErrorCode) -> Error {
+    match Error::group(group, code) {
+        error if is_of_group(&error) => error,
+        _ => Error::partition(topic, partition, code),
+    }
 }
 
 fn is_of_group(error: &Error) -> bool {

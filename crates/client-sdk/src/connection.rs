@@ -42,6 +42,8 @@ pub(crate) struct Connection {
     transport: Transport,
     address: Arc<str>,
     versions: HashMap<i16, (i16, i16)>,
+    /// The finalized levels of the cluster's features when the connection was opened.
+    features: HashMap<Str, i16>,
     request_max: Duration,
     /// Half of the time until the broker requires the client to log in again (KIP-368).
     renew_at: Option<Instant>,
@@ -77,6 +79,7 @@ impl Connection {
             transport,
             address: broker,
             versions: HashMap::new(),
+            features: HashMap::new(),
             request_max: options.request_max,
         };
         let response = connection.ask_versions(API_VERSIONS_NAMED).await?;
@@ -91,6 +94,9 @@ impl Connection {
         })?;
         connection.versions =
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+        let features = response.finalized_features.iter();
+        connection.features =
+            features.map(|feature| (feature.name.detached(), feature.max_version_level)).collect();
         Ok(connection)
     }
 
@@ -137,6 +143,11 @@ impl Connection {
                 || Err(Error::Unsupported { broker: self.address.clone(), api: Q::NAME, needed, served }),
                 |(_, max)| Ok(max),
             )
+    }
+
+    /// The level at which the cluster has finalized a feature; 0 if it has not.
+    pub fn feature_level(&self, name: &str) -> i16 {
+        self.features.get(name).copied().unwrap_or(0)
     }
 
     /// Sends a request and waits for the answer, at most for `limit`.

@@ -8,6 +8,8 @@ use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::ErrorCode;
 use ottla_transport::client::ClientError;
 
+use crate::coordinator::Key;
+
 /// Why a batch could not be encoded or decoded.
 type Reason = Arc<dyn std::error::Error + Send + Sync>;
 
@@ -194,6 +196,35 @@ pub enum Error {
     /// Options are invalid or contradict each other.
     #[error("options: {0}")]
     Options(String),
+    /// The transaction is not committed, and never will be. The producer can begin another one, which may succeed if
+    /// this error [`is_retriable`](Error::is_retriable).
+    #[error("transactional id {transactional_id:?}: the transaction is aborted{}", because(cause.as_deref()))]
+    Aborted {
+        /// The producer's transactional id.
+        transactional_id: String,
+        /// The first failure in the transaction; `None` when the program has aborted it.
+        cause: Option<Box<Error>>,
+    },
+    /// The transaction is not committed, and this producer can commit no other. Another producer has started with the
+    /// same transactional id, or the cluster has ended a transaction that took too long and does not tell the two apart.
+    #[error(
+        "transactional id {transactional_id:?}: the producer is fenced: another one has started with this id, or a transaction took longer than its timeout: stop this one"
+    )]
+    Fenced {
+        /// The producer's transactional id.
+        transactional_id: String,
+    },
+    /// The transaction is committed as a whole or not at all, but no answer says which. Sending its records again may
+    /// write them twice.
+    #[error(
+        "transactional id {transactional_id:?}: the transaction may or may not be committed: look for its records before you send them again ({last})"
+    )]
+    CommitUnknown {
+        /// The producer's transactional id.
+        transactional_id: String,
+        /// The error of the last attempt.
+        last: Box<Error>,
+    },
 }
 
 impl Error {
@@ -209,6 +240,10 @@ impl Error {
         Error::Group { group: group.to_owned(), code }
     }
 
+    pub(crate) fn transaction(id: &str, code: ErrorCode) -> Error {
+        Error::Refused { what: Key::Transaction(id).to_string(), code, message: None }
+    }
+
     /// Kafka's error code, if a broker returned one.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
@@ -217,7 +252,10 @@ impl Error {
             | Error::Partition { code, .. }
             | Error::Group { code, .. }
             | Error::Refused { code, .. } => Some(*code),
-            Error::TimedOut { last, .. } | Error::Bootstrap { last, .. } => last.code(),
+            Error::TimedOut { last, .. }
+            | Error::Bootstrap { last, .. }
+            | Error::CommitUnknown { last, .. } => last.code(),
+            Error::Aborted { cause, .. } => cause.as_ref()?.code(),
             _ => None,
         }
     }
@@ -234,8 +272,32 @@ impl Error {
             }
             Error::Bootstrap { last, .. } => last.is_retriable(),
             Error::TimedOut { .. } => true,
+            Error::Aborted { cause, .. } => {
+                cause.as_ref().is_none_or(|cause| cause.is_retriable() || cause.ends_with_transaction())
+            }
+            Error::CommitUnknown { .. } => false,
             other => other.code().is_some_and(ErrorCode::is_retriable),
         }
+    }
+
+    /// Whether a failure concerns only one transaction: it has timed out, a partition has lost track of it, or the group
+    /// has rebalanced.
+    fn ends_with_transaction(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::TransactionAbortable
+                    | ErrorCode::InvalidTxnState
+                    | ErrorCode::InvalidProducerEpoch
+                    | ErrorCode::ProducerFenced
+                    | ErrorCode::InvalidProducerIdMapping
+                    | ErrorCode::UnknownProducerId
+                    | ErrorCode::OutOfOrderSequenceNumber
+                    | ErrorCode::UnknownMemberId
+                    | ErrorCode::IllegalGeneration
+                    | ErrorCode::RebalanceInProgress
+            )
+        )
     }
 
     /// Whether the broker has closed the connection.
@@ -357,6 +419,10 @@ fn as_whom(user: &Option<String>) -> String {
     user.as_ref().map_or_else(|| "not logged in".to_owned(), |user| format!("cannot log in as {user}"))
 }
 
+fn because(cause: Option<&Error>) -> String {
+    cause.map(|cause| format!(": {cause}")).unwrap_or_default()
+}
+
 fn diverges(at: Option<i64>) -> String {
     at.map(|offset| format!(" from {offset} on")).unwrap_or_default()
 }
@@ -372,6 +438,8 @@ fn serves(api: &str, served: Option<(i16, i16)>) -> String {
 /// The text for an error code: our advice, the broker's message, or both.
 fn why(code: ErrorCode, said: &Option<String>) -> String {
     match (advice(code), said) {
+        // Also the code of a cluster without transactions, where no right would help.
+        (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
         (Some(advice), Some(said)) => format!("{advice} ({said})"),
         (Some(advice), None) => advice.to_owned(),
         (None, Some(said)) => said.clone(),
@@ -414,6 +482,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => "ask the cluster's operator for the right to do this",
         ErrorCode::InvalidPartitions => "choose a number of partitions above the current one",
         ErrorCode::InvalidReplicationFactor => "choose a replication factor of at most the number of brokers",
@@ -427,6 +496,12 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::InconsistentGroupProtocol => "use an assignor that all members of the group support",
         ErrorCode::OutOfOrderSequenceNumber => "records before it were lost: check the broker's log",
+        ErrorCode::InvalidTransactionTimeout => {
+            "choose a timeout of at most the brokers' transaction.max.timeout.ms"
+        }
+        ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => {
+            "the transaction has ended: check whether it took longer than its timeout, or another producer has the same id"
+        }
         ErrorCode::SecurityDisabled => "the brokers have no access control: set authorizer.class.name",
         ErrorCode::UnacceptableCredential => "choose another user name or password",
         ErrorCode::ResourceNotFound => "it does not exist: check the name",

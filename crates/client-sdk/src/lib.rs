@@ -1,7 +1,7 @@
 //! A client for Ottla, Apache Kafka and other brokers that speak the Kafka protocol.
 //!
-//! Start with a [`Client`]. It creates [`Producer`]s, [`Consumer`]s, members of consumer groups ([`GroupConsumer`]) and
-//! an [`Admin`].
+//! Start with a [`Client`]. It creates [`Producer`]s, [`TransactionalProducer`]s, [`Consumer`]s, members of consumer
+//! groups ([`GroupConsumer`]) and an [`Admin`].
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), ottla_client_sdk::Error> {
@@ -71,7 +71,10 @@ pub use ottla_protocol::sasl::{SaslLogin, SaslMechanism, ScramMechanism};
 pub use ottla_protocol::wire::Str;
 pub use ottla_transport::client::ClientError;
 pub use partitioner::partition_of_key;
-pub use producer::{Acks, Delivery, Producer, ProducerOptions, Receipt, Spread};
+pub use producer::{
+    Acks, Delivery, Producer, ProducerOptions, Receipt, Spread, Transaction, TransactionalOptions,
+    TransactionalProducer,
+};
 pub use record::Record;
 pub use tls::Tls;
 

@@ -93,6 +93,11 @@ impl Retries {
         self.lost_answer
     }
 
+    /// Whether there has been more than one attempt.
+    pub fn has_retried(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Records that the last attempt may have taken effect, whatever its answer says.
     pub fn lose_answer(&mut self) {
         self.lost_answer = true;

@@ -3,6 +3,7 @@
 
 mod failures;
 mod partition_state;
+mod uncommitted;
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::collections::{BTreeMap, VecDeque};
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 
 use self::failures::RETRY_PAUSE;
 use self::partition_state::PartitionState;
+use self::uncommitted::Removed;
 use super::decode::FetchedBatches;
 use super::options::{ConsumerOptions, Isolation, StartAt};
 use super::progress::{Progress, Start};
@@ -44,6 +46,7 @@ pub(super) struct Assignment {
     /// Whether, since the program last asked for a record, a partition has been removed whose returned records were not
     /// all committed.
     pub has_lost_uncommitted: bool,
+    removed: Removed,
 }
 
 /// A partition to fetch.
@@ -106,6 +109,7 @@ impl Assignment {
             report_after,
             retries_denied: false,
             has_lost_uncommitted: false,
+            removed: Removed::default(),
         }
     }
 
@@ -121,7 +125,11 @@ impl Assignment {
             self.drop_ready(place);
             let fresh = PartitionState::new(*start, version);
             let fresh = match self.places.get(place) {
-                Some(state) => PartitionState { paused: state.paused, ..fresh },
+                Some(state) => PartitionState {
+                    paused: state.paused,
+                    uncommitted_from: state.first_uncommitted(),
+                    ..fresh
+                },
                 None => PartitionState { assigned_offset: fresh.fetch_offset.unwrap_or(-1), ..fresh },
             };
             self.places.insert(place.clone(), fresh);
@@ -133,8 +141,9 @@ impl Assignment {
         let places: Vec<TopicPartition> = self.places.keys().filter(|place| gone(place)).cloned().collect();
         for place in places {
             self.drop_ready(&place);
-            if let Some(PartitionState { progress, .. }) = self.places.remove(&place) {
-                self.has_lost_uncommitted |= progress.is_uncommitted();
+            if let Some(state) = self.places.remove(&place) {
+                self.has_lost_uncommitted |= state.progress.is_uncommitted();
+                self.removed.add(state);
             }
         }
     }
@@ -203,9 +212,10 @@ impl Assignment {
     }
 
     /// Records that these positions have been committed.
-    pub fn commit(&self, positions: &[(TopicPartition, OffsetAndEpoch)]) {
+    pub fn commit(&mut self, positions: &[(TopicPartition, OffsetAndEpoch)]) {
         for (place, position) in positions {
-            if let Some(state) = self.places.get(place) {
+            if let Some(state) = self.places.get_mut(place) {
+                state.uncommitted_from = None;
                 state.progress.commit(position.offset);
             }
         }
@@ -244,10 +254,15 @@ impl Assignment {
             self.wake_fetchers();
             return NextItem::Batches(batches, progress);
         }
+        self.register(waker);
+        NextItem::Nothing
+    }
+
+    /// Sets what [`Assignment::wake`] wakes.
+    pub fn register(&mut self, waker: &Waker) {
         if !self.waker.as_ref().is_some_and(|registered| registered.will_wake(waker)) {
             self.waker = Some(waker.clone());
         }
-        NextItem::Nothing
     }
 
     /// Whether fetched data is still valid.

@@ -3,6 +3,7 @@
 mod assignment;
 mod decode;
 mod fetcher;
+mod hold;
 mod options;
 mod progress;
 mod record;
@@ -14,6 +15,7 @@ pub use options::{ConsumerOptions, Isolation, StartAt};
 pub use record::ConsumerRecord;
 
 pub(crate) use assignment::not_assigned;
+pub(crate) use hold::{Hold, Outcome};
 pub(crate) use progress::Start;
 
 use std::collections::VecDeque;
@@ -86,6 +88,10 @@ pub(crate) struct Shared {
     is_waiting: AtomicBool,
     /// Set when a broker does not answer: the supervisor then looks up the leaders again.
     refresh_leaders: AtomicBool,
+    /// Set while there is a [`Hold`].
+    is_held: AtomicBool,
+    /// Wakes the task that waits in [`Shared::positions_lost`].
+    positions_lost: Notify,
 }
 
 impl Shared {
@@ -202,6 +208,8 @@ impl Consumer {
             polls: AtomicU64::new(0),
             is_waiting: AtomicBool::new(false),
             refresh_leaders: AtomicBool::new(false),
+            is_held: AtomicBool::new(false),
+            positions_lost: Notify::new(),
         });
         let stop = Arc::new(Notify::new());
         let supervisor = tokio::spawn(supervisor::run(shared.clone(), stop.clone()));
@@ -353,6 +361,7 @@ impl Consumer {
     }
 
     fn poll_next_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
+        ready!(self.shared.poll_released(context));
         self.shared.is_waiting.store(false, Ordering::Relaxed);
         self.shared.polls.store(self.shared.polls.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         if let Some(current) = &self.current {

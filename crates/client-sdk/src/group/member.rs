@@ -340,7 +340,15 @@ impl Member {
         let mut retry_unauthorized_at = Instant::now() + DENIED_PAUSE;
         loop {
             let wake_at = commit_at.map_or(heartbeat_at, |at| at.min(heartbeat_at)).min(count_at);
-            sleep_until(wake_at).await;
+            // Both are cancel-safe.
+            tokio::select! {
+                () = sleep_until(wake_at) => {}
+                () = self.handle.consumer.positions_lost() => {
+                    self.lose_partitions();
+                    self.reason = "the outcome of its transaction is unknown";
+                    return Ok(());
+                }
+            }
             let now = Instant::now();
             self.working = match (self.handle.consumer.work(), self.working) {
                 (Some(work), Some((before, since))) if work == before => {

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use crate::client::Client;
 use crate::committed::{self, Committer, OffsetAndEpoch};
-use crate::consumer::{Consumer, ConsumerRecord, Shared as ConsumerShared, not_assigned};
+use crate::consumer::{Consumer, ConsumerRecord, Hold, Shared as ConsumerShared, not_assigned};
 use crate::error::Error;
 use crate::offsets::TopicPartition;
 
@@ -51,6 +51,7 @@ pub struct GroupConsumer {
     handle: GroupHandle,
     stop: Arc<Notify>,
     member: Option<JoinHandle<Result<(), Error>>>,
+    pub(crate) commits_by_itself: bool,
 }
 
 /// Commits offsets for a member of a group, from any task.
@@ -141,6 +142,24 @@ impl GroupHandle {
         (!id.is_empty()).then(|| id.to_string())
     }
 
+    /// The member in its generation, and its positions for a transaction to commit.
+    ///
+    /// # Errors
+    /// `IllegalGeneration` when records were returned for which there is no position any more.
+    pub(crate) fn hold(&self) -> Result<(Committer, Hold), Error> {
+        // Read before the positions: those of this generation must not be committed in the next one.
+        let committer = self.committer().clone();
+        match self.consumer.hold() {
+            Some(hold) => Ok((committer, hold)),
+            None => Err(Error::group(&committer.group, ErrorCode::IllegalGeneration)),
+        }
+    }
+
+    /// Makes the member return the records again that are not committed.
+    pub(crate) fn rewind(&self) {
+        self.consumer.rewind();
+    }
+
     fn committer(&self) -> std::sync::MutexGuard<'_, Committer> {
         self.committer.lock().expect("no panic under this lock")
     }
@@ -159,8 +178,9 @@ impl GroupConsumer {
             })),
         };
         let stop = Arc::new(Notify::new());
+        let commits_by_itself = options.commit_every.is_some();
         let member = tokio::spawn(member::run(options, handle.clone(), stop.clone()));
-        GroupConsumer { consumer, handle, stop, member: Some(member) }
+        GroupConsumer { consumer, handle, stop, member: Some(member), commits_by_itself }
     }
 
     /// Waits for the next record. Cancel-safe: dropping the future loses no record.

@@ -134,7 +134,7 @@ impl Batch {
         let whole = records::Batch::parse(bytes)?;
         let header = whole.header();
         let first_count = self.records_count / 2;
-        let mut builders = [Builder::new(compression), Builder::new(compression)];
+        let mut builders = [(); 2].map(|()| new_builder(compression, header.attributes.is_transactional()));
         let mut records = whole.records(DecompressLimit::NONE)?;
         while let Some(record) = records.next_record()? {
             let half = usize::from(record.offset_delta >= first_count);
@@ -188,6 +188,11 @@ impl Batch {
             source: Arc::new(source),
         }
     }
+}
+
+pub(super) fn new_builder(compression: Compression, is_transactional: bool) -> Builder {
+    let builder = Builder::new(compression);
+    if is_transactional { builder.transactional() } else { builder }
 }
 
 /// A copy of an encoded batch with another producer id, epoch and sequence.

@@ -124,6 +124,14 @@ impl BatchCompletion {
         }
     }
 
+    /// Why the batch has failed, if it has.
+    pub fn error(&self) -> Option<Error> {
+        match &*self.state.lock().expect("no panic under this lock") {
+            CompletionState::Done(result) => result.as_ref().err().cloned(),
+            CompletionState::Pending(_) | CompletionState::Split(_) => None,
+        }
+    }
+
     /// Waits until the result is known.
     pub async fn completed(self: Arc<BatchCompletion>) {
         let mut open = vec![self];

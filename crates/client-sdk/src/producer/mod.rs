@@ -6,9 +6,11 @@ mod options;
 mod queue;
 mod sender;
 mod supervisor;
+mod transactional;
 
 pub use delivery::{Delivery, Receipt};
 pub use options::{Acks, ProducerOptions, Spread};
+pub use transactional::{Transaction, TransactionalOptions, TransactionalProducer};
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -26,6 +28,7 @@ use crate::record::Record;
 use batch::{Batch, ProducerIdentity};
 use delivery::ProduceOutcome;
 use queue::{DueBatches, Enqueued, PendingLookups, Queue};
+use transactional::Protocol;
 
 /// Sends records. Clones share one producer; [`ProducerOptions::start`] creates it.
 ///
@@ -50,6 +53,8 @@ struct Owner {
 /// State shared by the producer's tasks.
 struct Shared {
     options: ProducerOptions,
+    /// `None` without transactions.
+    protocol: Option<Protocol>,
     queue: Mutex<Queue>,
     /// Free bytes of `buffer_bytes`.
     memory: Semaphore,
@@ -57,6 +62,8 @@ struct Shared {
     memory_waiters: AtomicUsize,
     /// Wakes the supervisor.
     wake_supervisor: Notify,
+    /// Wakes the task that adds partitions to the transaction.
+    wake_driver: Notify,
     /// Set when a broker does not answer: the supervisor then looks up the leaders again.
     refresh_leaders: AtomicBool,
     /// Brokers that need a sender task, unless they have one.
@@ -64,24 +71,26 @@ struct Shared {
 }
 
 impl Producer {
-    async fn start(options: ProducerOptions) -> Result<Producer, Error> {
-        let identity = match options.idempotence {
-            true => Some(supervisor::new_identity(&options.client).await?),
-            false => None,
-        };
+    fn start(
+        options: ProducerOptions,
+        identity: Option<ProducerIdentity>,
+        protocol: Option<Protocol>,
+    ) -> Producer {
         let shared = Arc::new(Shared {
             memory: Semaphore::new(options.buffer_bytes),
             queue: Mutex::new(Queue::new(identity)),
             memory_waiters: AtomicUsize::new(0),
             wake_supervisor: Notify::new(),
+            wake_driver: Notify::new(),
             refresh_leaders: AtomicBool::new(false),
             missing: Mutex::new(Vec::new()),
             options,
+            protocol,
         });
         let stop = Arc::new(Notify::new());
         let supervisor = tokio::spawn(supervisor::run(shared.clone(), stop.clone()));
         let owner = Owner { shared, stop, supervisor: Mutex::new(Some(supervisor)) };
-        Ok(Producer { owner: Arc::new(owner) })
+        Producer { owner: Arc::new(owner) }
     }
 
     /// Adds a record to its partition's batch. Waits while the producer's buffer is full, or until the topic's metadata
@@ -124,6 +133,7 @@ impl Producer {
                 Ok(Enqueued::Done { delivery, is_blocked }) => {
                     if is_blocked {
                         shared.wake_supervisor.notify_one();
+                        shared.wake_driver.notify_one();
                     }
                     return Ok(delivery);
                 }
@@ -142,11 +152,7 @@ impl Producer {
     /// Waits until all records sent so far have been acknowledged or have failed; each [`Delivery`] is ready then. Open
     /// batches are sent without lingering.
     pub async fn flush(&self) {
-        let completions = self.owner.shared.queue().flush();
-        self.owner.shared.wake_supervisor.notify_one();
-        for completion in completions {
-            completion.completed().await;
-        }
+        self.owner.shared.flush().await;
     }
 
     /// Sends all pending records, then stops the producer. This closes its clones, too.
@@ -200,6 +206,21 @@ impl Shared {
         self.memory.acquire_many(count).await.map_err(|_closed| Error::Closed("producer"))
     }
 
+    async fn flush(&self) {
+        let completions = self.queue().flush();
+        self.wake_supervisor.notify_one();
+        for completion in completions {
+            completion.completed().await;
+        }
+    }
+
+    /// Makes the transaction fail, and returns its first failure.
+    fn fail_transaction(&self, cause: Option<Error>) -> Error {
+        let (failure, discarded) = self.queue().fail_transaction(cause);
+        self.release(&discarded);
+        failure
+    }
+
     fn take(&self, broker: i32) -> DueBatches {
         let is_memory_full = self.memory_waiters.load(Ordering::Relaxed) > 0;
         let (taken, expired) = self.queue().take(broker, is_memory_full, &self.options);
@@ -233,6 +254,7 @@ impl Shared {
                 }
                 again |= queue.resume(place);
             }
+            queue.spread_failure(&mut ended);
         }
         if again {
             self.wake_supervisor.notify_one();

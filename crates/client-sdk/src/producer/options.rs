@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_protocol::records::Compression;
 
-use super::Producer;
+use super::{Producer, TransactionalOptions, supervisor};
 use crate::client::Client;
 use crate::error::Error;
 use crate::retry::TIMEOUT_MAX;
@@ -133,11 +133,26 @@ impl ProducerOptions {
         self
     }
 
+    /// Options of a producer that writes in transactions. The id identifies the program across its restarts: of the
+    /// producers with one id, only the one that started last can commit.
+    pub fn transactional(self, id: &str) -> TransactionalOptions {
+        TransactionalOptions::new(self, id)
+    }
+
     /// Starts the producer.
     ///
     /// # Errors
     /// [`Error::Options`]; with idempotence also errors that keep brokers from assigning a producer id.
     pub async fn start(self) -> Result<Producer, Error> {
+        self.check()?;
+        let identity = match self.idempotence {
+            true => Some(supervisor::new_identity(&self.client).await?),
+            false => None,
+        };
+        Ok(Producer::start(self, identity, None))
+    }
+
+    pub(super) fn check(&self) -> Result<(), Error> {
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
         if self.idempotence && self.acks != Acks::All {
             return refuse("idempotence requires Acks::All: use it, or turn idempotence off");
@@ -156,7 +171,7 @@ impl ProducerOptions {
                 "linger must be less than delivery_max, or batches that are not full are never sent",
             );
         }
-        Producer::start(self).await
+        Ok(())
     }
 
     pub(super) fn per_partition_max(&self) -> usize {

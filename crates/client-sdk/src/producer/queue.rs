@@ -4,9 +4,10 @@
 //! Order and exactly-once delivery: a partition's batches are sent in the order of their numbers. When one has to be
 //! sent again, the partition is recovering: it sends nothing until all its batches in flight have been answered. If the
 //! broker refuses a batch as out of order although no earlier one is outstanding, that batch was never written. Only
-//! then does the partition get a new producer id, so that no record is written twice.
+//! then does the partition get a new producer id, so that no record is written twice. A transaction fails instead.
 
 mod topic;
+mod transaction;
 
 use std::collections::VecDeque;
 use std::collections::hash_map::{Entry, HashMap};
@@ -15,12 +16,11 @@ use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
-use ottla_protocol::records::Builder;
 use ottla_protocol::wire::Str;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::batch::{Batch, BatchNumber, ProducerIdentity, SequenceStamp, sequence_after};
+use super::batch::{Batch, BatchNumber, ProducerIdentity, SequenceStamp, new_builder, sequence_after};
 use super::delivery::{BatchCompletion, Delivery, ProduceOutcome};
 use super::options::{ProducerOptions, Spread};
 use crate::error::Error;
@@ -28,6 +28,7 @@ use crate::metadata::Topic;
 use crate::record::Record;
 use crate::retry::{Backoff, LOGIN_PAUSE};
 use topic::Topics;
+use transaction::TransactionState;
 
 /// Maximum size of the batches in one request, unless a single batch is larger.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -44,6 +45,8 @@ pub(super) struct Queue {
     senders: HashMap<i32, Arc<Notify>>,
     /// The producer id of partitions that have not needed a new one; `None` without idempotence.
     identity: Option<ProducerIdentity>,
+    /// The current or last transaction; `None` before the first one, and without transactions.
+    transaction: Option<TransactionState>,
     closed: bool,
 }
 
@@ -61,6 +64,8 @@ struct PartitionQueue {
     /// Whether the partition has accepted a batch with this producer id. Until then the broker accepts any sequence
     /// number as the first, even that of a batch after a refused one. So batches are sent one at a time.
     is_known: bool,
+    /// Whether the producer has added the partition to the transaction.
+    is_added: bool,
     next_sequence: i32,
     next_number: u64,
     /// Size at which a batch is full, if the broker has refused larger ones.
@@ -103,7 +108,8 @@ pub(super) struct PendingLookups {
 pub(super) enum Enqueued {
     Done {
         delivery: Delivery,
-        /// The partition can send nothing before the supervisor has looked something up.
+        /// The partition can send nothing before the supervisor has looked something up, or before it is added to the
+        /// transaction.
         is_blocked: bool,
     },
     /// The topic's metadata is not known yet.
@@ -118,6 +124,7 @@ impl Queue {
             free: Vec::new(),
             senders: HashMap::new(),
             identity,
+            transaction: None,
             closed: false,
         }
     }
@@ -184,8 +191,12 @@ impl Queue {
         if self.identity.is_some_and(|identity| identity.epoch == i16::MAX) {
             return;
         }
-        let is_empty =
-            |slot: &usize| self.partitions[*slot].is_idle() && self.partitions[*slot].in_flight.is_empty();
+        // With a transactional id, only the coordinator begins an epoch.
+        let keeps_epoch = self.transaction.is_some();
+        let is_empty = |slot: &usize| {
+            let slot = &self.partitions[*slot];
+            slot.is_idle() && slot.in_flight.is_empty() && !(keeps_epoch && slot.next_sequence != 0)
+        };
         let mut free = Vec::new();
         for name in names {
             if self.topics.find(name).is_some_and(|topic| topic.by_index.iter().all(is_empty)) {
@@ -194,7 +205,7 @@ impl Queue {
         }
         // The topic may still exist, and only be unknown to a broker that lags behind. Added again, it starts at sequence
         // number 0, which would be taken for a duplicate. So another epoch begins (KIP-360).
-        if let Some(identity) = self.identity.as_mut().filter(|_| !free.is_empty()) {
+        if let Some(identity) = self.identity.as_mut().filter(|_| !free.is_empty() && !keeps_epoch) {
             identity.epoch += 1;
         }
         self.free.extend(free);
@@ -203,7 +214,7 @@ impl Queue {
     /// Adds a record to its partition's open batch.
     ///
     /// # Errors
-    /// `Closed`, `NoSuchPartition`, `Encode`.
+    /// `Closed`, `NoSuchPartition`, `Encode`; the failure of the transaction.
     pub fn enqueue(
         &mut self,
         record: &Record<'_>,
@@ -214,6 +225,7 @@ impl Queue {
         if self.closed {
             return Err(Error::Closed("producer"));
         }
+        self.check_transaction()?;
         let Some(topic) = self.topics.find(record.topic) else { return Ok(Enqueued::UnknownTopic) };
         let bytes = record.bytes_max();
         let mut slot = topic.choose(record, options.spread, &self.partitions)?;
@@ -234,12 +246,15 @@ impl Queue {
         let fresh = !place.has_room_for(bytes, options);
         if fresh {
             place.seal();
+            place.open_batch(slot, options, self.transaction.is_some());
         }
-        let delivery = place.append(slot, record, timestamp_ms, charge, options)?;
+        let delivery = place.append(record, timestamp_ms, charge, options)?;
         if fresh {
             wake(&self.senders, place);
         }
-        Ok(Enqueued::Done { delivery, is_blocked: fresh && self.is_blocked(slot) })
+        let is_blocked =
+            fresh && (self.is_blocked(slot) || self.partitions[slot].needs_adding(self.transaction.as_ref()));
+        Ok(Enqueued::Done { delivery, is_blocked })
     }
 
     /// Takes the batches that can be sent to `broker` now, at most one per partition. Also returns expired batches.
@@ -253,6 +268,9 @@ impl Queue {
                 continue;
             }
             expired.extend(slot.expire(now, options.delivery_max));
+            if slot.needs_adding(self.transaction.as_ref()) {
+                continue;
+            }
             match slot.due(now, urgent, options) {
                 SendTime::Since(begun) => due.push((begun, place)),
                 SendTime::At(when) => {
@@ -273,6 +291,10 @@ impl Queue {
             bytes += batch.uncompressed_bytes();
             ready.batches.push(batch);
         }
+        if let Some(transaction) = &mut self.transaction {
+            transaction.has_sent |= !ready.batches.is_empty();
+        }
+        self.spread_failure(&mut expired);
         (ready, expired)
     }
 
@@ -295,6 +317,9 @@ impl Queue {
                 Some((batch, Ok(written)))
             }
             ProduceOutcome::Retry(error) => {
+                if let Some(transaction) = &mut self.transaction {
+                    transaction.has_lost_answer |= error.is_without_answer();
+                }
                 slot.requeue(batch, to, error);
                 None
             }
@@ -313,13 +338,15 @@ impl Queue {
                 (*halves).into_iter().for_each(|half| slot.insert_by_number(half));
                 None
             }
-            ProduceOutcome::Refused(error) => match slot.out_of_sequence(&batch, &error) {
-                true => {
-                    slot.requeue(batch, to, error);
-                    None
+            ProduceOutcome::Refused(error) => {
+                match slot.out_of_sequence(&batch, &error, self.transaction.is_some()) {
+                    true => {
+                        slot.requeue(batch, to, error);
+                        None
+                    }
+                    false => Some((batch, Err(error))),
                 }
-                false => Some((batch, Err(error))),
-            },
+            }
         }
     }
 
@@ -361,6 +388,7 @@ impl Queue {
                 lookups.identities.push(place);
             }
         }
+        self.spread_failure(&mut expired);
         (lookups, expired)
     }
 
@@ -368,10 +396,7 @@ impl Queue {
     pub fn set_identity(&mut self, places: &[usize], identity: ProducerIdentity) {
         for place in places {
             let slot = &mut self.partitions[*place];
-            slot.identity = Some(identity);
-            slot.is_known = false;
-            slot.next_sequence = 0;
-            slot.sealed.iter_mut().for_each(|batch| batch.stamp = None);
+            slot.set_identity(identity);
             wake(&self.senders, slot);
         }
     }
@@ -427,6 +452,7 @@ impl PartitionQueue {
             in_flight: Vec::new(),
             identity,
             is_known: false,
+            is_added: false,
             next_sequence: 0,
             next_number: 0,
             batch_bytes_max: usize::MAX,
@@ -444,6 +470,13 @@ impl PartitionQueue {
             self.recovering = true;
         }
         self.leader = leader;
+    }
+
+    fn set_identity(&mut self, identity: ProducerIdentity) {
+        self.identity = Some(identity);
+        self.is_known = false;
+        self.next_sequence = 0;
+        self.sealed.iter_mut().for_each(|batch| batch.stamp = None);
     }
 
     fn is_idle(&self) -> bool {
@@ -465,21 +498,22 @@ impl PartitionQueue {
         }
     }
 
+    fn open_batch(&mut self, slot: usize, options: &ProducerOptions, is_transactional: bool) {
+        let number = BatchNumber { batch: self.next_number, first_record: 0 };
+        self.next_number += 1;
+        let completion = BatchCompletion::new(self.topic.clone(), self.index);
+        let builder = new_builder(options.compression, is_transactional).with_room_for(self.last_bytes);
+        self.open = Some(Batch::new(slot, number, completion, builder));
+    }
+
     fn append(
         &mut self,
-        slot: usize,
         record: &Record<'_>,
         timestamp_ms: i64,
         charge: usize,
         options: &ProducerOptions,
     ) -> Result<Delivery, Error> {
-        let open = self.open.get_or_insert_with(|| {
-            let number = BatchNumber { batch: self.next_number, first_record: 0 };
-            self.next_number += 1;
-            let completion = BatchCompletion::new(self.topic.clone(), self.index);
-            let builder = Builder::new(options.compression).with_room_for(self.last_bytes);
-            Batch::new(slot, number, completion, builder)
-        });
+        let open = self.open.as_mut().expect("opened by the caller");
         let appended = open.builder().append(timestamp_ms, record.key, record.value, &record.headers);
         appended.map_err(|source| Error::Encode {
             topic: self.topic.to_string(),
@@ -553,7 +587,7 @@ impl PartitionQueue {
 
     /// Whether the batch can be sent again after this error: earlier batches are outstanding, or the broker has
     /// forgotten the producer id.
-    fn out_of_sequence(&mut self, batch: &Batch, error: &Error) -> bool {
+    fn out_of_sequence(&mut self, batch: &Batch, error: &Error, is_transactional: bool) -> bool {
         let forgotten = match error.code() {
             Some(ErrorCode::OutOfOrderSequenceNumber) => false,
             Some(ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch) => true,
@@ -563,6 +597,10 @@ impl PartitionQueue {
         let outstanding = self.in_flight.iter().map(|sent| sent.number);
         let waiting = self.sealed.iter().filter(|other| other.stamp.is_some()).map(|other| other.number);
         let is_first = outstanding.chain(waiting).all(|number| number > batch.number);
+        // A transaction has one producer id and epoch.
+        if is_first && is_transactional {
+            return false;
+        }
         // A first batch with sequence 0 of a new producer id would be refused forever.
         if is_first && stamp.sequence == 0 && !forgotten {
             return false;

@@ -23,6 +23,7 @@ use super::batch::Batch;
 use super::delivery::{BatchReceipt, ProduceOutcome};
 use super::options::Acks;
 use super::queue::DueBatches;
+use super::transactional::TransactionVersion;
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, code_of};
@@ -31,6 +32,8 @@ use crate::error::{Error, code_of};
 const PRODUCE_VERSIONS: (i16, i16) = (3, 13);
 /// The last version that identifies topics by name; later ones use ids (KIP-516).
 const PRODUCE_BY_NAME_MAX: i16 = 12;
+/// From this version on, the leader adds the partition to the transaction (KIP-890).
+const PRODUCE_ADDS_PARTITION_SINCE: i16 = 12;
 const REQUESTS_IN_FLIGHT_MAX: usize = 5;
 /// A broker that has not answered for this long may no longer lead. From then on that is checked every `LOOK_EVERY`.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -169,7 +172,12 @@ async fn send_request(
     };
     let has_ids = batches.iter().all(|batch| !batch.topic_id.is_zero());
     let newest = if has_ids { PRODUCE_VERSIONS.1 } else { PRODUCE_BY_NAME_MAX };
-    let version = match connection.version::<ProduceRequest>((PRODUCE_VERSIONS.0, newest)) {
+    let versions = match shared.protocol.as_ref().map(|protocol| protocol.version) {
+        None => (PRODUCE_VERSIONS.0, newest),
+        Some(TransactionVersion::V1) => (PRODUCE_VERSIONS.0, PRODUCE_ADDS_PARTITION_SINCE - 1),
+        Some(TransactionVersion::V2) => (PRODUCE_ADDS_PARTITION_SINCE, newest),
+    };
+    let version = match connection.version::<ProduceRequest>(versions) {
         Ok(version) => version,
         Err(error) => {
             let refused = batches.drain(..).map(|batch| (batch, ProduceOutcome::Refused(error.clone())));
@@ -204,6 +212,7 @@ async fn send_request(
 fn build(shared: &Shared, batches: &mut Vec<Batch>) -> (ProduceRequest, Vec<Bytes>) {
     let timeout = shared.options.client.request_max().as_millis();
     let mut request = ProduceRequest {
+        transactional_id: shared.protocol.as_ref().map(|protocol| protocol.transactional_id.clone()),
         acks: shared.options.acks.code(),
         timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
         ..ProduceRequest::default()

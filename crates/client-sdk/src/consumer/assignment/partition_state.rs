@@ -26,6 +26,8 @@ pub(super) struct PartitionState {
     pub progress: Arc<Progress>,
     /// Where reading began when the partition was assigned; -1 if the program has moved the position since.
     pub assigned_offset: i64,
+    /// Where the returned records begin that were not committed when the position was moved.
+    pub uncommitted_from: Option<i64>,
     /// Changes whenever data that was fetched before becomes invalid.
     pub version: u64,
     pub paused: bool,
@@ -57,6 +59,7 @@ impl PartitionState {
             fetched_epoch: leader_epoch,
             checked_epoch: -1,
             assigned_offset: -1,
+            uncommitted_from: None,
             progress: Progress::at(OffsetAndEpoch { offset: offset.unwrap_or(-1), leader_epoch }),
             version,
             paused: false,
@@ -67,6 +70,12 @@ impl PartitionState {
             failures: FailureStreak::default(),
             missing: FailureStreak::default(),
         }
+    }
+
+    /// From where to read again, in order to get all returned records that are not committed; `None` if there are none.
+    pub fn first_uncommitted(&self) -> Option<i64> {
+        let committed = || self.progress.committed.load(Ordering::Acquire);
+        self.uncommitted_from.or_else(|| self.progress.is_uncommitted().then(committed))
     }
 
     /// Whether the leader that was asked has been replaced, so that its errors no longer matter.
