@@ -12,4 +12,6 @@ pub mod limits;
 pub mod machine;
 pub mod planted;
 pub mod replica;
+mod state_record;
+mod timers;
 pub mod transactions;

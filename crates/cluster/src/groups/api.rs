@@ -7,7 +7,7 @@ use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupRespon
 use ottla_protocol::generated::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::generated::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
-use ottla_protocol::wire::{DecodeError, Str};
+use ottla_protocol::wire::Str;
 
 use super::consumer::Owners;
 pub use super::event::Event;
@@ -140,21 +140,3 @@ pub enum Reply {
 
 /// What the driver of groups has to do.
 pub type Action = crate::machine::Action<Reply, Event>;
-
-/// Why a record of the log cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReplayError {
-    /// The record is malformed.
-    #[error("a group record is malformed: {0}")]
-    Malformed(#[from] DecodeError),
-    /// A newer broker has written it.
-    #[error("{name} has version {version}, this broker knows up to {known}")]
-    UnknownVersion {
-        /// Name of the record.
-        name: &'static str,
-        /// Its version.
-        version: i16,
-        /// The highest that this broker knows.
-        known: i16,
-    },
-}

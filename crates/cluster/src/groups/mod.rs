@@ -29,7 +29,8 @@ mod transactions;
 pub use crate::machine::{
     Client, DeletedTopics, Machine, Now, Replayed, RequestId, StateRecord, StoreError, StoreId,
 };
-pub use api::{Action, Event, GroupConfig, ReplayError, Reply, Request};
+pub use crate::state_record::ReplayError;
+pub use api::{Action, Event, GroupConfig, Reply, Request};
 pub use consumer::Owners;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use members::Protocol;

@@ -5,12 +5,13 @@ use bytes::Bytes;
 use ottla_protocol::generated::records::group::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue,
 };
-use ottla_protocol::wire::{Message, Reader, Str, Writer};
+use ottla_protocol::wire::{Reader, Str};
 
 use super::context::Assignments;
 use super::group::Group;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::{ReplayError, StateRecord};
+use crate::state_record::with_version;
 
 const OFFSET_KEY: i16 = 1;
 const OFFSET_KEY_OLD: i16 = 0;
@@ -87,13 +88,6 @@ fn offset_key(group_id: &Str, (topic, partition): &OffsetKey) -> Bytes {
     with_version(OFFSET_KEY, 0, &key)
 }
 
-fn with_version<M: Message>(tag: i16, version: i16, message: &M) -> Bytes {
-    let mut writer = Writer::new();
-    writer.i16(tag);
-    message.write(&mut writer, version);
-    writer.finish_bytes().expect("the length of all strings was checked when they came in")
-}
-
 /// Reads a key.
 pub(super) fn read_key(key: &[u8]) -> Result<Key, ReplayError> {
     let mut reader = Reader::new(Bytes::copy_from_slice(key));
@@ -106,20 +100,6 @@ pub(super) fn read_key(key: &[u8]) -> Result<Key, ReplayError> {
         GROUP_KEY => Key::Group(GroupMetadataKey::read(&mut reader, 0).group),
         _ => Key::Other,
     };
-    reader.check()?;
-    Ok(out)
-}
-
-/// Reads a value.
-pub(super) fn read_value<M: Message>(value: &[u8]) -> Result<M, ReplayError> {
-    let mut reader = Reader::new(Bytes::copy_from_slice(value));
-    let version = reader.i16();
-    reader.check()?;
-    let known = M::VERSIONS.1;
-    if !(0..=known).contains(&version) {
-        return Err(ReplayError::UnknownVersion { name: M::NAME, version, known });
-    }
-    let out = M::read(&mut reader, version);
     reader.check()?;
     Ok(out)
 }

@@ -10,8 +10,9 @@ use super::explain::Cause;
 use super::group::{Group, State};
 use super::members::{Member, Members, Protocol};
 use super::offsets::CommittedOffset;
-use super::record::{Key, read_key, read_value};
+use super::record::{Key, read_key};
 use super::{Client, GroupShard, ReplayError, Replayed};
+use crate::state_record::read_value;
 
 impl GroupShard {
     /// Applies one record, the `order`-th of the shard.

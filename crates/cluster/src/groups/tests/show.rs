@@ -8,8 +8,9 @@ use ottla_protocol::ids::Uuid;
 
 use super::log::Entry;
 use super::notation::{partitions_text, topics_text};
-use crate::groups::record::{Key, read_key, read_value};
+use crate::groups::record::{Key, read_key};
 use crate::groups::{GroupShard, GroupSummary, Reply, StateRecord};
+use crate::state_record::read_value;
 
 pub(super) fn code(code: i16) -> &'static str {
     ErrorCode::from_code(code).expect("a code of the table").name()
