@@ -35,6 +35,16 @@ pub enum Bug {
     DeletedHereOnly,
     /// A cancelled reassignment removes a new replica although too few others have everything that is committed.
     CancelDropsEligible,
+    /// Markers are sent before the decision to commit or abort is stored.
+    MarkersBeforePrepare,
+    /// A coordinator that loads a decided transaction does not write its markers.
+    PrepareNotResumed,
+    /// A transaction is completed although one of its markers has failed.
+    FailedMarkerIgnored,
+    /// A transaction stays open beyond its timeout.
+    TimeoutNeverAborts,
+    /// A transaction of the new protocol ends without a new epoch.
+    EpochNotRaised,
 }
 
 #[cfg(feature = "planted-bugs")]

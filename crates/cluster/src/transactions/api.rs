@@ -92,6 +92,19 @@ pub enum Request {
     MarkersWritten { transactional_id: Str, attempt: AttemptId, results: Vec<MarkerResult> },
 }
 
+impl Request {
+    #[must_use]
+    pub const fn transactional_id(&self) -> &Str {
+        match self {
+            Self::Init { transactional_id, .. }
+            | Self::AddPartitions { transactional_id, .. }
+            | Self::Verify { transactional_id, .. }
+            | Self::End { transactional_id, .. }
+            | Self::MarkersWritten { transactional_id, .. } => transactional_id,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Producer(Producer),
@@ -103,6 +116,8 @@ pub enum Reply {
     /// The code is that of the newest protocol, such as PRODUCER_FENCED or TRANSACTION_ABORTABLE. Handlers translate it for older versions.
     Refused(ErrorCode),
 }
+
+pub type Action = crate::machine::Action<Reply, super::Event>;
 
 /// The settings of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]

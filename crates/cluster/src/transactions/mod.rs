@@ -1,9 +1,21 @@
-//! The transaction coordinator (KIP-98, KIP-360, KIP-890): events in, actions out. One shard holds the transactional ids of one partition
-//! of `__transaction_state`. It has no clock, log or network; a change takes effect only once it is stored.
+//! The transaction coordinator (KIP-98, KIP-360, KIP-890): events in, actions out. One [`TransactionShard`] holds the transactional ids of
+//! one partition of `__transaction_state`. It has no clock, log or network; a change takes effect only once it is stored.
 
 mod api;
+mod entry;
+mod event;
+pub mod limits;
+mod markers;
+mod record;
+mod rules;
+mod shard;
+mod transaction;
 
+pub use crate::state_record::ReplayError;
 pub use api::{
-    AttemptId, Marker, MarkerAttempt, MarkerResult, Partitions, Producer, Reply, Request, TransactionConfig,
-    TransactionVersion,
+    Action, AttemptId, Marker, MarkerAttempt, MarkerResult, Partitions, Producer, Reply, Request,
+    TransactionConfig, TransactionVersion,
 };
+pub use event::Event;
+pub use shard::{TransactionCounts, TransactionShard};
+pub use transaction::{State, TransactionView};
