@@ -487,6 +487,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidPartitions => "choose a number of partitions above the current one",
         ErrorCode::InvalidReplicationFactor => "choose a replication factor of at most the number of brokers",
         ErrorCode::NonEmptyGroup => "stop the group's members first",
+        ErrorCode::TransactionalIdNotFound => "no producer has used the id, or it has expired: check it",
         ErrorCode::GroupIdNotFound => "the group does not exist: check its id",
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
             "the group has reassigned the partitions: continue with the current assignment"

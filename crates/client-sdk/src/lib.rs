@@ -51,10 +51,10 @@ mod retry;
 mod tls;
 
 pub use admin::{
-    Acl, AclFilter, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym,
-    DescribedGroup, Election, EligibleReplicas, Feature, GroupEvent, GroupExplanation, GroupListing,
-    GroupMember, LogDirectory, NewPartitions, NewTopic, PartitionExplanation, Quorum, QuorumNode,
-    Reassignment, Resource, User,
+    Acl, AclFilter, ActiveProducer, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
+    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, GroupEvent,
+    GroupExplanation, GroupListing, GroupMember, LogDirectory, NewPartitions, NewTopic, OpenTransaction,
+    PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

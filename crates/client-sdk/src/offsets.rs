@@ -155,17 +155,7 @@ pub(crate) async fn find(
     let mut found = BTreeMap::new();
     let mut left = wanted.to_vec();
     for (place, _) in wanted {
-        let mut topic = client.topic(&place.topic).await?;
-        if topic.partition(place.partition).is_none() {
-            topic = client.refresh_topic(&place.topic).await?;
-        }
-        if topic.partition(place.partition).is_none() {
-            return Err(Error::NoSuchPartition {
-                topic: place.topic.to_string(),
-                partition: place.partition,
-                count: topic.partitions_count(),
-            });
-        }
+        check_exists(client, place).await?;
     }
     loop {
         let mut last = None;
@@ -184,6 +174,25 @@ pub(crate) async fn find(
         retries.pause(error).await?;
         find_leaders(client, &left, retries.left()).await?;
     }
+}
+
+/// Looks up a partition before requests about it are retried, since retries would not make it exist.
+///
+/// # Errors
+/// [`Error::Topic`], [`Error::NoSuchPartition`].
+pub(crate) async fn check_exists(client: &Client, place: &TopicPartition) -> Result<(), Error> {
+    let mut topic = client.topic(&place.topic).await?;
+    if topic.partition(place.partition).is_none() {
+        topic = client.refresh_topic(&place.topic).await?;
+    }
+    if topic.partition(place.partition).is_none() {
+        return Err(Error::NoSuchPartition {
+            topic: place.topic.to_string(),
+            partition: place.partition,
+            count: topic.partitions_count(),
+        });
+    }
+    Ok(())
 }
 
 /// Retries until all offsets are found or `limit` has passed, and returns those found. One partition without a leader

@@ -9,6 +9,7 @@ mod operations;
 mod quorum;
 mod replicas;
 mod topics;
+mod transactions;
 mod users;
 
 pub use acls::{Acl, AclFilter};
@@ -19,6 +20,7 @@ pub use nodes::Feature;
 pub use quorum::{Quorum, QuorumNode};
 pub use replicas::{Election, EligibleReplicas, Reassignment};
 pub use topics::{ClusterInfo, LogDirectory, NewPartitions, NewTopic};
+pub use transactions::{ActiveProducer, DescribedTransaction, OpenTransaction};
 pub use users::User;
 
 use std::collections::BTreeMap;
