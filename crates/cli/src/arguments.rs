@@ -26,6 +26,13 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(wrong)
 }
 
+/// Milliseconds in the form that [`duration`] reads, rounded down to a unit of which there are at least two.
+pub fn duration_text(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let (unit_ms, unit) = units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((1, "ms"));
+    format!("{}{unit}", ms / unit_ms)
+}
+
 /// A count, optionally with a unit: `500`, `10k`, `2M` (thousands and millions).
 ///
 /// # Errors
@@ -61,6 +68,29 @@ pub fn bytes(text: &str) -> Result<usize, String> {
         .unwrap_or((text, 1));
     let bytes = number.parse::<usize>().ok().and_then(|number| number.checked_mul(factor));
     bytes.ok_or_else(|| format!("{text:?} is not a number of bytes: say for example 100, 16KiB or 1MiB"))
+}
+
+/// A transactional id.
+///
+/// # Errors
+/// A text that says how long it may be.
+pub fn transactional_id(text: &str) -> Result<String, String> {
+    match i16::try_from(text.len()) {
+        Ok(1..) => Ok(text.to_owned()),
+        _ => Err(format!("say an id of 1 to {} bytes", i16::MAX)),
+    }
+}
+
+/// The timeout of a transaction: a duration that the protocol can carry.
+///
+/// # Errors
+/// A text that says what is wrong.
+pub fn transaction_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration(text)?;
+    match i32::try_from(timeout.as_millis()) {
+        Ok(1..) => Ok(timeout),
+        _ => Err("say a time from 1ms to the brokers' transaction.max.timeout.ms".to_owned()),
+    }
 }
 
 /// `KEY=VALUE`.
@@ -241,6 +271,10 @@ mod tests {
     fn spans_counts_and_bytes_have_units() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2h"), Ok(Duration::from_secs(7200)));
+        assert_eq!(
+            [0, 1999, 60_000, 900_500, 7_200_000].map(duration_text),
+            ["0ms", "1999ms", "60s", "15m", "2h"]
+        );
         assert!(duration("5").is_err() && duration("s").is_err() && duration("-1s").is_err());
         assert_eq!((count("10k"), count("2M"), count("1_000")), (Ok(10_000), Ok(2_000_000), Ok(1000)));
         assert!(count("k").is_err() && count("99999999999999999999").is_err());

@@ -18,6 +18,7 @@ use ottla_client_sdk::{
 use tokio::time::Instant;
 
 use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
+use crate::ends::{End, ends};
 use crate::failure::NotFound;
 use crate::output::{OutputWriter, remark};
 use crate::progress::Progress;
@@ -72,7 +73,7 @@ pub struct ConsumeArgs {
     /// Prints key and value with this text in between; \t is a tab
     #[arg(short, long, value_name = "TEXT", conflicts_with = "format")]
     key_separator: Option<String>,
-    /// Includes records of open and aborted transactions
+    /// Includes records of open and aborted transactions; by default only committed records are read
     #[arg(long)]
     uncommitted: bool,
 }
@@ -272,13 +273,35 @@ async fn ranges(
     let beginnings = admin.find_offsets(&wanted(Position::Beginning), isolation).await?;
     let froms = admin.find_offsets(&wanted(from.position()), isolation).await?;
     let tos = admin.find_offsets(&wanted(to.position()), isolation).await?;
-    let ends = admin.find_offsets(&wanted(Position::End), isolation).await?;
+    let ends = ends(&admin, &places, isolation).await?;
     let ranges = beginnings.into_iter().filter_map(|(place, beginning)| {
         let (from, to) = ((from, *froms.get(&place)?), (to, *tos.get(&place)?));
         let range = OffsetRange::between(from, to, beginning.offset, ends.get(&place)?.offset);
         Some((place, range))
     });
-    Ok(ranges.collect())
+    let ranges = ranges.collect();
+    if !args.follow {
+        remark_on_open_transactions(&ranges, &ends);
+    }
+    Ok(ranges)
+}
+
+/// Says that records may be missing which were written, and even committed.
+fn remark_on_open_transactions(
+    ranges: &BTreeMap<TopicPartition, OffsetRange>,
+    ends: &BTreeMap<TopicPartition, End>,
+) {
+    let is_reached = |place, end: &End| ranges.get(place).is_some_and(|range| range.to >= end.offset);
+    let mut held = ends.iter().filter(|(place, end)| end.is_held_back && is_reached(*place, end));
+    let Some((place, end)) = held.next() else { return };
+    let others = match held.count() {
+        0 => String::new(),
+        count => format!(", and in {count} more partitions"),
+    };
+    remark(&format!(
+        "ottla: reading ends before an open transaction in {place} at offset {}{others}: see `ottla transaction list --topic {}`",
+        end.offset, place.topic
+    ));
 }
 
 /// Waits until a topic has more partitions than the known ones, which must be sorted.

@@ -62,6 +62,7 @@ fn of_cluster(error: &Error) -> u8 {
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::GroupIdNotFound
+                | ErrorCode::TransactionalIdNotFound
                 | ErrorCode::BrokerIdNotRegistered,
             ) => NOT_FOUND,
             _ => REFUSED,
@@ -171,6 +172,7 @@ fn of_error(error: &Error) -> Option<&'static str> {
     match error.code()? {
         ErrorCode::UnknownTopicOrPartition => Some("`ottla topic list` shows the topics there are"),
         ErrorCode::GroupIdNotFound => Some("`ottla group list` shows the groups there are"),
+        ErrorCode::TransactionalIdNotFound => Some("`ottla transaction list` shows the ids there are"),
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             Some("`ottla group describe GROUP` shows the group's members")
         }

@@ -8,12 +8,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, ErrorCode, GroupMember, Isolation, Position, TopicPartition,
-};
+use ottla_client_sdk::{Admin, DescribedGroup, Error, ErrorCode, GroupMember, Isolation, TopicPartition};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::ends::End;
 use crate::output::{Column, Highlight};
 use crate::session::Session;
 use reset::ResetArgs;
@@ -119,6 +118,8 @@ struct ConsumedPartition {
     committed: Option<i64>,
     /// `None` if the topic does not exist any more, or the partition has no leader.
     end: Option<i64>,
+    /// Whether an open transaction begins at `end`.
+    is_held_back: bool,
     member: Option<GroupMember>,
 }
 
@@ -140,7 +141,8 @@ async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Ve
     let consumed_partitions = places.into_iter().map(|place| ConsumedPartition {
         place: place.clone(),
         committed: committed.get(place).map(|committed| committed.offset),
-        end: ends.get(place).copied(),
+        end: ends.get(place).map(|end| end.offset),
+        is_held_back: ends.get(place).is_some_and(|end| end.is_held_back),
         member: owners.get(place).map(|member| (*member).clone()),
     });
     Ok(consumed_partitions.collect())
@@ -150,7 +152,7 @@ async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Ve
 async fn ends<'a>(
     admin: &Admin,
     places: impl Iterator<Item = &'a TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+) -> Result<BTreeMap<TopicPartition, End>, Error> {
     let mut wanted: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for place in places {
         wanted.entry(&place.topic).or_default().push(place.partition);
@@ -163,9 +165,8 @@ async fn ends<'a>(
             Err(error) => return Err(error),
         };
         let led = indexes.into_iter().filter(|i| topic.partition(*i).is_some_and(|p| p.leader.is_some()));
-        let wanted: Vec<_> = led.map(|index| (TopicPartition::new(name, index), Position::End)).collect();
-        let ends = admin.find_offsets(&wanted, Isolation::Committed).await?;
-        found.extend(ends.into_iter().map(|(place, end)| (place, end.offset)));
+        let places: Vec<_> = led.map(|index| TopicPartition::new(name, index)).collect();
+        found.extend(crate::ends::ends(admin, &places, Isolation::Committed).await?);
     }
     Ok(found)
 }

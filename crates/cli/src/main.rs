@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod consume;
 mod dump;
+mod ends;
 mod failure;
 mod group;
 mod login;
@@ -20,6 +21,7 @@ mod security;
 mod session;
 mod settings;
 mod topic;
+mod transaction;
 mod user;
 
 use std::io;
@@ -87,6 +89,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Produce(args) => produce::run(args, session).await,
         Command::Consume(args) => consume::run(args, session).await,
         Command::Group(args) => group::run(args.command, session).await,
+        Command::Transaction(args) => transaction::run(args.command, session).await,
         Command::Config(args) => config::run(args.command, session).await,
         Command::Cluster(args) => cluster::run(args.command, session).await,
         Command::User(args) => user::run(args.command, session).await,

@@ -17,11 +17,13 @@ use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
 use crate::security::CheckArgs;
 use crate::topic::TopicArgs;
+use crate::transaction::TransactionArgs;
 use crate::user::UserArgs;
 
 const EXIT_CODES: &str = "Exit codes:
   0  done
-  1  done, but a problem was found (health, security check, dump), or records were refused
+  1  done, but a problem was found (health, security check, dump, transaction hanging),
+     or records were refused, or it is unknown whether they were written
   2  the command or its input is wrong
   3  something that was named does not exist
   4  no broker was reached, or not in time
@@ -103,6 +105,8 @@ pub enum Command {
     Consume(ConsumeArgs),
     /// Lists, describes, explains, resets and deletes consumer groups
     Group(GroupArgs),
+    /// Lists, describes and aborts transactions, and finds those that hang
+    Transaction(TransactionArgs),
     /// Shows and changes settings of topics and brokers
     Config(ConfigArgs),
     /// Shows brokers, the metadata quorum, and unhealthy partitions

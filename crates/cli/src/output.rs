@@ -8,6 +8,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::arguments::duration_text;
 use crate::options::{Color, OutputFormat};
 
 /// Size of the output buffer.
@@ -38,6 +39,8 @@ pub struct Column {
     highlight: fn(&Value) -> Highlight,
     /// The values are in milliseconds since 1970, and shown to people as times.
     is_time: bool,
+    /// The values are milliseconds, and shown to people with a unit that fits.
+    is_duration: bool,
     /// The values are member ids, which are long.
     is_brief: bool,
 }
@@ -45,12 +48,25 @@ pub struct Column {
 impl Column {
     /// A column with this title, which shows the field `key`.
     pub const fn new(key: &'static str, title: &'static str) -> Column {
-        Column { key, title, highlight: |_value| Highlight::Plain, is_time: false, is_brief: false }
+        Column {
+            key,
+            title,
+            highlight: |_value| Highlight::Plain,
+            is_time: false,
+            is_duration: false,
+            is_brief: false,
+        }
     }
 
     /// Shows milliseconds since 1970 as a time.
     pub const fn time(mut self) -> Column {
         self.is_time = true;
+        self
+    }
+
+    /// Shows milliseconds with a unit that fits.
+    pub const fn duration(mut self) -> Column {
+        self.is_duration = true;
         self
     }
 
@@ -143,7 +159,8 @@ impl OutputWriter {
                 let value = row.get(column.key).unwrap_or(&Value::Null);
                 let time = value.as_i64().filter(|_| column.is_time);
                 let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-                let text = time.map_or_else(|| shown(value), |time| format!("{time:.3}"));
+                let duration = value.as_u64().filter(|_| column.is_duration).map(duration_text);
+                let text = time.map(|time| format!("{time:.3}")).or(duration).unwrap_or_else(|| shown(value));
                 let cell = Cell::new(if column.is_brief { shortened(text) } else { text });
                 match (column.highlight)(value) {
                     Highlight::Plain => cell,

@@ -2,6 +2,7 @@
 
 mod input;
 mod lines;
+mod transaction;
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
-use ottla_client_sdk::{Acks, Compression, Delivery, Error, Producer, Receipt, Record};
+use ottla_client_sdk::{Acks, Compression, Delivery, Error, Receipt, Record};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -44,6 +45,7 @@ const REASONS_TOLD_MAX: usize = 10;
   ottla produce pictures --whole cat.jpg dog.jpg
   ottla topic create copy --partitions 3     # as many as orders has
   ottla consume orders --output json | ottla produce copy --json
+  ottla produce orders --transaction monday.txt tuesday.txt     # all records or none
   seq 1000000 | ottla produce numbers --rate 5k --compression lz4")]
 pub struct ProduceArgs {
     /// The topic
@@ -86,6 +88,15 @@ pub struct ProduceArgs {
     /// Compression of batches
     #[arg(long, value_enum, default_value_t = CompressionArg::None)]
     compression: CompressionArg,
+    /// Writes all of the input in one transaction, or none of it if anything fails
+    #[arg(long)]
+    transaction: bool,
+    /// The transactional id, a new one by default; an earlier producer with this id is fenced
+    #[arg(long, value_name = "ID", requires = "transaction", value_parser = arguments::transactional_id)]
+    transactional_id: Option<String>,
+    /// How long the transaction may be open before the cluster aborts it, for example 10m [default: 60s]
+    #[arg(long, value_name = "TIME", requires = "transaction", value_parser = arguments::transaction_timeout)]
+    transaction_timeout: Option<Duration>,
     /// Shows where each record was written
     #[arg(short, long)]
     verbose: bool,
@@ -151,7 +162,16 @@ struct Deliveries {
     /// The reasons that were printed.
     reasons: Vec<String>,
     pending: VecDeque<Delivery>,
+    /// Whether the first record that fails ends the work.
+    is_all_or_none: bool,
+    /// The error of that record, which has not been printed.
+    fatal: Option<Error>,
 }
+
+/// Hands a record to a producer or to a transaction.
+trait SendRecord: AsyncFn(Record<'_>) -> Result<Delivery, Error> {}
+
+impl<F: AsyncFn(Record<'_>) -> Result<Delivery, Error>> SendRecord for F {}
 
 /// Runs the command.
 ///
@@ -161,6 +181,9 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     if args.whole && args.files.is_empty() {
         bail!("--whole requires files: name them after the topic");
     }
+    if args.transaction && !matches!(args.acks, AcksArg::All) {
+        bail!("a transaction waits for all replicas: leave --acks or --transaction out");
+    }
     let mut options = session.producer(args.acks.into()).compression(args.compression.into());
     if args.whole {
         // The largest file has to fit, with some overhead.
@@ -168,7 +191,11 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
         let largest = usize::try_from(sizes.max().unwrap_or(0).min(input::RECORD_BYTES_MAX))?;
         options = options.buffer_bytes(BUFFER_BYTES_MIN.max(largest + largest / 8));
     }
+    if args.transaction {
+        return Ok(transaction::run(&args, options, session).await);
+    }
     let producer = options.start().await?;
+    let send_record = async |record: Record<'_>| producer.send(record).await;
     let mut deliveries = Deliveries::default();
     let mut stop = pin!(stopped());
     // Cancel-safe: a record is either sent or not, and sent ones are counted. A signal takes precedence, since it may
@@ -176,7 +203,7 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     let is_read = tokio::select! {
         biased;
         () = &mut stop => Ok(false),
-        sent = send_all(&args, &producer, &mut deliveries, session) => sent.map(|()| true),
+        sent = send_all(&args, &send_record, &mut deliveries, session) => sent.map(|()| true),
     };
     let is_complete = match is_read {
         // Finishes what has been started. Another signal ends the process.
@@ -191,7 +218,7 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     }
     // Records that were written before the input became invalid must not be sent again, so they are reported.
     if is_read.is_ok() || deliveries.sent > 0 {
-        report(&args.topic, &deliveries, session);
+        report(&deliveries.row(&args.topic), &deliveries.sentence(&args.topic), session);
     }
     if !is_read? {
         return Ok(interrupted("the input was not read to its end"));
@@ -203,22 +230,22 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
 }
 
 /// Reports the result to programs on standard output, as long as that is read, and to people on standard error.
-fn report(topic: &str, deliveries: &Deliveries, session: &mut Session) {
+fn report(row: &Value, sentence: &str, session: &mut Session) {
     let out = &mut session.out;
     let told = match out.is_json() {
-        true => out.json(&deliveries.row(topic)),
+        true => out.json(row),
         false => Ok(()),
     };
     let told = told.and_then(|()| out.flush());
     out.close_on_error(told);
     if !out.is_json() || out.is_closed() {
-        remark(&deliveries.sentence(topic));
+        remark(sentence);
     }
 }
 
 async fn send_all(
     args: &ProduceArgs,
-    producer: &Producer,
+    producer: &impl SendRecord,
     deliveries: &mut Deliveries,
     session: &mut Session,
 ) -> Result<()> {
@@ -244,7 +271,7 @@ async fn send_all(
                 biased;
                 is_more = lines.advance() => is_more?,
                 // While there is no input, results are shown as they arrive.
-                () = deliveries.show_then_idle(args.verbose, session) => unreachable!("it waits for ever"),
+                () = deliveries.show_then_idle(args.verbose, session) => bail!("a record has failed"),
             };
             if !is_more {
                 break;
@@ -329,7 +356,7 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<ParsedRecord> {
 
 async fn send(
     args: &ProduceArgs,
-    producer: &Producer,
+    producer: &impl SendRecord,
     mut parsed: ParsedRecord,
     deliveries: &mut Deliveries,
     session: &mut Session,
@@ -357,7 +384,7 @@ async fn send(
     for (name, value) in &parsed.headers {
         record = record.header(name, value.as_deref());
     }
-    deliveries.pending.push_back(producer.send(record).await?);
+    deliveries.pending.push_back(producer(record).await?);
     deliveries.sent += 1;
     if deliveries.pending.len() >= DELIVERIES_MAX {
         deliveries.wait_for_acks(DELIVERIES_MAX / 2, args.verbose, session).await;
@@ -366,18 +393,21 @@ async fn send(
 }
 
 impl Deliveries {
-    /// Waits for all acknowledgements and shows the results; then waits forever. Cancel-safe.
+    /// Waits for all acknowledgements and shows the results; then waits forever, unless there is a fatal error.
+    /// Cancel-safe.
     async fn show_then_idle(&mut self, verbose: bool, session: &mut Session) {
         self.wait_for_acks(0, verbose, session).await;
         let told = session.out.flush();
         session.out.close_on_error(told);
-        std::future::pending().await
+        if self.fatal.is_none() {
+            std::future::pending::<()>().await;
+        }
     }
 
-    /// Waits until at most `left` acknowledgements are outstanding. Cancel-safe. Continues even if nobody reads the
+    /// Waits until at most `left` acknowledgements are outstanding, or there is a fatal error. Cancel-safe. Continues even if nobody reads the
     /// output.
     async fn wait_for_acks(&mut self, left: usize, verbose: bool, session: &mut Session) {
-        while self.pending.len() > left {
+        while self.pending.len() > left && self.fatal.is_none() {
             let Some(delivery) = self.pending.front_mut() else { break };
             let result = delivery.await;
             self.pending.pop_front();
@@ -433,7 +463,9 @@ impl Deliveries {
             Error::TimedOut { .. } => self.unknown += 1,
             _ => self.refused += 1,
         }
-        if self.reasons.len() < REASONS_TOLD_MAX {
+        if self.is_all_or_none {
+            self.fatal.get_or_insert_with(|| error.clone());
+        } else if self.reasons.len() < REASONS_TOLD_MAX {
             let reason = error.to_string();
             if !self.reasons.contains(&reason) {
                 remark(&format!("ottla: {reason}"));

@@ -189,8 +189,20 @@ fn whoever_reads_may_stop_early() {
 #[test]
 fn every_subcommand_has_help_a_completion_and_a_manual_page() {
     let commands = [
-        "topic", "produce", "consume", "group", "config", "cluster", "user", "acl", "security", "bench",
-        "health", "dump", "profile",
+        "topic",
+        "produce",
+        "consume",
+        "group",
+        "config",
+        "cluster",
+        "user",
+        "acl",
+        "security",
+        "bench",
+        "health",
+        "dump",
+        "profile",
+        "transaction",
     ];
     let script = text(&run(&["completions", "bash"], "").stdout);
     let directory = tempfile::tempdir().unwrap();

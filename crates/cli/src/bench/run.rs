@@ -168,7 +168,7 @@ pub async fn consume(args: ConsumeBench, session: &mut Session) -> Result<()> {
                 let bytes = record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len);
                 meter.count(bytes, None);
             }
-            // Compaction leaves fewer records than offsets.
+            // Compaction and the markers of transactions leave fewer records than offsets.
             () = tokio::time::sleep(SILENCE_MAX) => {
                 meter.exclude(SILENCE_MAX);
                 remark("no record has arrived for a while: the remaining offsets contain none, or the cluster does not respond");

@@ -239,6 +239,13 @@ fn judge(state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String
     if consumed.end.is_none() {
         return ("stuck", "the topic was deleted, or the partition has no leader".to_owned());
     }
+    if partition.is_done() && consumed.is_held_back {
+        let list = format!("`ottla transaction list --topic {}`", consumed.place.topic);
+        return (
+            "done",
+            format!("all that can be read has been; an open transaction holds back the rest: {list}"),
+        );
+    }
     if partition.is_done() {
         return ("done", "all that is there has been read".to_owned());
     }
@@ -291,7 +298,13 @@ mod tests {
             member.client_id = "app".to_owned();
             member
         });
-        let consumed = ConsumedPartition { place: TopicPartition::new("t", 0), committed, end, member };
+        let consumed = ConsumedPartition {
+            place: TopicPartition::new("t", 0),
+            committed,
+            end,
+            is_held_back: false,
+            member,
+        };
         WatchedPartition { consumed, told: None, committed_ago: None, has_moved: false }
     }
 

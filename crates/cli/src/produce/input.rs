@@ -12,6 +12,11 @@ use crate::failure::unreadable;
 /// Maximum size of a line or file that is sent as a record.
 pub const RECORD_BYTES_MAX: u64 = 256 << 20;
 
+/// Whether only regular files are read, whose end no other program decides.
+pub fn are_regular_files(files: &[PathBuf]) -> bool {
+    !files.is_empty() && files.iter().all(|path| path.as_os_str() != "-" && path.is_file())
+}
+
 /// An input.
 pub struct Input {
     name: String,
