@@ -6,6 +6,7 @@ pub(crate) mod effective;
 pub(crate) mod first_users;
 pub(crate) mod groups;
 pub(crate) mod replication;
+pub(crate) mod transactions;
 
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use ottla_process::config::{
 use ottla_protocol::generated::create_topics::CreatableTopic;
 use ottla_transport::server::ListenerLimits;
 use replication::ReplicationConfig;
+use transactions::TransactionsConfig;
 
 /// Limit of the memory for requests if `queued.max.request.bytes` is not set.
 pub(crate) const QUEUED_REQUEST_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
@@ -103,6 +105,8 @@ pub(crate) struct BrokerConfig {
     pub replication: ReplicationConfig,
     /// `group.*` and `offsets.*`.
     pub groups: GroupsConfig,
+    /// `transaction*`.
+    pub transactions: TransactionsConfig,
     /// `ottla.http.listener`.
     pub http_listener: HttpListener,
     /// `ottla.log.format`.
@@ -193,6 +197,7 @@ impl BrokerConfig {
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
             groups: groups::read(&r),
+            transactions: transactions::read(&r),
             http_listener: http_listener(&r)?,
             log_format: log_format(&r),
             fixed: Arc::new(r.fixed()),

@@ -105,8 +105,8 @@ pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 /// Once half of a budget is used, a client that has one part in this many of it gets no more.
 pub(crate) const BUDGET_SHARE: usize = 16;
 
-/// How long the memory that a client has taken for groups counts for [`BUDGET_SHARE`]. So one client would need eight days for the other
-/// half of `ottla.groups.bytes.max`, and by then its first groups have expired (`offsets.retention.minutes`, 7 days).
+/// How long the memory that a client has taken for groups, or for transactional ids, counts for [`BUDGET_SHARE`]. So one client would need
+/// eight days for the other half of that memory, and by then its first groups or ids have expired (after 7 days by default).
 pub(crate) const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Clients whose taken memory is tracked for [`BUDGET_SHARE`].
@@ -124,11 +124,10 @@ pub(crate) const GROUP_LINES_MAX: u32 = 50;
 /// second.
 pub(crate) const REFUSED_TOPIC_LINES_MAX: u32 = 5;
 
-/// Partitions of one internal topic loaded simultaneously: each needs a buffer of `offsets.load.buffer.size` bytes.
+/// Partitions of one internal topic loaded simultaneously: each needs a buffer, such as of `offsets.load.buffer.size` bytes.
 pub(crate) const SHARD_LOADS_MAX: usize = 2;
 
-/// Groups of one partition of `__consumer_offsets` listed or counted under one lock: requests to all groups of the partition wait
-/// meanwhile.
+/// Groups or transactional ids of one shard listed or counted under one lock: requests to all others of the shard wait meanwhile.
 pub(crate) const SUMMARIES_AT_ONCE_MAX: usize = 1000;
 
 /// Finished writes to one partition of `__consumer_offsets` that are processed under one lock: requests to all its groups wait meanwhile.
@@ -137,6 +136,23 @@ pub(crate) const STORED_AT_ONCE_MAX: usize = 1000;
 /// Pause after work that made all groups of a partition wait, so that their requests get a turn: a thread that immediately takes a lock
 /// again starves the others.
 pub(crate) const SHARD_PAUSE: Duration = Duration::from_millis(1);
+
+/// New transactional ids leave one part in this many of `ottla.transactions.bytes.max` to the partitions of open transactions: ids stay for
+/// days, and producers that have one must be able to go on.
+pub(crate) const OPEN_TRANSACTIONS_SHARE: usize = 4;
+
+/// How long a request to the transaction coordinator waits for its record to be committed. Then its client is told to retry.
+pub(crate) const TRANSACTION_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Log lines per `LOG_PAUSE` of the transport about transactions that time out, and as many about markers that cannot be written.
+pub(crate) const TRANSACTION_LINES_MAX: u32 = 20;
+
+/// Longest regular expression for transactional ids in ListTransactions.
+pub(crate) const ID_PATTERN_BYTES_MAX: usize = 4096;
+/// Memory that it may take when it is compiled.
+pub(crate) const ID_PATTERN_COMPILED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// How long one request may compare ids with it.
+pub(crate) const ID_PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
 
 /// Longest part of a client's id in a member id that the broker generates: member ids are stored, sent and logged many times. Kafka's
 /// clients allow no longer ids for static members.

@@ -4,6 +4,7 @@
 pub(crate) mod cluster;
 pub(crate) mod exposition;
 pub(crate) mod groups;
+pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -15,6 +16,7 @@ pub(crate) use ottla_process::metrics::{Counter, DirectorySpace, LatencyHistogra
 use ottla_storage::directory::Strays;
 
 use crate::metrics::groups::GroupsView;
+use crate::metrics::transactions::{TransactionMetrics, TransactionsView};
 pub(crate) use cluster::{ClusterView, ReplicationMetrics};
 
 /// API keys 0 to 127 have a slot each; all others share the last one.
@@ -157,12 +159,15 @@ pub(crate) struct Metrics {
     pub group_rebalances: Counter,
     /// Time of loading one partition of `__consumer_offsets`.
     pub group_load: LatencyHistogram,
+    /// Transactions that this broker coordinates.
+    pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
     pub replication: ReplicationMetrics,
     network: View<NetworkView>,
     cluster: View<Option<ClusterView>>,
     logs: View<LogsView>,
     groups: View<GroupsView>,
+    transactions_view: View<TransactionsView>,
     quorum: View<Option<QuorumStatus>>,
 }
 
@@ -192,11 +197,13 @@ impl Metrics {
             cleaner: CleanerMetrics::default(),
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),
+            transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),
             network: Mutex::new(None),
             cluster: Mutex::new(None),
             logs: Mutex::new(None),
             groups: Mutex::new(None),
+            transactions_view: Mutex::new(None),
             quorum: Mutex::new(None),
         }
     }
@@ -236,6 +243,11 @@ impl Metrics {
     /// Sets the source of group metrics.
     pub(crate) fn set_groups(&self, view: impl Fn() -> GroupsView + Send + Sync + 'static) {
         *self.groups.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the transaction coordinator's metrics.
+    pub(crate) fn set_transactions(&self, view: impl Fn() -> TransactionsView + Send + Sync + 'static) {
+        *self.transactions_view.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of quorum metrics, if this process is a node of the metadata quorum.

@@ -14,3 +14,4 @@ pub(crate) mod security;
 pub(crate) mod state;
 pub(crate) mod table;
 pub(crate) mod topics;
+pub(crate) mod transactions;

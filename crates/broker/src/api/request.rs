@@ -137,7 +137,8 @@ impl RawRequest<'_> {
         let (state, key) = (self.state, self.call.key);
         let is_stale = state.controller.is_isolated()
             && (key != ApiKey::OffsetFetch && leader::has_stale_leaders(&state.partitions.topics)
-                || key != ApiKey::Metadata && state.groups.are_isolated());
+                || key != ApiKey::Metadata && state.groups.are_isolated()
+                || key == ApiKey::FindCoordinator && state.transactions.are_isolated());
         if is_stale {
             Err("this broker is isolated, and its metadata is out of date".to_owned())
         } else {

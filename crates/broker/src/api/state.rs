@@ -19,6 +19,7 @@ use crate::security::authentication::Authentication;
 use crate::security::authorization::Authorization;
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
+use crate::shards::transactions::Transactions;
 
 /// The broker's parts, as handlers use them.
 pub(crate) struct State {
@@ -37,6 +38,8 @@ pub(crate) struct State {
     pub controller: ControllerClient,
     /// Groups that this broker coordinates.
     pub groups: Arc<Groups>,
+    /// Transactional ids that this broker coordinates.
+    pub transactions: Arc<Transactions>,
     /// Fetch sessions of followers.
     pub followers: Arc<Followers>,
     /// Incremental fetch sessions of consumers.
@@ -47,7 +50,7 @@ pub(crate) struct State {
     pub old_clients: OldClients,
     /// Queues for work that takes long.
     pub work_queues: WorkQueues,
-    /// Ids for idempotent producers.
+    /// Ids for idempotent and transactional producers.
     pub producer_ids: ProducerIds,
     /// Id of the cluster.
     pub cluster_id: String,

@@ -22,7 +22,7 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_transport::server::Reply;
 
 use super::request::{RawRequest, hold_next_requests};
-use super::{cluster, groups, records, security, topics};
+use super::{cluster, groups, records, security, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
@@ -72,6 +72,12 @@ const TABLE: &[Api] = &[
     row(ApiKey::OffsetFetch, &[(Group, Describe), (Topic, Describe)], Above(OFFSET_FETCH_BYTES_INLINE_MAX), groups::offset_fetch::serve),
     row(ApiKey::FindCoordinator, &[(Group, Describe), (TransactionalId, Describe), (Cluster, ClusterAction)],
         LARGE, groups::find_coordinator::serve),
+    row(ApiKey::AddPartitionsToTxn, &[(TransactionalId, Write), (Topic, Write), (Cluster, ClusterAction)],
+        LARGE, transactions::add_partitions_to_txn::serve),
+    row(ApiKey::AddOffsetsToTxn, &[(TransactionalId, Write), (Group, Read)],
+        LARGE, |raw| raw.respond(|context, request| transactions::add_offsets_to_txn::handle(context, &request))),
+    row(ApiKey::EndTxn, &[(TransactionalId, Write)],
+        LARGE, |raw| raw.respond(|context, request| transactions::end_txn::handle(context, &request))),
     row(ApiKey::JoinGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::join_group::handle)),
     row(ApiKey::Heartbeat, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::heartbeat::handle)),
     row(ApiKey::LeaveGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::leave_group::handle)),
@@ -86,7 +92,7 @@ const TABLE: &[Api] = &[
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
     row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
-        LARGE, |raw| raw.later(records::init_producer_id::handle)),
+        LARGE, records::init_producer_id::serve),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
         LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
     row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::acls::describe)),
@@ -119,6 +125,9 @@ const TABLE: &[Api] = &[
     row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
     row(ApiKey::DescribeCluster, &[(Cluster, Describe)], LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
     row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
+    row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)],
+        Always, |raw| raw.now(transactions::describe_transactions::handle)),
+    row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Always, |raw| raw.now(transactions::list_transactions::handle)),
     row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(topics::list_config_resources::handle)),
     row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
     row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),

@@ -8,6 +8,7 @@ mod memory;
 pub(crate) mod placement;
 mod shard;
 mod store;
+pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -45,6 +45,7 @@ use crate::security::authorization::Authorization;
 use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
+use crate::shards::transactions::Transactions;
 use crate::shell::Shell;
 use crate::startup::joining::{BoundListeners, credentials, join};
 use crate::startup::metrics_sources;
@@ -141,6 +142,7 @@ impl Broker {
         };
         tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
         state.groups.start();
+        state.transactions.start();
         assignments.update(&image, &MetadataDelta::everything(&image));
 
         let listener_parts = ListenerParts {
@@ -276,6 +278,7 @@ impl Broker {
         self.heartbeats.stop().await;
         self.stop.cancel();
         self.state.groups.stop();
+        self.state.transactions.stop();
         self.state.partitions.replication.stop();
         self.state.partitions.replication.stopped().await;
         for task in self.tasks {
@@ -287,6 +290,7 @@ impl Broker {
             server.join().await;
         }
         self.state.groups.stopped().await;
+        self.state.transactions.stopped().await;
         self.state.authorization.audit.end_period();
         let (state, epoch, coordinator) = (self.state, self.lifecycle.epoch(), self.coordinator);
         let closed = tokio::task::spawn_blocking(move || state.partitions.close(epoch));
@@ -318,12 +322,15 @@ pub(crate) fn assemble(
     replication.set_broker_epoch(lifecycle.epoch());
     let groups =
         Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
+    let (transactions, _attempts) =
+        Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
+    let transactions = Arc::new(transactions);
     let topics = Arc::new(Topics::default());
     let reconciler = Reconciler::new(
         config.clone(),
         topics.clone(),
         observer.clone(),
-        vec![groups.clone()],
+        vec![groups.clone(), transactions.clone()],
         replication.clone(),
     );
     let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
@@ -341,6 +348,7 @@ pub(crate) fn assemble(
     let state = State {
         controller,
         groups,
+        transactions,
         followers: Arc::default(),
         sessions: FetchSessions::new(slots, config.by_memory(FETCH_SESSIONS_BYTES_MAX), first_session_id()),
         early_batches: EarlyBatches::default(),

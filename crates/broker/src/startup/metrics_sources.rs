@@ -15,7 +15,7 @@ use crate::metrics::cluster::replicas_behind;
 use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
 use crate::shell::Shell;
 
-/// Makes the process's health and metrics read the server, the groups, the metadata, the logs and the coordinator.
+/// Makes the process's health and metrics read the server, the groups, the transactions, the metadata, the logs and the coordinator.
 pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle: &CoordinatorHandle) {
     let stats = server.stats().clone();
     shell.metrics.set_network(move || NetworkView {
@@ -30,6 +30,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     // Weak references, since the state holds the metrics.
     let groups = Arc::downgrade(&state.groups);
     shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());
+    let transactions = Arc::downgrade(&state.transactions);
+    shell.metrics.set_transactions(move || transactions.upgrade().map(|all| all.view()).unwrap_or_default());
     let (images, config) = (state.partitions.images.clone(), state.config.clone());
     shell.metrics.set_cluster(move || {
         let image = images.borrow().clone();

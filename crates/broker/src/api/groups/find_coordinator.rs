@@ -1,9 +1,9 @@
-//! FindCoordinator: names the broker that coordinates a group.
+//! FindCoordinator: names the broker that coordinates a group or a transactional id.
 
 use std::collections::HashSet;
 
-use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -17,7 +17,7 @@ use crate::api::request::RawRequest;
 use crate::api::request::with_internal_topic;
 use crate::api::state::{NodeEndpoint, State};
 use crate::handler_response::HandlerResponse;
-use crate::shards::groups::partition_in;
+use crate::shards::{groups, transactions};
 
 /// First version with several keys in a request.
 const BATCHED_SINCE: i16 = 4;
@@ -26,31 +26,40 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
+/// The internal topic for a key type, and which of its partitions has a key.
+type Placement = (&'static str, fn(&TopicImage, &str) -> i32);
+
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     raw.check_not_stale()?;
     raw.respond(handle)
 }
 
-/// Answers for groups, after `__consumer_offsets` has been created. A key that is named repeatedly is answered once: otherwise a few bytes
-/// could request any number of copies.
+/// Answers after the internal topic has been created. A key that is named repeatedly is answered once: otherwise a few bytes could request
+/// any number of copies.
 pub(crate) fn handle(
     context: &Context,
     request: FindCoordinatorRequest,
 ) -> HandlerResponse<FindCoordinatorResponse> {
     let (state, connection, version) = (&context.state, &context.connection, context.version);
-    if request.key_type != GROUP {
-        let (code, text) = why_not(request.key_type, version);
-        return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
-    }
+    let placement: Placement = match request.key_type {
+        GROUP => (OFFSETS_TOPIC, groups::partition_in),
+        TRANSACTION if transactions::are_served(&state.image()) => {
+            (TRANSACTIONS_TOPIC, transactions::partition_in)
+        }
+        key_type => {
+            let (code, text) = why_not(key_type, version);
+            return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
+        }
+    };
     let connection = connection.clone();
-    with_internal_topic(state, OFFSETS_TOPIC, move |state| {
+    with_internal_topic(state, placement.0, move |state| {
         let image = state.image();
         let endpoints = state.endpoints(&image, connection.listener());
-        HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, key)))
+        HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, placement, key)))
     })
 }
 
-/// Error for key types other than groups. librdkafka's transactional producers, which use version 2, fail permanently only if an
+/// Error for key types that are not served. librdkafka's transactional producers, which use version 2, fail permanently only if an
 /// authorization is missing: after other codes they retry until `init_transactions` times out without a reason. Java's producers, which
 /// send several keys, fail after any of these codes, and show the text unless the code is that of a missing authorization.
 fn why_not(key_type: i8, version: i16) -> (ErrorCode, &'static str) {
@@ -61,7 +70,10 @@ fn why_not(key_type: i8, version: i16) -> (ErrorCode, &'static str) {
             } else {
                 ErrorCode::TransactionalIdAuthorizationFailed
             };
-            (code, "transactions are not supported by this version of Ottla")
+            (
+                code,
+                "transactions need a higher level of ottla.version: upgrade all nodes, then run `ottla cluster upgrade`",
+            )
         }
         SHARE => (ErrorCode::InvalidRequest, "share groups are not supported"),
         _ => (ErrorCode::InvalidRequest, "the key type must be 0 (group), 1 (transaction) or 2 (share)"),
@@ -90,9 +102,15 @@ fn answer(
     }
 }
 
-fn find(state: &State, image: &MetadataImage, endpoints: &[NodeEndpoint], key: Str) -> Coordinator {
+fn find(
+    state: &State,
+    image: &MetadataImage,
+    endpoints: &[NodeEndpoint],
+    (topic, partition_in): Placement,
+    key: Str,
+) -> Coordinator {
     let unavailable = |key| refused(key, ErrorCode::CoordinatorNotAvailable, None);
-    let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else { return unavailable(key) };
+    let Some(topic) = image.topic_by_name(topic) else { return unavailable(key) };
     let number = partition_in(topic, &key);
     let Some(partition) = topic.partition(number) else { return unavailable(key) };
     let served = state.partitions.topics.get(topic.id);

@@ -7,3 +7,4 @@ mod groups;
 mod offsets;
 mod records;
 mod topics;
+mod transactions;

@@ -1,31 +1,50 @@
-//! InitProducerId: assigns ids to idempotent producers. Transactional ids are refused until transactions are served.
+//! InitProducerId: assigns ids to idempotent producers, and an id and an epoch to transactional ones, which fences their predecessors.
 
-use ottla_cluster::controller::error_text;
+use ottla_cluster::machine::Client;
+use ottla_cluster::transactions::{Producer, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_protocol::ids::ProducerId;
+use ottla_transport::server::Reply;
 
-use crate::api::request::Context;
+use crate::api::request::{Context, RawRequest};
+use crate::api::transactions::codes::CodesSince;
+use crate::api::transactions::next_producer;
+use crate::handler_response::HandlerResponse;
+use crate::shards;
 
-/// Answers InitProducerId. A producer that sends its old id and epoch (KIP-360) gets a new id: without a transactional id, nothing ties it
-/// to the old one. While no ids are available, the producer has to retry.
-pub(crate) async fn handle(
-    Context { state, .. }: Context,
-    request: InitProducerIdRequest,
-) -> InitProducerIdResponse {
-    if let Some(id) = &request.transactional_id {
-        tracing::debug!(transactional_id = ?error_text(id), "refused a transactional producer: transactions are not supported yet");
-        return failed(ErrorCode::InvalidRequest);
-    }
-    match state.producer_ids.next(&state.controller).await {
-        Ok(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
-        Err(code) => {
-            tracing::debug!(?code, "cannot get producer ids from the controller");
-            // The same code as Kafka's, whatever the reason: older Java producers fail permanently after others.
-            failed(ErrorCode::CoordinatorLoadInProgress)
-        }
-    }
+const CODES: CodesSince = CodesSince { fenced: 4, abortable: 5 };
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let (client, version) = (shards::client(raw.client_id, raw.connection), raw.call.version);
+    raw.respond(|context, request| {
+        producer(context, client, &request).map(move |producer| {
+            let (producer_id, producer_epoch) = producer.map_or((-1, -1), |it| (it.id.0, it.epoch));
+            let error_code = producer.err().map_or(0, |code| CODES.for_client(code, version).code());
+            InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
+        })
+    })
 }
 
-fn failed(code: ErrorCode) -> InitProducerIdResponse {
-    InitProducerIdResponse { error_code: code.code(), producer_epoch: -1, ..Default::default() }
+fn producer(
+    Context { state, .. }: &Context,
+    client: Client,
+    request: &InitProducerIdRequest,
+) -> HandlerResponse<Result<Producer, ErrorCode>> {
+    let Some(id) = &request.transactional_id else {
+        // Also for a producer that sends its old id and epoch (KIP-360): without a transactional id, nothing ties it to the old one.
+        let state = state.clone();
+        return HandlerResponse::Later(Box::pin(async move {
+            next_producer::producer_id(&state).await.map(|id| Producer { id, epoch: 0 })
+        }));
+    };
+    let current = match (request.producer_id, request.producer_epoch) {
+        _ if id.is_empty() => return HandlerResponse::Now(Err(ErrorCode::InvalidRequest)),
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return HandlerResponse::Now(Err(ErrorCode::InvalidRequest)),
+        (id, epoch) => Some(Producer { id: ProducerId(id), epoch }),
+    };
+    let (id, timeout_ms) = (id.detached(), request.transaction_timeout_ms);
+    let init = move |spare_id| Request::Init { transactional_id: id.clone(), timeout_ms, current, spare_id };
+    next_producer::ask(state, client, init)
 }

@@ -2,15 +2,17 @@
 
 use super::super::Check::{Any, AtLeast, Between};
 use super::super::Scope::{ClusterWide, ReadOnly};
-use super::super::Status::Honoured;
+use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Int, List, Long, Short, Text};
-use super::reasons::{NEW_GROUPS, NO_BUFFERS, NO_LINGER, NO_THREADS, SHARE, STREAMS, TRANSACTIONS};
+use super::reasons::{
+    NEW_GROUPS, NO_BUFFERS, NO_LINGER, NO_THREADS, OWN_DEADLINE, OWN_PAUSES, SHARE, STREAMS,
+};
 use crate::config::Key;
 
 /// The keys, sorted by name.
 pub(super) const BROKER_GROUPS: &[Key] = &[
-    Key::new("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), ReadOnly, Any, TRANSACTIONS),
-    Key::new("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), ReadOnly, Any, TRANSACTIONS),
+    Key::new("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), ReadOnly, Any, OWN_PAUSES),
+    Key::new("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), ReadOnly, Any, OWN_PAUSES),
     Key::new("group.consumer.assignment.interval.ms", Int, Some("1000"), ClusterWide, Any, NEW_GROUPS),
     Key::new("group.consumer.assignors", List, Some("uniform,range"), ReadOnly, Any, NEW_GROUPS),
     Key::new("group.consumer.heartbeat.interval.ms", Int, Some("5000"), ReadOnly, Any, NEW_GROUPS),
@@ -214,16 +216,27 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Some("10000"),
         ReadOnly,
         Any,
-        TRANSACTIONS,
+        OWN_DEADLINE,
     ),
-    Key::new("transaction.max.timeout.ms", Int, Some("900000"), ReadOnly, AtLeast(1), TRANSACTIONS),
+    Key::new(
+        "transaction.max.timeout.ms",
+        Int,
+        Some("900000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "Highest `transaction.timeout.ms` that a producer may ask for. An open transaction holds back `read_committed` consumers for up to its timeout.",
+        ),
+    ),
     Key::new(
         "transaction.partition.verification.enable",
         Boolean,
         Some("true"),
         ClusterWide,
         Any,
-        TRANSACTIONS,
+        NotUsed(
+            "a leader always verifies that its partition is in the transaction, which could hang otherwise",
+        ),
     ),
     Key::new(
         "transaction.remove.expired.transaction.cleanup.interval.ms",
@@ -231,20 +244,74 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Some("3600000"),
         ReadOnly,
         Any,
-        TRANSACTIONS,
+        OWN_DEADLINE,
     ),
-    Key::new("transaction.state.log.load.buffer.size", Int, Some("5242880"), ReadOnly, Any, TRANSACTIONS),
-    Key::new("transaction.state.log.min.isr", Int, Some("2"), ReadOnly, Any, TRANSACTIONS),
-    Key::new("transaction.state.log.num.partitions", Int, Some("50"), ReadOnly, AtLeast(1), TRANSACTIONS),
+    Key::new(
+        "transaction.state.log.load.buffer.size",
+        Int,
+        Some("5242880"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "Size of the buffer with which transactional ids are loaded from `__transaction_state`, in bytes.",
+        ),
+    ),
+    Key::new(
+        "transaction.state.log.min.isr",
+        Int,
+        Some("2"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "`min.insync.replicas` with which `__transaction_state` is created. The value of the broker that first needs the topic counts if it is set there; otherwise that of the coordinators.",
+        ),
+    ),
+    Key::new(
+        "transaction.state.log.num.partitions",
+        Int,
+        Some("50"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "Number of partitions with which `__transaction_state` is created. The value of the broker that first needs the topic counts if it is set there; otherwise that of the coordinators.",
+        ),
+    ),
     Key::new(
         "transaction.state.log.replication.factor",
         Short,
         Some("3"),
         ReadOnly,
         AtLeast(1),
-        TRANSACTIONS,
+        Honoured(
+            "Number of replicas of `__transaction_state`. While there are fewer brokers, it has one on each of them. The coordinators add replicas up to their own value; a higher one of the broker that first needs the topic counts when it is created.",
+        ),
     ),
-    Key::new("transaction.state.log.segment.bytes", Int, Some("104857600"), ReadOnly, Any, TRANSACTIONS),
-    Key::new("transaction.two.phase.commit.enable", Boolean, Some("false"), ReadOnly, Any, TRANSACTIONS),
-    Key::new("transactional.id.expiration.ms", Int, Some("604800000"), ReadOnly, Any, TRANSACTIONS),
+    Key::new(
+        "transaction.state.log.segment.bytes",
+        Int,
+        Some("104857600"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "`segment.bytes` with which `__transaction_state` is created. Values below 1 MiB count as 1 MiB. The value of the broker that first needs the topic counts if it is set there; otherwise that of the coordinators.",
+        ),
+    ),
+    Key::new(
+        "transaction.two.phase.commit.enable",
+        Boolean,
+        Some("false"),
+        ReadOnly,
+        Any,
+        NotUsed("two-phase commit (KIP-939) is not supported"),
+    ),
+    Key::new(
+        "transactional.id.expiration.ms",
+        Int,
+        Some("604800000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "How long the coordinator keeps a transactional id that has no open transaction and is not used.",
+        ),
+    ),
 ];

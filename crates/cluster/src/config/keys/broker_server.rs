@@ -155,6 +155,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     ),
     Key::new("ottla.partitions.max", Int, Some("200000"), ReadOnly, AtLeast(0), Honoured("Maximum number of partitions in the cluster, so that clients who may create topics cannot exhaust the memory of all nodes. A user (without logins: an address) gets no further partitions if its topics would have more than eight times as many as would be left. The brokers' internal topics are exempt. Only takes effect on coordinators.")),
     Key::new("ottla.scrub.interval.ms", Long, Some("604800000"), ReadOnly, AtLeast(0), Honoured("Time in which a broker reads all its records once, at an even pace, to find records that the disk has corrupted while another replica still has them. 0: never.")),
+    Key::new("ottla.transactions.bytes.max", Long, Some("268435456"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for the transactional ids that it coordinates, and for the partitions of their open transactions. New ids may fill three quarters of it. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry.")),
     Key::new("producer.purgatory.purge.interval.requests", Int, Some("1000"), ReadOnly, Any, NO_PURGATORY),
     Key::new(
         "queued.max.request.bytes",

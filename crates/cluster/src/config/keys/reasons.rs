@@ -28,6 +28,11 @@ pub(super) const NO_QUEUE: Status =
     NotUsed("requests are not queued between threads; queued.max.request.bytes limits their memory");
 pub(super) const NO_THREADS: Status = NotUsed("work runs on one thread per core, there are no such pools");
 pub(super) const OAUTH: Status = NotUsed("OAUTHBEARER is not supported yet");
+pub(super) const OWN_DEADLINE: Status = NotUsed(
+    "nothing is scanned at intervals: each transaction and each transactional id has its own deadline",
+);
+pub(super) const OWN_PAUSES: Status =
+    NotUsed("a leader has its own pauses for asking the transaction coordinator again");
 pub(super) const PATIENT: Status =
     NotUsed("a broker waits for the coordinators without a time limit, and logs that it waits");
 pub(super) const QUOTAS: Status = NotUsed("quotas are not supported yet");
@@ -36,4 +41,3 @@ pub(super) const SHARE: Status = NotUsed("share groups are not supported");
 pub(super) const STREAMS: Status = NotUsed("the streams group protocol is not supported");
 pub(super) const TIERED: Status = NotUsed("there is no tiered storage");
 pub(super) const TOKENS: Status = NotUsed("delegation tokens are not supported");
-pub(super) const TRANSACTIONS: Status = NotUsed("transactions are not supported yet");

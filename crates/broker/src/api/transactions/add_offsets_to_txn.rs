@@ -1,0 +1,44 @@
+//! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
+
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::machine::Client;
+use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use ottla_protocol::ids::ProducerId;
+
+use super::codes::CodesSince;
+use crate::api::request::{Context, with_internal_topic};
+use crate::handler_response::HandlerResponse;
+use crate::shards::groups::partition_in;
+use crate::shards::transactions::unexpected_reply;
+
+const CODES: CodesSince = CodesSince { fenced: 2, abortable: 4 };
+
+/// Has `__consumer_offsets` created first: a producer may send offsets before any consumer has looked for its group.
+pub(crate) fn handle(
+    context: &Context,
+    request: &AddOffsetsToTxnRequest,
+) -> HandlerResponse<AddOffsetsToTxnResponse> {
+    let producer = Producer { id: ProducerId(request.producer_id), epoch: request.producer_epoch };
+    let (transactional_id, group_id) = (request.transactional_id.detached(), request.group_id.detached());
+    let added = with_internal_topic(&context.state, OFFSETS_TOPIC, move |state| {
+        let image = state.image();
+        let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else {
+            return HandlerResponse::Now(Reply::Refused(ErrorCode::CoordinatorNotAvailable));
+        };
+        let partitions = Partitions::from([(OFFSETS_TOPIC.into(), [partition_in(topic, &group_id)].into())]);
+        let version = TransactionVersion::V1;
+        let add = Request::AddPartitions { transactional_id, producer, partitions, version };
+        state.transactions.ask(&image, &Client::default(), add)
+    });
+    let version = context.version;
+    added.map(move |reply| {
+        let code = match reply {
+            Reply::Done => ErrorCode::None,
+            Reply::Refused(code) => CODES.for_client(code, version),
+            Reply::Producer(_) | Reply::NotAdded(_) | Reply::NeedsProducerId => unexpected_reply(&reply),
+        };
+        AddOffsetsToTxnResponse { error_code: code.code(), ..Default::default() }
+    })
+}

@@ -1,0 +1,62 @@
+//! DescribeTransactions: shows the state of transactional ids, and the partitions of their transactions.
+
+use std::collections::BTreeSet;
+
+use ottla_cluster::transactions::TransactionView;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
+};
+use ottla_protocol::wire::Str;
+
+use crate::admission::response_budget::ResponseBudget;
+use crate::api::request::Context;
+use crate::api::state::State;
+
+/// An id that is named repeatedly is described once: otherwise a few bytes could request any number of copies.
+pub(crate) fn handle(
+    Context { state, version, .. }: &Context,
+    request: &DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
+    let mut seen = BTreeSet::new();
+    let mut budget = ResponseBudget::new(&state.config);
+    let distinct = request.transactional_ids.iter().filter(|id| seen.insert(*id));
+    let described = distinct.map(|id| {
+        let describe = || describe(state, id).unwrap_or_else(|code| failed(id.clone(), code));
+        let fitting = budget.fit(describe, |described, writer| described.write(writer, *version));
+        fitting.unwrap_or_else(|why| failed(id.clone(), why.code()))
+    });
+    DescribeTransactionsResponse { transaction_states: described.collect(), ..Default::default() }
+}
+
+fn describe(state: &State, id: &str) -> Result<TransactionState, ErrorCode> {
+    if id.is_empty() {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let shard = state.transactions.shard_of(&state.image(), id)?;
+    shard
+        .read(|machine| machine.describe(id).as_ref().map(described))?
+        .ok_or(ErrorCode::TransactionalIdNotFound)
+}
+
+fn described(view: &TransactionView<'_>) -> TransactionState {
+    let topics = view.partitions.iter().map(|(topic, indexes)| TopicData {
+        topic: topic.clone(),
+        partitions: indexes.iter().copied().collect(),
+        ..Default::default()
+    });
+    TransactionState {
+        transactional_id: view.transactional_id.clone(),
+        transaction_state: Str::from_static(view.state.name()),
+        transaction_timeout_ms: view.timeout_ms,
+        transaction_start_time_ms: view.start_ms,
+        producer_id: view.producer.id.0,
+        producer_epoch: view.producer.epoch,
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn failed(transactional_id: Str, code: ErrorCode) -> TransactionState {
+    TransactionState { transactional_id, error_code: code.code(), ..Default::default() }
+}

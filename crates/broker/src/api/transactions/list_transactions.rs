@@ -1,0 +1,94 @@
+//! ListTransactions: lists the transactional ids that this broker coordinates.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use ottla_cluster::transactions::{State, TransactionView};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
+use ottla_protocol::wire::Str;
+use regex::{Regex, RegexBuilder};
+
+use crate::api::request::Context;
+use crate::clock::now_ms;
+use crate::limits::{ID_PATTERN_BYTES_MAX, ID_PATTERN_COMPILED_BYTES_MAX, ID_PATTERN_MATCHING_MAX};
+use crate::shards::transactions::Transactions;
+
+/// Answers with the ids that pass all filters, sorted. A state that is not known matches nothing.
+pub(crate) fn handle(context: &Context, request: &ListTransactionsRequest) -> ListTransactionsResponse {
+    let unknown = request.state_filters.iter().filter(|name| State::parse(name).is_none());
+    match list(&context.state.transactions, request) {
+        Ok(transaction_states) => ListTransactionsResponse {
+            transaction_states,
+            unknown_state_filters: unknown.cloned().collect(),
+            ..Default::default()
+        },
+        Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
+    }
+}
+
+fn list(
+    transactions: &Transactions,
+    request: &ListTransactionsRequest,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let pattern =
+        pattern.map(|pattern| compile(pattern).ok_or(ErrorCode::InvalidRegularExpression)).transpose()?;
+    // Sets, because a request may contain any number of filters, and each id is compared with them.
+    let states: BTreeSet<&str> = request.state_filters.iter().map(Str::as_str).collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
+    let (now_ms, duration_ms) = (now_ms(), request.duration_filter);
+    let is_wanted = |view: &TransactionView<'_>| {
+        (states.is_empty() || states.contains(view.state.name()))
+            && (producers.is_empty() || producers.contains(&view.producer.id.0))
+            && (duration_ms < 0 || now_ms.saturating_sub(view.start_ms) > duration_ms)
+    };
+    let mut listed = Vec::new();
+    for shard in transactions.all() {
+        let visited = shard.for_each_transaction(|view| {
+            listed.extend(is_wanted(view).then(|| TransactionState {
+                transactional_id: view.transactional_id.clone(),
+                producer_id: view.producer.id.0,
+                transaction_state: Str::from_static(view.state.name()),
+                ..Default::default()
+            }));
+        });
+        match visited {
+            // Their current coordinator lists these.
+            Ok(()) | Err(ErrorCode::NotCoordinator) => {}
+            // Also for a damaged partition: tools take a transaction that nobody lists for a hanging one, which may be aborted.
+            Err(code) => return Err(code),
+        }
+    }
+    if let Some(pattern) = pattern {
+        listed = matching(listed, &pattern)?;
+    }
+    listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    Ok(listed)
+}
+
+/// The expression that matches whole ids (KIP-1152); `None` if it is invalid or too large.
+fn compile(pattern: &str) -> Option<Regex> {
+    if pattern.len() > ID_PATTERN_BYTES_MAX {
+        return None;
+    }
+    let build = |text: &str| RegexBuilder::new(text).size_limit(ID_PATTERN_COMPILED_BYTES_MAX).build().ok();
+    // By itself first: `a)(b` would be valid in parentheses.
+    build(pattern).and_then(|_| build(&format!(r"\A(?:{pattern})\z")))
+}
+
+/// No lock is held here: the time is linear, but in the length of the ids times the size of the pattern.
+fn matching(listed: Vec<TransactionState>, pattern: &Regex) -> Result<Vec<TransactionState>, ErrorCode> {
+    let (began, mut matched) = (Instant::now(), Vec::new());
+    for entry in listed {
+        if began.elapsed() > ID_PATTERN_MATCHING_MAX {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+        if pattern.is_match(&entry.transactional_id) {
+            matched.push(entry);
+        }
+    }
+    Ok(matched)
+}

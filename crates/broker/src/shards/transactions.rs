@@ -1,0 +1,256 @@
+//! The transactional ids that this broker coordinates: one shard for each partition of `__transaction_state` that it leads. The decisions
+//! are made by `ottla_cluster::transactions`; this module has their memory, log lines and metrics, and passes requests and markers on.
+
+use std::error::Error;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use ottla_cluster::controller::TRANSACTIONS_TOPIC;
+use ottla_cluster::features::{OTTLA_FEATURE, TRANSACTIONS_LEVEL};
+use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::machine::{Client, Machine};
+use ottla_cluster::transactions::{Event, MarkerAttempt, Reply, Request, TransactionShard, TransactionView};
+use ottla_partition::Partition;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::records::Compression;
+use ottla_transport::server::LogGate;
+use tokio::sync::mpsc;
+
+use super::memory::SharedMemory;
+use super::placement::partition_of;
+use super::shard::{Shard, Stage};
+use super::{Host, Shards, answered_within};
+use crate::clock::now_ms;
+use crate::config::transactions::TransactionsConfig;
+use crate::disks::logs::Logs;
+use crate::handler_response::HandlerResponse;
+use crate::limits::{
+    OPEN_TRANSACTIONS_SHARE, SUMMARIES_AT_ONCE_MAX, TRANSACTION_LINES_MAX, TRANSACTION_STORE_WAIT_MAX,
+};
+use crate::membership::lifecycle::Lifecycle;
+use crate::metrics::Metrics;
+use crate::metrics::transactions::TransactionsView;
+
+pub(crate) type Transactions = Shards<TransactionHost>;
+
+/// State that the transactional ids of all shards share.
+pub(crate) struct TransactionHost {
+    config: TransactionsConfig,
+    metrics: Arc<Metrics>,
+    memory: SharedMemory,
+    /// The machines limit its length: an id has one attempt at a time, and repeats it only after a pause.
+    markers: mpsc::UnboundedSender<MarkerAttempt>,
+    /// Limits log lines about timeouts.
+    timeout_lines: Mutex<LogGate>,
+    /// Limits log lines about markers that cannot be written, separately so that timeouts do not suppress them.
+    overdue_lines: Mutex<LogGate>,
+}
+
+impl Host for TransactionHost {
+    type Machine = TransactionShard;
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+
+    fn machine(&self, epoch: LeaderEpoch) -> TransactionShard {
+        TransactionShard::new(self.config.machine.clone(), epoch.0)
+    }
+
+    fn before_request(&self, machine: &mut TransactionShard, client: &Client) {
+        let maker = maker_of_ids(client);
+        let reserved = maker.map_or(0, |_| self.config.bytes_max / OPEN_TRANSACTIONS_SHARE);
+        machine.set_bytes_max(self.memory.bytes_max_of(machine.held_bytes(), maker).saturating_sub(reserved));
+    }
+
+    fn count_held(&self, grown_bytes: isize, client: Option<&Client>) {
+        self.memory.count(grown_bytes, client.and_then(maker_of_ids));
+    }
+
+    fn tell(&self, event: &Event) {
+        let counted = &self.metrics.transactions;
+        let open = |gate: &Mutex<LogGate>| {
+            let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
+            open.map(|held_back| (held_back > 0).then_some(held_back))
+        };
+        match event {
+            // Without a receiver the broker is stopping, and the next coordinator writes the markers.
+            Event::WriteMarkers(attempt) => drop(self.markers.send(attempt.clone())),
+            Event::Ended { is_commit: true } => counted.committed.add(1),
+            Event::Ended { is_commit: false } => counted.aborted.add(1),
+            Event::TimedOut { .. } => {
+                counted.timed_out.add(1);
+                if let Some(held_back) = open(&self.timeout_lines) {
+                    tracing::info!(held_back, "{event}");
+                }
+            }
+            Event::MarkersOverdue { .. } => {
+                if let Some(held_back) = open(&self.overdue_lines) {
+                    tracing::warn!(held_back, "{event}");
+                }
+            }
+        }
+    }
+
+    fn loaded(&self, partition: &Partition, machine: &TransactionShard, records: u64, took: Duration) {
+        self.metrics.transactions.load.observe(took);
+        let (partition, counts) = (partition.key().index, machine.counts());
+        tracing::info!(
+            partition,
+            ids = counts.ids,
+            open = counts.open,
+            records,
+            ?took,
+            "transactions are loaded"
+        );
+    }
+
+    fn not_loaded(&self, partition: &Partition, error: &dyn Error) {
+        tracing::error!(
+            partition = %partition.key(),
+            %error,
+            "the transactional ids of this partition are unavailable, and their transactions stay open: its log cannot be loaded; repair it, then restart the broker"
+        );
+    }
+}
+
+/// See [`Transactions::ask`].
+fn maker_of_ids(client: &Client) -> Option<&Client> {
+    Some(client).filter(|client| !client.host.is_empty())
+}
+
+impl Transactions {
+    /// See [`Shards::of`]. Also returns the markers that the shards want written.
+    pub(crate) fn new(
+        config: TransactionsConfig,
+        logs: Arc<Logs>,
+        metrics: Arc<Metrics>,
+        lifecycle: Arc<Lifecycle>,
+    ) -> (Self, mpsc::UnboundedReceiver<MarkerAttempt>) {
+        let (markers, attempts) = mpsc::unbounded_channel();
+        let (memory, load_buffer_bytes) = (SharedMemory::new(config.bytes_max), config.load_buffer_bytes);
+        let gate = || Mutex::new(LogGate::new(TRANSACTION_LINES_MAX));
+        let host = TransactionHost {
+            config,
+            metrics,
+            memory,
+            markers,
+            timeout_lines: gate(),
+            overdue_lines: gate(),
+        };
+        (Self::of(host, Compression::None, load_buffer_bytes, logs, lifecycle), attempts)
+    }
+
+    /// Counts the ids and transactions of all shards.
+    #[must_use]
+    pub(crate) fn view(&self) -> TransactionsView {
+        let (held_bytes, now_ms) = (self.context.host.memory.held_bytes() as u64, now_ms());
+        let mut view = TransactionsView { held_bytes, ..TransactionsView::default() };
+        for shard in self.all() {
+            let Ok(counts) = shard.read(TransactionShard::counts) else {
+                let stage = shard.stage();
+                view.shards_loading += u64::from(stage == Stage::Loading);
+                view.shards_failed += u64::from(stage == Stage::Failed);
+                continue;
+            };
+            view.ids += counts.ids as u64;
+            view.open += counts.open as u64;
+            let age_ms = counts.oldest_open_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
+            view.oldest_ms = view.oldest_ms.max(u64::try_from(age_ms).unwrap_or(0));
+        }
+        view
+    }
+
+    /// The shard that has the transactional id.
+    ///
+    /// # Errors
+    /// COORDINATOR_NOT_AVAILABLE while there is no `__transaction_state`, NOT_COORDINATOR if another broker leads the id's partition.
+    pub(crate) fn shard_of(
+        &self,
+        image: &MetadataImage,
+        transactional_id: &str,
+    ) -> Result<Arc<Shard<TransactionHost>>, ErrorCode> {
+        let topic = state_topic(image).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        self.get(partition_in(topic, transactional_id)).ok_or(ErrorCode::NotCoordinator)
+    }
+
+    /// Sends a request to the shard of its id, which answers within [`TRANSACTION_STORE_WAIT_MAX`].
+    ///
+    /// `client` is the default one except for [`Request::Init`]: only ids count for a client's share of the memory. Partitions are released
+    /// when their transaction ends, and leaders add them for all their clients.
+    pub(crate) fn ask(
+        &self,
+        image: &MetadataImage,
+        client: &Client,
+        request: Request,
+    ) -> HandlerResponse<Reply> {
+        let shard = match self.shard_of(image, request.transactional_id()) {
+            Ok(shard) => shard,
+            Err(code) => return HandlerResponse::Now(Reply::Refused(code)),
+        };
+        // A marker is given up if its partition is not in the coordinator's metadata, so the partition has to be there now.
+        if let Request::AddPartitions { partitions, .. } = &request
+            && !partitions
+                .iter()
+                .all(|(topic, indexes)| indexes.iter().all(|index| exists(image, topic, *index)))
+        {
+            return HandlerResponse::Now(Reply::Refused(ErrorCode::UnknownTopicOrPartition));
+        }
+        let reply = answered_within(TRANSACTION_STORE_WAIT_MAX, shard.ask(client, request));
+        reply.map(|reply| reply.unwrap_or_else(Reply::Refused))
+    }
+}
+
+impl Shard<TransactionHost> {
+    /// Visits all transactional ids, some of them at a time, so that requests need not wait for the rest. Blocks.
+    ///
+    /// # Errors
+    /// See [`Shard::read`]; some ids may have been visited.
+    pub(crate) fn for_each_transaction(
+        &self,
+        mut look: impl FnMut(&TransactionView<'_>),
+    ) -> Result<(), ErrorCode> {
+        self.read_in_steps(|machine, after| {
+            let some: Vec<_> = machine.list(after).take(SUMMARIES_AT_ONCE_MAX).collect();
+            some.iter().for_each(&mut look);
+            // If there are fewer, they were the last.
+            some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|view| view.transactional_id.clone())
+        })
+    }
+}
+
+/// Whether the cluster has finalized the level from which transactions are served.
+#[must_use]
+pub(crate) fn are_served(image: &MetadataImage) -> bool {
+    image.feature(OTTLA_FEATURE) >= TRANSACTIONS_LEVEL
+}
+
+/// A topic of this name that a client has created at a lower level is not used before transactions are served.
+fn state_topic(image: &MetadataImage) -> Option<&Arc<TopicImage>> {
+    image.topic_by_name(TRANSACTIONS_TOPIC).filter(|_| are_served(image))
+}
+
+/// Index of the partition of this `__transaction_state` that has a transactional id.
+#[must_use]
+pub(crate) fn partition_in(state_topic: &TopicImage, transactional_id: &str) -> i32 {
+    partition_of(transactional_id, state_topic.partitions.len())
+}
+
+/// The leader of the id's partition of `__transaction_state`, and its leader epoch; `None` while it has no leader.
+#[must_use]
+pub(crate) fn coordinator_of(
+    image: &MetadataImage,
+    transactional_id: &str,
+) -> Option<(BrokerId, LeaderEpoch)> {
+    let topic = state_topic(image)?;
+    let partition = topic.partition(partition_in(topic, transactional_id))?;
+    (partition.leader.0 >= 0).then_some((partition.leader, partition.leader_epoch))
+}
+
+#[must_use]
+pub(crate) fn exists(image: &MetadataImage, topic: &str, index: i32) -> bool {
+    image.topic_by_name(topic).is_some_and(|topic| topic.partition(index).is_some())
+}
+
+/// Panics: a state machine that answers one request with the reply to another is broken.
+pub(crate) fn unexpected_reply(reply: &Reply) -> ! {
+    panic!("a request of another kind is answered with {reply:?}")
+}
