@@ -276,3 +276,29 @@ tests:
           - exp_labels: {severity: warning, group: alone, topic: t}
             exp_annotations:
               summary: "group alone is 7.2k records behind in t, and falls back further"
+
+  - name: a transaction may take its longest timeout, but neither a leader nor a coordinator may see an older one
+    interval: 1m
+    input_series:
+      - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b1"}', values: "0+60x15 0x30"}
+      - {series: 'ottla_transaction_oldest_open_seconds{instance="b1"}', values: "0+60x15 0x30"}
+      - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b2"}', values: "0+60x45"}
+      - {series: 'ottla_transaction_oldest_open_seconds{instance="b2"}', values: "0x45"}
+      - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b3"}', values: "0x45"}
+      - {series: 'ottla_transaction_oldest_open_seconds{instance="b3"}', values: "0+60x45"}
+      - {series: 'ottla_transaction_shards_failed{instance="b3"}', values: "0x20 2x25"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: OttlaTransactionOpenTooLong}
+      - {eval_time: 15m, alertname: OttlaTransactionsNotLoaded}
+      - eval_time: 30m
+        alertname: OttlaTransactionOpenTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b2}
+            exp_annotations: {summary: "a transaction on b2 has been open for 30m 0s: read_committed consumers wait for it"}
+          - exp_labels: {severity: warning, instance: b3}
+            exp_annotations: {summary: "a transaction on b3 has been open for 30m 0s: read_committed consumers wait for it"}
+      - eval_time: 30m
+        alertname: OttlaTransactionsNotLoaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b3}
+            exp_annotations: {summary: "b3 cannot load 2 partitions of __transaction_state: their producers stand still"}

@@ -113,6 +113,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __consumer_offsets: their groups stand still"
+      - alert: OttlaTransactionOpenTooLong
+        # Five minutes more than `transaction.max.timeout.ms`. A leader also sees a transaction that no coordinator knows.
+        expr: ottla_partition_transaction_oldest_open_seconds > 1200 or ottla_transaction_oldest_open_seconds > 1200
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "a transaction on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}: read_committed consumers wait for it"
+      - alert: OttlaTransactionsNotLoaded
+        expr: ottla_transaction_shards_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __transaction_state: their producers stand still"
       - alert: OttlaLogsNotCompacted
         expr: ottla_cleaner_uncleanable_logs > 0
         for: 10m
