@@ -45,6 +45,10 @@ pub enum Bug {
     TimeoutNeverAborts,
     /// A transaction of the new protocol ends without a new epoch.
     EpochNotRaised,
+    /// Transactional batches and markers are committed from memory on topics with `ottla.durability=replicated`.
+    TransactionsUnsynced,
+    /// A batch opens a transaction although a marker of its producer has come since it was verified.
+    GuardIgnoresMarker,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -16,6 +16,7 @@ use ottla_storage::producers::{ProducerError, SequenceCheck};
 use crate::error::{Fault, PartitionError};
 use crate::guard::SyncingGuard;
 use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::transactions::VerificationGuard;
 use crate::wait::Waiter;
 
 /// The result of an append.
@@ -50,11 +51,17 @@ const EIO: i32 = 5;
 impl Inner {
     /// Fails if the log directory is offline or full, before a write is tried.
     pub(crate) fn check_room(&self) -> Result<(), PartitionError> {
-        let Some(directory) = &self.directory else { return Ok(()) };
-        if let Some(why) = directory.fenced() {
-            return Err(PartitionError::Failed(format!("the log directory is offline: {why}")));
+        self.check_online()?;
+        let is_full = self.directory.as_ref().is_some_and(|directory| directory.is_full());
+        if is_full { Err(PartitionError::NoSpace) } else { Ok(()) }
+    }
+
+    /// Fails if the log directory is offline.
+    pub(crate) fn check_online(&self) -> Result<(), PartitionError> {
+        match self.directory.as_ref().and_then(|directory| directory.fenced()) {
+            Some(why) => Err(PartitionError::Failed(format!("the log directory is offline: {why}"))),
+            None => Ok(()),
         }
-        if directory.is_full() { Err(PartitionError::NoSpace) } else { Ok(()) }
     }
 
     /// Chooses the error for a refused batch, and remembers it if the producer will retry. The producer has sent more batches after
@@ -73,8 +80,13 @@ impl Inner {
             PartitionError::NoSpace
             | PartitionError::NotLeader
             | PartitionError::NotEnoughReplicas { .. }
+            | PartitionError::TransactionDeferred(_)
             | PartitionError::Storage(_) => {
                 self.refused.note(header, now_ms);
+                error
+            }
+            PartitionError::InvalidTxnState(_) => {
+                self.refused.note_missing(header, now_ms);
                 error
             }
             error => error,
@@ -88,6 +100,7 @@ impl Partition {
     ///
     /// # Errors
     /// Not the leader, too few replicas for acks=all, a sequence gap or stale epoch of an idempotent producer, no space, a failed log.
+    /// `InvalidTxnState` for a transactional batch or a marker.
     pub fn append_as_leader(
         self: &Arc<Self>,
         header: &BatchHeader,
@@ -95,8 +108,22 @@ impl Partition {
         acks: Acks,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
+        if header.attributes.is_transactional() || header.attributes.is_control() {
+            return Err(PartitionError::InvalidTxnState("the batch needs a transaction".to_owned()));
+        }
+        self.append_from_producer(header, payload, acks, None, now_ms)
+    }
+
+    pub(crate) fn append_from_producer(
+        self: &Arc<Self>,
+        header: &BatchHeader,
+        payload: &[u8],
+        acks: Acks,
+        guard: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
         let mut inner = self.lock_syncing();
-        match self.append(&mut inner, header, payload, acks, now_ms) {
+        match self.append(&mut inner, header, payload, acks, guard, now_ms) {
             Ok(appended) => {
                 inner.refused.forget(header.producer_id);
                 Ok(appended)
@@ -119,20 +146,27 @@ impl Partition {
         }
     }
 
-    fn append(
-        self: &Arc<Self>,
-        inner: &mut SyncingGuard<'_>,
-        header: &BatchHeader,
-        payload: &[u8],
-        acks: Acks,
-        now_ms: i64,
-    ) -> Result<Appended, PartitionError> {
+    /// Checks that this replica may append, and returns its leader epoch.
+    pub(crate) fn check_appending(inner: &Inner, acks: Acks) -> Result<LeaderEpoch, PartitionError> {
         let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
         let leadership = inner.replica.leadership().ok_or(PartitionError::NotLeader)?;
         if acks == Acks::All && !leadership.has_enough_replicas() {
             let needed = leadership.min_insync_replicas;
             return Err(PartitionError::NotEnoughReplicas { isr: leadership.isr.len(), needed });
         }
+        Ok(epoch)
+    }
+
+    fn append(
+        self: &Arc<Self>,
+        inner: &mut SyncingGuard<'_>,
+        header: &BatchHeader,
+        payload: &[u8],
+        acks: Acks,
+        guard: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
+        let epoch = Self::check_appending(inner, acks)?;
         let is_behind_refused = inner.refused.is_behind(header, now_ms);
         let log = self.log(inner, now_ms)?;
         let log_start_offset = log.start_offset();
@@ -154,10 +188,26 @@ impl Partition {
             // never be missed.
             return Err(PartitionError::OutOfOrderSequence("a batch before this one was refused".to_owned()));
         }
-        let base_offset = log.end_offset();
+        if header.attributes.is_transactional() {
+            self.check_transaction(inner, header, guard, now_ms)?;
+        }
         inner.check_room()?;
-        let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
+        self.write_batch(inner, header, payload, epoch, acks, now_ms)
+    }
+
+    /// Appends a batch that has passed all checks.
+    pub(crate) fn write_batch(
+        self: &Arc<Self>,
+        inner: &mut SyncingGuard<'_>,
+        header: &BatchHeader,
+        payload: &[u8],
+        epoch: LeaderEpoch,
+        acks: Acks,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
         let log = self.log(inner, now_ms)?;
+        let (log_start_offset, base_offset) = (log.start_offset(), log.end_offset());
+        let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
         if let Err(error) = self.writing(|| log.append(&header, payload, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, &inner.directory) {
                 self.observer.no_room(directory, header.size_bytes());
@@ -238,8 +288,7 @@ impl Partition {
             return;
         }
         inner.waiters.commits.add(beyond, waiter);
-        let durable = inner.replica.durability() == Durability::Durable;
-        if durable && inner.open_log().is_some_and(|log| log.is_dirty()) {
+        if inner.replica.needs_disk() && inner.open_log().is_some_and(|log| log.is_dirty()) {
             self.observer.wants_flush(self, SyncUrgency::Soon);
         }
     }

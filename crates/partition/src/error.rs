@@ -68,6 +68,17 @@ pub enum PartitionError {
     /// A batch that is not part of its producer's open transaction.
     #[error("{0}")]
     InvalidTxnState(String),
+    /// A transaction cannot begin here now. The producer tries again.
+    #[error("the transaction cannot begin in this partition now: {0}")]
+    TransactionDeferred(String),
+    /// A marker of a transaction coordinator that is deposed.
+    #[error("coordinator epoch {asked} is older than {current}")]
+    CoordinatorFenced {
+        /// The marker's.
+        asked: i32,
+        /// That of the producer's last marker.
+        current: i32,
+    },
     /// DeleteRecords on an internal topic, whose records are what groups have committed.
     #[error("records of an internal topic cannot be deleted")]
     Internal,
@@ -104,6 +115,9 @@ impl PartitionError {
             Self::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
             Self::InvalidTxnState(_) => ErrorCode::InvalidTxnState,
+            // As in Kafka: all producers retry after this one.
+            Self::TransactionDeferred(_) => ErrorCode::NotEnoughReplicas,
+            Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::Internal => ErrorCode::InvalidTopicException,
             Self::CompactedOnly => ErrorCode::PolicyViolation,
             Self::TooLarge(_) => ErrorCode::RecordListTooLarge,

@@ -236,7 +236,9 @@ impl Partition {
             return Ok(0);
         };
         let (new, fault) = up_to_wrong_epoch(log, &batches[known..], data.fetched.leader_epoch);
-        inner.check_room()?;
+        // Markers are tried even if the disk counts as full, as on the leader.
+        let are_markers = !new.is_empty() && new.iter().all(|batch| batch.header().attributes.is_control());
+        if are_markers { inner.check_online() } else { inner.check_room() }?;
         if let Some(first) = new.first()
             && first.header().base_offset < end
         {

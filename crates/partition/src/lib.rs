@@ -14,6 +14,7 @@ mod refused_batches;
 pub mod removal;
 pub mod replicate;
 pub mod sessions;
+pub mod transactions;
 pub mod wait;
 mod writing;
 

@@ -18,6 +18,7 @@ use crate::clean::Gate;
 use crate::error::{Fault, PartitionError};
 use crate::guard::SyncingGuard;
 use crate::refused_batches::RefusedBatches;
+use crate::transactions::RecentMarkers;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
 
@@ -175,6 +176,7 @@ pub(crate) struct Inner {
     /// Bytes that were appended since the last sync began.
     pub(crate) unsynced_bytes: u64,
     pub(crate) refused: RefusedBatches,
+    pub(crate) markers: RecentMarkers,
     /// Set when a leadership begins or a replica may return to the ISR, until the next tick: on an idle partition, only a tick notices a
     /// late or returning follower.
     pub(crate) awaits_first_tick: bool,
@@ -214,7 +216,9 @@ impl Inner {
     /// Passes the log's end and durable offset to the replica machine, and releases waiters by the new high watermark. Returns the number
     /// of records that wait for a sync; `None` if the log is not open.
     pub(crate) fn progressed(&mut self) -> Option<i64> {
-        let log = self.open_log()?;
+        let Slot::Open(log) = &mut self.log else { return None };
+        log.note_committed(self.replica.high_watermark());
+        self.replica.handle_transactional_end(log.transactional_end());
         let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
         if progress.end == progress.durable {
             self.unsynced_since_ms = None;
@@ -279,6 +283,7 @@ impl Partition {
             settings,
             unsynced_since_ms: None,
             refused: RefusedBatches::default(),
+            markers: RecentMarkers::default(),
             unsynced_bytes: 0,
             awaits_first_tick: false,
             damaged_from: None,
@@ -349,8 +354,8 @@ impl Partition {
             Ok(OpenedLog { mut log, report, directory, high_watermark }) => {
                 self.observer.opened(&self.key, &report);
                 let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
-                let known = high_watermark.min(progress.end).max(log.start_offset());
-                inner.replica.handle_opened(progress, known);
+                inner.replica.handle_transactional_end(log.transactional_end());
+                inner.replica.handle_opened(progress, high_watermark);
                 if let Some(leadership) = inner.replica.leadership() {
                     log.begin_epoch(leadership.epoch);
                 }
@@ -381,12 +386,15 @@ impl Partition {
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
         let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::Cut } else { OnDamage::Refuse };
-        let opened = self.opener.open_log(&self.key, &inner.settings.log, on_damage, now_ms)?;
+        let mut opened = self.opener.open_log(&self.key, &inner.settings.log, on_damage, now_ms)?;
         if opened.report.damage.is_some() {
             // Otherwise the next opening would take what was cut here for lost.
             let lowered = opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
             lowered.map_err(|error| LogError::io("cannot write the recovery point", error))?;
         }
+        let log = &mut opened.log;
+        opened.high_watermark = opened.high_watermark.min(log.end_offset()).max(log.start_offset());
+        log.recall_uncommitted(opened.high_watermark, now_ms)?;
         Ok(opened)
     }
 
@@ -441,6 +449,10 @@ impl Partition {
         } else {
             inner.waiters.release_all();
             inner.given.clear();
+            if !inner.replica.has_led_since(LeaderEpoch(epoch.0 - 1)) {
+                // No earlier guard holds, and the log may have been truncated below these markers.
+                inner.markers = RecentMarkers::default();
+            }
             // Members of the ISR that never fetch in this leadership become late at some time.
             inner.awaits_first_tick = true;
         }
@@ -491,7 +503,7 @@ impl Partition {
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         inner.unsynced_since_ms.get_or_insert(now_ms);
-        let durable = inner.replica.durability() == Durability::Durable;
+        let durable = inner.replica.needs_disk();
         let awaited = !inner.waiters.commits.is_empty() || inner.unsynced_bytes >= UNSYNCED_BYTES_MAX;
         let is_crowded = inner.open_log().is_some_and(|log| log.is_crowded());
         let urgency = if durable && eager {
@@ -539,6 +551,7 @@ impl Partition {
         let mut inner = self.lock();
         // It is known once the log is open.
         let high_watermark = inner.replica.high_watermark();
+        inner.markers.expire(now_ms);
         let Some(log) = inner.open_log() else { return Ok(Maintained::default()) };
         let before = log.start_offset();
         let removed = log.apply_retention(now_ms, high_watermark);

@@ -4,12 +4,26 @@ use std::sync::Arc;
 
 use ottla_cluster::controller::INTERNAL_TOPICS;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_storage::aborts::AbortedTransaction;
 use ottla_storage::log::{
-    Log, LogError, LogSlice, TimestampOffset, first_by_timestamp, first_records, max_by_timestamp,
+    CommittedRead, Log, LogError, LogSlice, TimestampOffset, first_by_timestamp, first_records,
+    max_by_timestamp,
 };
 
 use crate::error::PartitionError;
 use crate::partition::{Inner, Partition};
+
+/// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
+/// continues.
+const ATTEMPTS_MAX: usize = 32;
+
+/// Where a read stops.
+#[derive(Clone, Copy, Debug)]
+enum Until {
+    LastStableOffset,
+    HighWatermark,
+    LogEnd,
+}
 
 /// Which replica may answer a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +49,12 @@ pub struct Read {
     pub has_more: bool,
     /// First offset that consumers may not see.
     pub high_watermark: Offset,
+    /// First offset that consumers of committed records may not see.
+    pub last_stable_offset: Offset,
     /// First offset of the log.
     pub log_start_offset: Offset,
+    /// From [`Partition::read_committed`]: the aborted transactions that may have batches in the slice, by first offset.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// The log's bounds as a consumer sees them.
@@ -46,6 +64,8 @@ pub struct Bounds {
     pub log_start_offset: Offset,
     /// First offset that consumers may not see.
     pub high_watermark: Offset,
+    /// First offset that consumers of committed records may not see.
+    pub last_stable_offset: Offset,
     /// Epoch of the current leadership.
     pub epoch: LeaderEpoch,
     /// Epoch of the first record, or of the current leadership if there are no records.
@@ -88,7 +108,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
         let source = source.into();
-        self.read_until(from, limits, source, now_ms, |high_watermark, _| high_watermark)
+        self.read_until(from, limits, source, now_ms, Until::HighWatermark)
     }
 
     /// Like [`Partition::read`], but up to the log's end, including what is not committed yet.
@@ -103,26 +123,39 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
         let source = source.into();
-        self.read_until(from, limits, source, now_ms, |_, end| end)
+        self.read_until(from, limits, source, now_ms, Until::LogEnd)
     }
 
-    /// `until` gets the high watermark and the log's end, and returns where to stop.
+    /// Like [`Partition::read`], but up to the last stable offset, and with the aborted transactions among the batches.
+    ///
+    /// # Errors
+    /// As [`Partition::read`].
+    pub fn read_committed(
+        self: &Arc<Self>,
+        from: Offset,
+        limits: ReadLimits,
+        source: impl Into<ReadFrom>,
+        now_ms: i64,
+    ) -> Result<Read, PartitionError> {
+        self.read_until(from, limits, source.into(), now_ms, Until::LastStableOffset)
+    }
+
     fn read_until(
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
         source: ReadFrom,
         now_ms: i64,
-        until: impl Fn(Offset, Offset) -> Offset,
+        until: Until,
     ) -> Result<Read, PartitionError> {
-        let read = self.read_as_stored(from, limits, source, now_ms, &until)?;
+        let read = self.read_as_stored(from, limits, source, now_ms, until)?;
         if !read.slice.as_ref().is_some_and(LogSlice::begins_empty) {
             return Ok(read);
         }
         // Without the lock: there may be a hundred thousand batches without records in a row.
         let next = |from| self.ask_log(source, now_ms, |log| log.scan_range(from));
         let Some(records) = first_records(from, next)? else { return Ok(read) };
-        let behind = self.read_as_stored(records, limits, source, now_ms, &until)?;
+        let behind = self.read_as_stored(records, limits, source, now_ms, until)?;
         // If the reader may see none of these records, the empty batches bring it to the end.
         Ok(if behind.slice.is_some() || behind.has_more { behind } else { read })
     }
@@ -133,22 +166,47 @@ impl Partition {
         limits: ReadLimits,
         source: ReadFrom,
         now_ms: i64,
-        until: impl Fn(Offset, Offset) -> Offset,
+        until: Until,
     ) -> Result<Read, PartitionError> {
-        let mut inner = self.lock();
-        Self::check_source(&inner, source)?;
-        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
-        let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
-        // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just waits.
-        if from < log_start_offset || from > log.end_offset() {
-            let (asked, start, end) = (from, log_start_offset, high_watermark);
-            return Err(PartitionError::OffsetOutOfRange { asked, start, end });
+        let ReadLimits { max_bytes, at_least_one_batch } = limits;
+        let mut committed = CommittedRead::new(from, max_bytes, at_least_one_batch);
+        let mut attempts_left = ATTEMPTS_MAX;
+        loop {
+            let mut inner = self.lock();
+            Self::check_source(&inner, source)?;
+            let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+            let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
+            // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just
+            // waits.
+            if from < log_start_offset || from > log.end_offset() {
+                let (asked, start, end) = (from, log_start_offset, high_watermark);
+                return Err(PartitionError::OffsetOutOfRange { asked, start, end });
+            }
+            let last_stable_offset = log.last_stable_offset(high_watermark);
+            let all_below = |upper| log.read(from, upper, max_bytes, at_least_one_batch);
+            let found = match until {
+                Until::LogEnd => Some((all_below(log.end_offset())?, Vec::new())),
+                Until::HighWatermark => Some((all_below(high_watermark)?, Vec::new())),
+                Until::LastStableOffset => committed.attempt(log, last_stable_offset)?,
+            };
+            drop(inner);
+            attempts_left -= 1;
+            if found.is_none() && attempts_left > 0 {
+                committed.prepare()?;
+                continue;
+            }
+            let has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
+            let (slice, aborted) = found.filter(|(slice, _)| slice.len_bytes() > 0).unzip();
+            let aborted = aborted.unwrap_or_default();
+            return Ok(Read {
+                slice,
+                has_more,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                aborted,
+            });
         }
-        let until = until(high_watermark, log.end_offset());
-        let slice = log.read(from, until, limits.max_bytes, limits.at_least_one_batch)?;
-        let has_more = slice.has_more();
-        let slice = Some(slice).filter(|slice| slice.len_bytes() > 0);
-        Ok(Read { slice, has_more, high_watermark, log_start_offset })
     }
 
     /// Bounds of the log.
@@ -167,7 +225,8 @@ impl Partition {
         let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         let is_settled = replica.is_high_watermark_settled();
         let start_epoch = log.epochs().epoch_at(log_start_offset).unwrap_or(epoch);
-        Ok(Bounds { log_start_offset, high_watermark, epoch, start_epoch, is_settled })
+        let last_stable_offset = log.last_stable_offset(high_watermark);
+        Ok(Bounds { log_start_offset, high_watermark, last_stable_offset, epoch, start_epoch, is_settled })
     }
 
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.

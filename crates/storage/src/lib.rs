@@ -1,6 +1,7 @@
 //! Storage: one partition's log on disk, and the log directory that holds many. Independent of the network, of async code and of
 //! who leads.
 
+pub mod aborts;
 pub mod checkpoint;
 pub mod compaction;
 pub mod descriptors;

@@ -19,6 +19,12 @@ pub enum Bug {
     CleanerForgets,
     /// A replica that begins at its leader's start does not learn the producers of what was deleted.
     DeletedProducersUnknown,
+    /// The last stable offset ignores open transactions.
+    StableIgnoresOpen,
+    /// The last stable offset passes a transaction whose marker is not committed.
+    StablePassesMarker,
+    /// Aborted transactions are missing from the index after a truncation or a recovery.
+    AbortForgotten,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::ids::{Offset, ProducerId};
-use ottla_protocol::records::BatchHeader;
+use ottla_protocol::records::{Batch, BatchError, BatchHeader, Builder, Compression, DecompressLimit};
 
 pub use snapshot::{SnapshotError, snapshot_file_name, snapshot_offset};
 
@@ -42,6 +42,8 @@ pub struct ProducerStates {
     producers: BTreeMap<i64, ProducerEntry>,
     /// Whose turn it is to be forgotten for new producers: the last offset of each producer at its last turn, and its id.
     turns: VecDeque<(i64, i64)>,
+    /// The first offset of each open transaction, and since when it is known here, by this broker's clock.
+    open: BTreeMap<i64, i64>,
 }
 
 impl PartialEq for ProducerStates {
@@ -125,6 +127,28 @@ impl EndMarker {
         let coordinator_epoch = i32::from_be_bytes(*value.get(2..)?.first_chunk()?);
         Some(Self { coordinator_epoch, is_abort })
     }
+
+    /// The marker in a batch; `None` for all other batches, and if compaction has removed its record.
+    pub fn of(header: &BatchHeader, payload: &[u8]) -> Result<Option<Self>, BatchError> {
+        if !header.attributes.is_control() {
+            return Ok(None);
+        }
+        let batch = Batch::from_parts(header.clone(), payload);
+        let mut records = batch.records(DecompressLimit::STORED)?;
+        let record = records.next_record()?;
+        Ok(record.and_then(|record| Self::parse(record.key?, record.value?)))
+    }
+
+    /// The control batch with this marker, at offset 0.
+    #[must_use]
+    pub fn to_batch(self, producer_id: ProducerId, producer_epoch: i16, timestamp: i64) -> Vec<u8> {
+        let key = [0, 0, 0, u8::from(!self.is_abort)];
+        let value = [&[0, 0][..], &self.coordinator_epoch.to_be_bytes()].concat();
+        let builder = Builder::new(Compression::None).producer(producer_id, producer_epoch, NO_SEQUENCE);
+        let mut builder = builder.transactional().control();
+        builder.append(timestamp, Some(&key), Some(&value), &[]).expect("a batch has room for one marker");
+        builder.finish().expect("a batch with one record can be built")
+    }
 }
 
 /// A transaction that a marker ended.
@@ -136,6 +160,8 @@ pub struct CompletedTransaction {
     pub first_offset: Offset,
     /// Offset of its end marker.
     pub marker_offset: Offset,
+    /// Where the oldest transaction begins that is still open; without one, the offset after the marker.
+    pub last_stable_offset: Offset,
     /// Abort or commit.
     pub is_abort: bool,
 }
@@ -313,8 +339,23 @@ impl ProducerStates {
         entry.last_timestamp = header.max_timestamp;
         if header.attributes.is_transactional() && entry.transaction_first_offset == NO_OFFSET {
             entry.transaction_first_offset = header.base_offset.0;
+            self.open.insert(header.base_offset.0, now_ms);
         }
         self.make_room(known);
+    }
+
+    /// [`ProducerStates::replay_end_marker`] for a batch with a marker, [`ProducerStates::replay`] for any other.
+    pub fn replay_with(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndMarker>,
+        now_ms: i64,
+    ) -> Option<CompletedTransaction> {
+        let Some(marker) = marker else {
+            self.replay(header, now_ms);
+            return None;
+        };
+        self.replay_end_marker(header, marker, now_ms)
     }
 
     /// Updates the state with a control batch whose record was read. Returns the transaction that it ended, if that had written here.
@@ -332,6 +373,7 @@ impl ProducerStates {
             producer_id: header.producer_id,
             first_offset,
             marker_offset: header.base_offset,
+            last_stable_offset: self.first_open_offset().unwrap_or(header.next_offset()),
             is_abort: marker.is_abort,
         })
     }
@@ -350,6 +392,7 @@ impl ProducerStates {
             entry.coordinator_epoch = coordinator_epoch;
         }
         let first_offset = std::mem::replace(&mut entry.transaction_first_offset, NO_OFFSET);
+        self.open.remove(&first_offset);
         self.make_room(known);
         (first_offset != NO_OFFSET).then_some(Offset(first_offset))
     }
@@ -434,6 +477,7 @@ impl ProducerStates {
     pub fn clear(&mut self) {
         self.producers.clear();
         self.turns.clear();
+        self.open.clear();
     }
 
     /// How many producers are known.
@@ -448,11 +492,29 @@ impl ProducerStates {
         self.producers.is_empty()
     }
 
-    /// Offset of the first record in all open transactions. Looks at every producer.
+    /// Offset of the first record in all open transactions.
     #[must_use]
     pub fn first_open_offset(&self) -> Option<Offset> {
-        let open = self.producers.values().map(|entry| entry.transaction_first_offset);
-        open.filter(|&offset| offset != NO_OFFSET).min().map(Offset)
+        self.open.first_key_value().map(|(&first, _)| Offset(first))
+    }
+
+    /// Since when the oldest open transaction is known here: since its first batch, or since the state was read from disk.
+    #[must_use]
+    pub fn first_open_ms(&self) -> Option<i64> {
+        self.open.first_key_value().map(|(_, &since_ms)| since_ms)
+    }
+
+    /// How many transactions are open.
+    #[must_use]
+    pub fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Whether any producer has begun or ended a transaction. Looks at every producer.
+    pub(crate) fn has_transactional(&self) -> bool {
+        // Only a marker leaves a producer without batches.
+        !self.open.is_empty()
+            || self.producers.values().any(|entry| entry.coordinator_epoch >= 0 || entry.kept == 0)
     }
 
     /// Each producer's epoch, and the last offset of its last batch if one is known: compaction keeps that batch.
@@ -480,19 +542,29 @@ impl ProducerStates {
 
     /// All producers, by id.
     pub fn iter(&self) -> impl Iterator<Item = ProducerView> {
-        self.producers.iter().map(|(&id, entry)| ProducerView {
-            producer_id: ProducerId(id),
-            epoch: entry.epoch,
-            last_sequence: entry.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence),
-            last_timestamp: entry.last_timestamp,
-            coordinator_epoch: entry.coordinator_epoch,
-            transaction_first_offset: (entry.transaction_first_offset != NO_OFFSET)
-                .then_some(Offset(entry.transaction_first_offset)),
-        })
+        self.producers.iter().map(|(&id, entry)| entry.view(ProducerId(id)))
+    }
+
+    /// What is known of one producer.
+    #[must_use]
+    pub fn get(&self, id: ProducerId) -> Option<ProducerView> {
+        self.producers.get(&id.0).map(|entry| entry.view(id))
     }
 }
 
 impl ProducerEntry {
+    fn view(&self, producer_id: ProducerId) -> ProducerView {
+        ProducerView {
+            producer_id,
+            epoch: self.epoch,
+            last_sequence: self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence),
+            last_timestamp: self.last_timestamp,
+            coordinator_epoch: self.coordinator_epoch,
+            transaction_first_offset: (self.transaction_first_offset != NO_OFFSET)
+                .then_some(Offset(self.transaction_first_offset)),
+        }
+    }
+
     /// Whether the producer was silent for long, and its last batch lies where later ones may have been removed.
     fn may_lack_batches(&self, gaps_below: Offset, now_ms: i64) -> bool {
         // A replica that is being filled counts old batches as written now, and the producer's timestamps may be wrong.

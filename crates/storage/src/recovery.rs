@@ -30,12 +30,15 @@ use crate::log::{
 use crate::mending::{MENDED_FILE, cut_mended};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
+use crate::producers::EndMarker;
 use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError, segment_path};
 
 use batch_scanner::BatchScanner;
 use missing::{recover_without_directory, recover_without_segments};
-pub(crate) use producers::{keep_snapshot, producers_before};
-use producers::{rebuild, remove_snapshots_above, snapshot_offsets};
+pub(crate) use producers::{
+    keep_snapshot, newest_snapshot, producers_before, replay_transactions, snapshot_offsets,
+};
+use producers::{rebuild, remove_snapshots_above};
 
 /// What to do about damage that is not a torn end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +171,7 @@ fn complete(
         let entries = list(log)?;
         rebuild(log, &entries, now_ms)?
     };
-    Ok(())
+    log.recover_abort_indexes(entries)
 }
 
 /// The offset below which there may be gaps: 0 for most logs, which have no file for it.
@@ -565,18 +568,18 @@ fn check_indexes(
 /// Reads the epochs from all batch headers, if their file is missing or damaged.
 fn collect_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
     let mut epochs = LeaderEpochs::default();
-    each_header(log, log.start_offset, log.end_offset, |header| {
+    each_header(log, log.start_offset, log.end_offset, |header, _| {
         epochs.assign(header.partition_leader_epoch, header.base_offset.max(log.start_offset));
     })?;
     Ok(epochs)
 }
 
-/// Calls `take` with the header of every batch that ends at or above `from` and lies before `end`, which is a batch boundary.
+/// Calls `take` with the header, and the marker if it has one, of every batch that ends at or above `from` and lies before `end`, which is a batch boundary.
 fn each_header(
     log: &Log,
     from: Offset,
     end: Offset,
-    mut take: impl FnMut(&BatchHeader),
+    mut take: impl FnMut(&BatchHeader, Option<EndMarker>),
 ) -> Result<(), LogError> {
     for (i, segment) in log.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end) {
         if log.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
@@ -587,8 +590,8 @@ fn each_header(
             let until = segment.locate(end)?.map_or(segment.size_bytes, |batch| batch.position);
             let file = segment.log.get()?;
             let mut headers = HeaderReader::new(&*file, first.position, until);
-            while let Some(header) = headers.next_header()? {
-                take(&header);
+            while let Some((header, marker)) = headers.next_with_marker()? {
+                take(&header, marker);
             }
             Ok(())
         };

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
+use crate::aborts::AbortIndex;
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::{File, Open};
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
@@ -73,6 +74,10 @@ pub(crate) struct Segment {
     pub(crate) filled_to: u64,
     pub(crate) log: Arc<DescriptorSlot>,
     pub(crate) indexes: Indexes,
+    /// `None` for a closed segment whose index was not read yet.
+    pub(crate) aborts: Option<AbortIndex>,
+    /// Whether [`Segment::note`] has seen a transactional batch or a marker.
+    pub(crate) has_transactions: bool,
     /// Max timestamp of the first batch; `None` when not known (yet).
     pub(crate) first_timestamp: Option<i64>,
     /// The highest timestamp, and the last offset of the first batch that has it; `None` if not determined yet. Clones share it.
@@ -107,6 +112,8 @@ impl Segment {
             filled_to: 0,
             log: Arc::new(descriptors.slot(path("log"), Open::ReadWrite)),
             indexes: Indexes::new(descriptors, path, is_new),
+            aborts: None,
+            has_transactions: false,
             first_timestamp: None,
             max_timestamp: Arc::default(),
             bytes_since_index: 0,
@@ -157,6 +164,7 @@ impl Segment {
     pub(crate) fn note(&mut self, header: &BatchHeader, index_interval_bytes: u64) {
         let batch = BatchLocation::of(header, self.size_bytes);
         self.note_timestamp(header);
+        self.has_transactions |= header.attributes.is_transactional();
         if self.bytes_since_index > index_interval_bytes && batch.position > 0 {
             self.indexes.offsets.push(OffsetEntry {
                 relative_last: self.relative(batch.last_offset),
@@ -394,6 +402,15 @@ impl Segment {
         let boundary = near.ok().and_then(|near| near.before).map(|entry| u64::from(entry.position));
         // A partial batch at the end is allowed, so an exact boundary is not worth a walk.
         boundary.filter(|&boundary| boundary > from).unwrap_or(limit)
+    }
+
+    /// The end of a batch that begins at `position` or soon behind it, if the offset index has one. It may be wrong.
+    pub(crate) fn offset_behind(&self, position: u64) -> Option<Offset> {
+        if position >= self.size_bytes {
+            return None;
+        }
+        let near = self.indexes.offsets.neighbours(|entry| u64::from(entry.position) < position);
+        near.ok()?.after.map(|entry| self.last_of(&entry).plus(1))
     }
 
     /// [`Segment::max_timestamp`] if it is known. Does not wait for a thread that is determining it.

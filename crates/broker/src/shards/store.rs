@@ -60,6 +60,7 @@ pub(super) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::Storage(_) => StoreError::NotCoordinator,
         PartitionError::NotEnoughReplicas { .. }
         | PartitionError::NotEnoughReplicasAfterAppend { .. }
+        | PartitionError::TransactionDeferred(_)
         | PartitionError::NoSpace => StoreError::NotAvailable,
         PartitionError::OffsetOutOfRange { .. }
         | PartitionError::StaleBrokerEpoch
@@ -67,6 +68,7 @@ pub(super) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::OutOfOrderSequence(_)
         | PartitionError::InvalidProducerEpoch(_)
         | PartitionError::InvalidTxnState(_)
+        | PartitionError::CoordinatorFenced { .. }
         | PartitionError::Internal
         | PartitionError::CompactedOnly => StoreError::Failed,
         PartitionError::TooLarge(_) => StoreError::TooLarge,

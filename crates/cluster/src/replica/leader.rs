@@ -6,7 +6,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::planted::{Bug, planted};
 
-use super::{Durability, EpochEnd, Leadership, Progress, Replica, Role, Serving};
+use super::{EpochEnd, Leadership, Measure, Progress, Replica, Role, Serving};
 
 /// A follower outside the ISR that had caught up this recently is about to join, and the high watermark waits for it. Under load the
 /// follower would otherwise never reach the high watermark.
@@ -201,21 +201,21 @@ impl LeaderState {
 
     /// [`Self::shared`], but `None` while the committed ISR is smaller than `min.insync.replicas`, so that replicas that left it can lead
     /// (KIP-966).
-    pub(super) fn committed(&self, local: Progress, durability: Durability) -> Option<Offset> {
-        self.leadership.has_enough_replicas().then(|| self.shared(local, durability)).flatten()
+    pub(super) fn committed(&self, local: Progress, measure: Measure) -> Option<Offset> {
+        self.leadership.has_enough_replicas().then(|| self.shared(local, measure)).flatten()
     }
 
     /// The offset up to which every member of the maximal ISR has the log.
-    pub(super) fn shared(&self, local: Progress, durability: Durability) -> Option<Offset> {
+    pub(super) fn shared(&self, local: Progress, measure: Measure) -> Option<Offset> {
         let has = |id: &BrokerId| {
             let known = if *id == self.me { Some(local) } else { self.followers.get(id).map(|f| f.progress) };
-            known.unwrap_or_default().counted(durability)
+            known.unwrap_or_default().counted(measure)
         };
         let isr = self.leadership.isr.iter().map(has).min();
         let proposal = self.proposal.as_ref().filter(|_| !planted(Bug::CommittedIsrOnly));
         let proposed = proposal.and_then(|proposal| proposal.isr.iter().map(|(id, _)| has(id)).min());
         let joining = self.followers.values().filter(|follower| follower.joins);
-        let joining = joining.map(|follower| follower.progress.counted(durability)).min();
+        let joining = joining.map(|follower| follower.progress.counted(measure)).min();
         [isr, proposed, joining].into_iter().flatten().min()
     }
 
@@ -226,8 +226,8 @@ impl LeaderState {
     }
 
     /// The lag in records of each follower that has fetched in this leadership.
-    pub(super) fn lags(&self, local: Progress, durability: Durability) -> Vec<(BrokerId, u64)> {
-        let lag = |follower: &Follower| local.end.0 - follower.progress.counted(durability).0;
+    pub(super) fn lags(&self, local: Progress, measure: Measure) -> Vec<(BrokerId, u64)> {
+        let lag = |follower: &Follower| local.end.0 - follower.progress.counted(measure).0;
         let known = self.followers.iter().filter(|(_, follower)| follower.matches);
         known.map(|(id, follower)| (*id, u64::try_from(lag(follower)).unwrap_or(0))).collect()
     }
@@ -277,7 +277,7 @@ impl LeaderState {
         let (end, ends) = (context.local.end, &self.ends);
         let mut any_lags = false;
         for (id, follower) in &mut self.followers {
-            let counted = follower.progress.counted(context.durability);
+            let counted = follower.progress.counted(context.measure);
             if follower.matches && counted >= end {
                 (follower.lags, follower.caught_up_ms) = (false, Some(now_ms));
             } else {
@@ -339,8 +339,7 @@ impl LeaderState {
         let isr = &self.leadership.isr;
         let stay = isr.iter().filter(|id| **id == self.me || !is_late(id));
         let from = high_watermark.max(self.epoch_start);
-        let has_all =
-            |f: &Follower| f.progress.counted(context.durability) >= from || planted(Bug::JoinsBehind);
+        let has_all = |f: &Follower| f.progress.counted(context.measure) >= from || planted(Bug::JoinsBehind);
         let join = self.followers.iter().filter(|(_, follower)| follower.joins && has_all(follower));
         let wanted = stay.chain(join.map(|(id, _)| id));
         (!wanted.clone().eq(isr)).then(|| wanted.copied().collect())
@@ -385,7 +384,7 @@ impl LeaderState {
 /// What lags are measured against.
 struct LagContext<'a> {
     local: Progress,
-    durability: Durability,
+    measure: Measure,
     lag_ms_max: i64,
     serving: Serving<'a>,
 }
@@ -580,8 +579,8 @@ impl Replica {
     }
 
     fn update_isr(&mut self, now_ms: i64, serving: Serving<'_>) -> Vec<Action> {
-        let Self { local, durability, lag_ms_max, .. } = *self;
-        let context = LagContext { local, durability, lag_ms_max, serving };
+        let Self { local, measure, lag_ms_max, .. } = *self;
+        let context = LagContext { local, measure, lag_ms_max, serving };
         let Role::Leader(state) = &mut self.role else { return Vec::new() };
         state.update_lags(now_ms, &context);
         let proposed = state.propose(now_ms, self.high_watermark, &context);

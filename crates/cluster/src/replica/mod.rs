@@ -40,12 +40,25 @@ pub struct Progress {
 }
 
 impl Progress {
-    fn counted(self, durability: Durability) -> Offset {
-        match durability {
-            Durability::Durable => self.durable,
-            Durability::Replicated => self.end,
+    fn counted(self, measure: Measure) -> Offset {
+        if self.needs_disk(measure) { self.durable } else { self.end }
+    }
+
+    fn needs_disk(self, measure: Measure) -> bool {
+        match measure.durability {
+            Durability::Durable => true,
+            Durability::Replicated => self.durable < measure.transactional_end,
         }
     }
+}
+
+/// What counts as a replica's progress. Whatever the durability, its memory counts only once it has all transactional batches and
+/// markers on disk: a transaction that was committed must not lose a part of itself.
+#[derive(Clone, Copy, Debug)]
+struct Measure {
+    durability: Durability,
+    /// The offset after the last transactional batch or marker in the local log.
+    transactional_end: Offset,
 }
 
 /// Where an epoch ends in a log: an answer of OffsetForLeaderEpoch, or a fetch response's diverging epoch.
@@ -119,7 +132,7 @@ const LAG_MS_MAX: i64 = 30_000;
 #[derive(Debug)]
 pub struct Replica {
     me: BrokerId,
-    durability: Durability,
+    measure: Measure,
     lag_ms_max: i64,
     local: Progress,
     high_watermark: Offset,
@@ -142,7 +155,8 @@ impl Replica {
     #[must_use]
     pub fn new(me: BrokerId, durability: Durability, local: Progress, high_watermark: Offset) -> Self {
         let (lag_ms_max, epoch, role) = (LAG_MS_MAX, LeaderEpoch::NONE, Role::Idle);
-        Self { me, durability, lag_ms_max, local, high_watermark, epoch, leads_since: epoch, role }
+        let measure = Measure { durability, transactional_end: Offset(0) };
+        Self { me, measure, lag_ms_max, local, high_watermark, epoch, leads_since: epoch, role }
     }
 
     /// The current leadership, when this replica leads.
@@ -204,7 +218,7 @@ impl Replica {
         match &self.role {
             Role::Leader(state) => {
                 let is_alone = state.leadership().eligible.is_empty();
-                is_alone && state.shared(self.local, self.durability) >= Some(self.local.end)
+                is_alone && state.shared(self.local, self.measure) >= Some(self.local.end)
             }
             Role::Idle | Role::Follower(_) => false,
         }
@@ -213,7 +227,13 @@ impl Replica {
     /// The topic's durability.
     #[must_use]
     pub fn durability(&self) -> Durability {
-        self.durability
+        self.measure.durability
+    }
+
+    /// Whether the high watermark waits for what is only in the memory of this replica.
+    #[must_use]
+    pub fn needs_disk(&self) -> bool {
+        self.local.needs_disk(self.measure)
     }
 
     /// How far the local log extends.
@@ -226,7 +246,7 @@ impl Replica {
     #[must_use]
     pub fn follower_lags(&self) -> Vec<(BrokerId, u64)> {
         match &self.role {
-            Role::Leader(state) => state.lags(self.local, self.durability),
+            Role::Leader(state) => state.lags(self.local, self.measure),
             Role::Idle | Role::Follower(_) => Vec::new(),
         }
     }
@@ -287,8 +307,15 @@ impl Replica {
 
     /// The topic's durability changed. The high watermark never goes back.
     pub fn handle_durability(&mut self, durability: Durability) {
-        self.durability = durability;
+        self.measure.durability = durability;
         self.advance();
+    }
+
+    /// The last transactional batch or marker of the local log ends at `end`. To be called before the progress that includes it.
+    pub fn handle_transactional_end(&mut self, end: Offset) {
+        if !planted(Bug::TransactionsUnsynced) {
+            self.measure.transactional_end = end;
+        }
     }
 
     /// The end or the durable offset of the local log changed. Returns whether the high watermark moved.
@@ -300,7 +327,7 @@ impl Replica {
 
     fn advance(&mut self) -> bool {
         let Role::Leader(state) = &self.role else { return false };
-        let Some(lowest) = state.committed(self.local, self.durability) else { return false };
+        let Some(lowest) = state.committed(self.local, self.measure) else { return false };
         let moved = lowest > self.high_watermark;
         if moved {
             self.high_watermark = lowest;

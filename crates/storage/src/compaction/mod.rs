@@ -20,7 +20,10 @@ use std::io;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite::RewriteError};
 
-use crate::log::{CleaningPlan, DamagedRange, Log, LogError, SourceSegment, Swapped, is_no_space};
+use crate::log::{
+    CleaningPlan, DamagedRange, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped, is_no_space,
+};
+use crate::recovery::newest_snapshot;
 use crate::segment::{RELATIVE_MAX, Segment, SegmentError, segment_path};
 
 use batches::SegmentBatches;
@@ -95,6 +98,8 @@ pub struct Cleaning {
     groups: Vec<Vec<SourceSegment>>,
     /// Segments that are out of the log. They take disk space as long as their files are open.
     released: Vec<SourceSegment>,
+    /// Rebuilds the index of aborted transactions of the segment that was swapped in last.
+    indexing: Option<Indexing>,
     io_bytes: usize,
     stats: CleaningStats,
 }
@@ -136,6 +141,7 @@ impl Cleaning {
             },
             groups: Vec::new(),
             released: Vec::new(),
+            indexing: None,
             io_bytes,
             stats: CleaningStats::default(),
             plan,
@@ -192,6 +198,7 @@ impl Cleaning {
     pub fn copy(&mut self, index: usize, throttle: &mut ThrottleFn<'_>) -> Result<Copied, CleaningError> {
         let group = self.groups[index].clone();
         let Some(first) = group.first() else { return Ok(Copied(None)) };
+        self.keep_markers_of_open(first.base_offset)?;
         let new_error = |error| write_error(error, "cannot create a compacted segment");
         let mut writer = Writer::new(&self.plan, first.base_offset, self.io_bytes).map_err(new_error)?;
         match self.copy_group(&group, &mut writer, throttle) {
@@ -209,6 +216,17 @@ impl Cleaning {
                 Err(error)
             }
         }
+    }
+
+    /// Keeps the markers of the transactions that are open in the producer snapshot at `offset`, even if none of their batches is
+    /// left. Whoever begins with that snapshot, such as a new replica, would wait for them forever.
+    fn keep_markers_of_open(&mut self, offset: Offset) -> Result<(), CleaningError> {
+        let CleaningPlan { descriptors, dir, .. } = &self.plan;
+        let (producers, _) =
+            newest_snapshot(&**descriptors.files(), dir, &mut vec![offset], offset..=offset, 0)?;
+        let open = producers.iter().filter(|producer| producer.transaction_first_offset.is_some());
+        self.filter.in_transaction.extend(open.map(|producer| producer.producer_id));
+        Ok(())
     }
 
     /// Copies a group. Returns whether anything differs.
@@ -276,10 +294,12 @@ impl Cleaning {
     /// # Errors
     /// `Stale` if the log has changed meanwhile (see [`Cleaning::leave_out_removed`]), `Log`.
     pub fn swap(&mut self, log: &mut Log, index: usize, copied: Copied) -> Result<(), CleaningError> {
+        self.end_indexing(log);
         let Some(segment) = copied.0 else {
             return if log.is_stale(&self.plan) { Err(CleaningError::Stale) } else { Ok(()) };
         };
         let (base_offset, size_bytes) = (segment.base_offset, segment.size_bytes);
+        let has_transactions = segment.has_transactions;
         let swapped = log.swap(&self.plan, &self.groups[index], segment, self.filter.now_ms);
         if !matches!(swapped, Ok(Swapped::Done)) {
             writer::remove(log.files(), &self.plan.dir, base_offset);
@@ -290,24 +310,37 @@ impl Cleaning {
                 self.stats.replaced_bytes += replaced.iter().map(|source| source.size_bytes).sum::<u64>();
                 self.stats.kept_bytes += size_bytes;
                 self.released.extend(replaced);
+                let rebuild = || log.indexing_begin(log.segment_index(base_offset), IndexSource::Batches);
+                self.indexing = has_transactions.then(rebuild);
                 Ok(())
             }
             Swapped::Stale => Err(CleaningError::Stale),
         }
     }
 
-    /// Syncs the new names, and closes the files of what was replaced. Called without the log's lock, since it may take long.
+    fn end_indexing(&mut self, log: &mut Log) {
+        if let Some(indexing) = self.indexing.take() {
+            // The first reader that needs the index tries again.
+            drop(log.indexing_end(indexing));
+        }
+    }
+
+    /// Syncs the new names, closes the files of what was replaced, and finds the aborted transactions of the new segment. Called without the log's lock, since it may take long.
     ///
     /// # Errors
     /// `Log`.
     pub fn sync_names(&mut self) -> Result<(), CleaningError> {
         self.released.clear();
+        if let Some(indexing) = &mut self.indexing {
+            indexing.run();
+        }
         let synced = self.plan.descriptors.files().sync_dir(&self.plan.dir);
         synced.map_err(|error| write_error(error, "cannot sync the directory with compacted segments"))
     }
 
     /// Called when all groups are swapped. Returns the offset up to which the log is clean.
-    pub fn finish(&self, log: &mut Log) -> Offset {
+    pub fn finish(&mut self, log: &mut Log) -> Offset {
+        self.end_indexing(log);
         log.note_cleaned(&self.plan, self.filter.map_end);
         log.cleaned_to()
     }

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 
 use ottla_protocol::ids::{Offset, ProducerId};
-use ottla_protocol::records::{Batch, BatchHeader, DecompressLimit, HEADER_BYTES};
+use ottla_protocol::records::BatchHeader;
 
 use crate::log::SourceSegment;
 use crate::producers::EndMarker;
-use crate::segment::{HeaderReader, SegmentError, read_exact_at};
+use crate::segment::{HeaderReader, SegmentError};
 
 /// The state of a batch's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,20 +39,15 @@ impl Transactions {
     ) -> Result<bool, SegmentError> {
         let file = source.log.get()?;
         let mut headers = HeaderReader::new(&*file, 0, source.size_bytes);
-        let mut position = 0;
-        while let Some(header) = headers.next_header()? {
+        while let Some((header, marker)) = headers.next_with_marker()? {
             if !goes_on(&header) {
                 return Ok(false);
             }
             if header.attributes.is_control() {
-                let mut payload = vec![0; header.size_bytes() - HEADER_BYTES];
-                read_exact_at(&*file, &mut payload, position + HEADER_BYTES as u64)?;
-                let marker = marker_of(&header, &payload);
-                self.end(&header, marker.map_err(|why| SegmentError::Bad { position, why })?);
+                self.end(&header, marker);
             } else if header.attributes.is_transactional() {
                 self.open.entry(header.producer_id).or_insert(header.base_offset);
             }
-            position = headers.position;
         }
         Ok(true)
     }
@@ -89,14 +84,4 @@ impl Transactions {
             Some(Some(_)) | None => TransactionState::Committed,
         }
     }
-}
-
-fn marker_of(
-    header: &BatchHeader,
-    payload: &[u8],
-) -> Result<Option<EndMarker>, ottla_protocol::records::BatchError> {
-    let batch = Batch::from_parts(header.clone(), payload);
-    let mut records = batch.records(DecompressLimit::STORED)?;
-    let record = records.next_record()?;
-    Ok(record.and_then(|record| EndMarker::parse(record.key?, record.value?)))
 }

@@ -11,8 +11,10 @@ use rustix::io::Errno;
 
 use super::rolled::{Rolled, Snapshot, UNSYNCED_MARK};
 use super::{Log, LogConfig, LogError, Unsynced, is_no_space};
+use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX};
 use crate::files::{File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
+use crate::producers::EndMarker;
 use crate::segment::{FILLER, RELATIVE_MAX, Segment, segment_path};
 
 /// Batches that one call writes at most. Each takes two pieces, the filler behind them one; the system accepts 1,024 pieces.
@@ -85,7 +87,7 @@ impl Log {
         check_batch(self.end_offset, self.config.segment_bytes, header, payload)?;
         self.make_room(header, now_ms)?;
         self.write(&mut [IoSlice::new(&header.encode()), IoSlice::new(payload), IoSlice::new(&[])])?;
-        self.note(header, now_ms);
+        self.note(header, payload, now_ms);
         Ok(())
     }
 
@@ -117,7 +119,7 @@ impl Log {
             let parts = heads.iter().zip(together);
             let parts = parts.flat_map(|(head, batch)| [IoSlice::new(head), IoSlice::new(batch.payload())]);
             self.write(&mut parts.chain([IoSlice::new(&[])]).collect::<Vec<_>>())?;
-            together.iter().for_each(|batch| self.note(batch.header(), now_ms));
+            together.iter().for_each(|batch| self.note(batch.header(), batch.payload(), now_ms));
             rest = behind;
         }
         Ok(())
@@ -179,13 +181,21 @@ impl Log {
     }
 
     /// Updates the log's state after a batch was written at the end.
-    fn note(&mut self, header: &BatchHeader, now_ms: i64) {
+    fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
         if let Some(active) = self.segments.back_mut() {
             active.note(header, self.config.index_interval_bytes);
         }
         self.begun_ms.get_or_insert(now_ms);
         self.epochs_changed |= self.epochs.assign(header.partition_leader_epoch, header.base_offset);
-        self.producers.replay(header, now_ms);
+        // A marker that cannot be read ends its transaction all the same.
+        let marker = EndMarker::of(header, payload).unwrap_or_default();
+        let ended = self.producers.replay_with(header, marker, now_ms);
+        if header.attributes.is_transactional() {
+            self.unstable.note(header, ended);
+            if let Some(aborts) = self.segments.back_mut().and_then(|active| active.aborts.as_mut()) {
+                aborts.note(ended);
+            }
+        }
         self.end_offset = header.next_offset();
     }
 
@@ -282,6 +292,10 @@ impl Log {
         {
             return Ok(true);
         }
+        let aborts = active.aborts.as_ref().map_or(0, |aborts| aborts.entries.len());
+        if header.attributes.is_control() && aborts + fill.batches >= SEGMENT_ABORTS_MAX {
+            return Ok(true);
+        }
         let age_ms = match fill.first_timestamp {
             Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),
             Some(_) | None => self.begun_ms.map_or(0, |begun| now_ms.saturating_sub(begun)),
@@ -359,7 +373,8 @@ impl Log {
     }
 
     fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
-        let segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
+        let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
+        segment.aborts = Some(AbortIndex::empty_from(base_offset));
         if let Err(error) = segment.log.make() {
             return Err(self.creation_error("cannot create a segment in", error));
         }
@@ -396,6 +411,7 @@ impl Log {
             return Err(error);
         }
         let data = self.unsynced.data.take();
+        let aborts = self.close_abort_index(self.segments.len() - 2);
         if let Some(closed) = self.segments.iter_mut().nth_back(1) {
             closed.complete();
             // A producer whose records are far apart in time causes thousands of segments with one batch each. So no snapshot is
@@ -408,7 +424,7 @@ impl Log {
                 self.snapshot_at = Some(self.end_offset);
                 self.unnoted_bytes = 0;
             }
-            let rolled = Rolled::new(base_offset, data, closed.indexes.clone(), mark, snapshot);
+            let rolled = Rolled::new(base_offset, data, closed.indexes.clone(), mark, aborts, snapshot);
             self.unsynced.rolled.push(Arc::new(rolled));
         }
         self.unsynced.epochs |= std::mem::take(&mut self.epochs_changed);
@@ -473,7 +489,11 @@ impl Log {
 
     fn seal_active(&mut self) -> Result<(), LogError> {
         let Some(active) = self.segments.back_mut() else { return Ok(()) };
-        active.seal().map_err(|error| self.fence("cannot write an index", &error))
+        let (sealed, has_transactions) = (active.seal(), active.has_transactions);
+        let aborts = self.close_abort_index(self.segments.len() - 1);
+        self.unsynced.dir |= aborts.is_some() && has_transactions;
+        let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), has_transactions));
+        sealed.and_then(write).map_err(|error| self.fence("cannot write an index", &error))
     }
 
     /// Writes the producer snapshot for the end of the log.

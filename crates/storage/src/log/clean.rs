@@ -16,6 +16,7 @@ use ottla_protocol::ids::{Offset, ProducerId};
 use super::shared_files::SharedFiles;
 use super::trim::newest_ms;
 use super::{Log, LogConfig, LogError, is_no_space};
+use crate::aborts::{AbortIndex, remove_index};
 use crate::checkpoint;
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::Files;
@@ -196,13 +197,12 @@ impl Log {
         Ok(found)
     }
 
-    /// Where the part ends that may be cleaned. Behind it records are not durable, in an open transaction, or in a segment that
+    /// Where the part ends that may be cleaned. Behind it records are not durable, not stable, or in a segment that
     /// waits for its first sync.
     fn cleaning_limit(&self, upper: Offset) -> Offset {
         let unsynced =
             self.rolled().iter().find(|rolled| rolled.is_unsynced()).map(|rolled| rolled.end.plus(-1));
-        let open = self.producers.first_open_offset();
-        upper.min(self.durable_offset).min(unsynced.unwrap_or(upper)).min(open.unwrap_or(upper))
+        upper.min(self.durable_offset).min(unsynced.unwrap_or(upper)).min(self.last_stable_offset(upper))
     }
 
     /// Closes the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, so that it can be
@@ -277,7 +277,7 @@ impl Log {
         &mut self,
         plan: &CleaningPlan,
         group: &[SourceSegment],
-        cleaned: Segment,
+        mut cleaned: Segment,
         now_ms: i64,
     ) -> Result<Swapped, LogError> {
         self.check_usable()?;
@@ -292,6 +292,8 @@ impl Log {
         };
         let (base_offset, end) = (cleaned.base_offset, self.segments[first + group.len()].base_offset);
         self.keep_producers(end, now_ms)?;
+        let removed = remove_index(self.files(), &self.dir, base_offset);
+        removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {
             let renamed = self.rename_suffixed(base_offset, extension, CLEANED_SUFFIX, SWAP_SUFFIX);
             renamed.map_err(|error| LogError::io("cannot rename a compacted segment", error))?;
@@ -301,7 +303,11 @@ impl Log {
         }
         cleaned.moved_to(&self.dir);
         self.segments.drain(first..first + group.len());
+        // With transactions, the cleaning has it rebuilt.
+        cleaned.aborts =
+            Some(AbortIndex::empty_from(if cleaned.has_transactions { end } else { base_offset }));
         self.segments.insert(first, cleaned);
+        self.keep_abort_index(first);
         self.gaps_below = self.gaps_below.max(plan.end);
         self.is_changed = true;
         self.unsynced.dir = true;

@@ -4,12 +4,15 @@
 //! begins before the previous one is synced has a marker file until then, so that recovery can tell a hole between them from data
 //! loss. A roll does not sync, since it is on the hot path.
 
+mod abort_indexes;
 mod append;
 mod clean;
+mod committed;
 mod config;
 mod read;
 mod rolled;
 mod shared_files;
+mod stable;
 mod start_producers;
 mod sync;
 mod trim;
@@ -33,13 +36,16 @@ use crate::segment::{Segment, SegmentError, segment_path};
 
 use rolled::{Pinned, Rolled};
 use shared_files::SharedFiles;
+use stable::Unstable;
 
 pub use crate::recovery::OnDamage;
+pub(crate) use abort_indexes::{IndexSource, Indexing};
 pub(crate) use clean::{
     CLEANED_SUFFIX, GAPS_FILE, SWAP_SUFFIX, SWAPPED_EXTENSIONS, SourceSegment, read_gaps_below,
     write_gaps_below,
 };
 pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
+pub use committed::{CommittedRead, READ_ABORTS_MAX};
 pub use config::{DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
@@ -72,6 +78,7 @@ pub struct Log {
     /// active segment's batches hold them, and every unclean opening reads those.
     pub(crate) epochs_changed: bool,
     pub(crate) producers: ProducerStates,
+    unstable: Unstable,
     pub(crate) unsynced: Unsynced,
     /// Recovery did not sync the active segment: its file on disk may still be longer than in the page cache.
     pub(crate) is_cut_unsynced: bool,
@@ -177,6 +184,7 @@ impl Log {
             epochs_on_disk: LeaderEpochs::default(),
             shared_files: Arc::default(),
             producers: ProducerStates::default(),
+            unstable: Unstable::default(),
             unsynced: Unsynced::default(),
             is_cut_unsynced: false,
             truncations: 0,
@@ -343,7 +351,7 @@ impl Log {
     }
 
     /// The segment that holds `offset`, or the last that begins below it.
-    fn segment_index(&self, offset: Offset) -> usize {
+    pub(crate) fn segment_index(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
 

@@ -45,6 +45,11 @@ impl LogSlice {
         self.has_more
     }
 
+    /// The slice of a reader that could have had more.
+    pub(super) fn with_more(self) -> Self {
+        Self { has_more: true, ..self }
+    }
+
     /// Whether compaction has removed all records of the first batch. Some clients advance only by the records that they get: if
     /// they got only such batches, they would fetch the same offset forever. [`first_records`] finds what follows. Such clients are
     /// kafkajs, and Sarama before 1.46. So consumers get these batches only if no records follow; followers always get them.
@@ -329,7 +334,11 @@ impl Log {
     }
 
     /// The first batch that ends at or above `from`, and the index of its segment; `None` if `from` is not below `upper`.
-    fn locate(&self, from: Offset, upper: Offset) -> Result<Option<(usize, BatchLocation)>, LogError> {
+    pub(super) fn locate(
+        &self,
+        from: Offset,
+        upper: Offset,
+    ) -> Result<Option<(usize, BatchLocation)>, LogError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if from < start || from > end {
             return Err(LogError::OffsetOutOfRange { asked: from, start, end });
@@ -347,7 +356,7 @@ impl Log {
         Ok(None)
     }
 
-    fn slice(
+    pub(super) fn slice(
         &self,
         reader: Borrower,
         segment: &Segment,

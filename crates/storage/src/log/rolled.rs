@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ottla_protocol::ids::Offset;
 
 use super::is_passing;
+use crate::aborts::SealedIndex;
 use crate::checkpoint;
 use crate::descriptors::DescriptorSlot;
 use crate::files::{File, Files, Open, remove_if_there};
@@ -32,8 +33,8 @@ pub(super) struct Rolled {
     indexes: Indexes,
     /// The marker of the segment that follows.
     pub(super) mark: Option<PathBuf>,
-    /// Locked while it is written, so that no file appears after it was cancelled.
-    snapshot: Mutex<Option<Snapshot>>,
+    /// Locked while they are written, so that no file appears after it was cancelled.
+    unwritten: Mutex<(Option<SealedIndex>, Option<Snapshot>)>,
 }
 
 /// The producer state at the end of the segment.
@@ -75,9 +76,10 @@ impl Rolled {
         data: Option<Pinned>,
         indexes: Indexes,
         mark: Option<PathBuf>,
+        aborts: Option<SealedIndex>,
         snapshot: Option<Snapshot>,
     ) -> Self {
-        Self { end, data, indexes, mark, snapshot: Mutex::new(snapshot) }
+        Self { end, data, indexes, mark, unwritten: Mutex::new((aborts, snapshot)) }
     }
 
     /// Whether some data of this segment, or of one before it, was not on disk when it was closed.
@@ -92,8 +94,10 @@ impl Rolled {
     /// Writes indexes and snapshot. Below the recovery point, recovery checks only the size and the last entries of an index.
     pub(super) fn write_side_files(&self, files: &dyn Files) -> io::Result<()> {
         self.indexes.flush_and_sync()?;
-        let mut snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
-        snapshot.take().map_or(Ok(()), |snapshot| snapshot.write(files).map(drop))
+        let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
+        let (aborts, snapshot) = std::mem::take(&mut *unwritten);
+        aborts.map_or(Ok(()), |aborts| aborts.write(files, true))?;
+        snapshot.map_or(Ok(()), |snapshot| snapshot.write(files).map(drop))
     }
 
     /// Removes the marker, once all data before its segment is on disk. It may already be gone with the segment.
@@ -101,9 +105,9 @@ impl Rolled {
         self.mark.as_ref().map_or(Ok(()), |mark| remove_if_there(files, mark).map(drop))
     }
 
-    /// Cancels the snapshot: the log is being cut, and its content may no longer be true.
+    /// Cancels the snapshot and the index of aborted transactions: the log is being cut, and their content may no longer be true.
     pub(super) fn cancel_snapshot(&self) {
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.unwritten.lock().unwrap_or_else(PoisonError::into_inner) = (None, None);
     }
 
     /// Releases the file after the sync.

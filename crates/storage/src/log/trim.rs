@@ -8,7 +8,8 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::rolled::UNSYNCED_MARK;
-use super::{Log, LogError, is_passing};
+use super::{Log, LogError, Unstable, is_passing};
+use crate::aborts::{INDEX_EXTENSION, SEAL_EXTENSION, remove_index};
 use crate::epochs::LeaderEpochs;
 use crate::files::{Entry, Files, remove_if_there};
 use crate::meta::PartitionMetadata;
@@ -18,7 +19,8 @@ use crate::segment::{Segment, SegmentError, segment_path};
 /// Suffix of a segment's files once the segment is out of the log.
 const DELETED_SUFFIX: &str = ".deleted";
 /// Extensions of the files beside a segment's `.log`.
-pub(crate) const SIDE_EXTENSIONS: [&str; 5] = ["index", "timeindex", "txnindex", "snapshot", UNSYNCED_MARK];
+pub(crate) const SIDE_EXTENSIONS: [&str; 6] =
+    ["index", "timeindex", INDEX_EXTENSION, SEAL_EXTENSION, "snapshot", UNSYNCED_MARK];
 
 /// A segment that was removed from the log. Its files are deleted after `file.delete.delay.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -352,6 +354,7 @@ impl Log {
         // Damage in the remaining part is found here, before anything is changed. The replica may be in the ISR, so that others rely on
         // what it has.
         let (producers, snapshot_at) = crate::recovery::producers_before(self, end, now_ms)?;
+        let unstable = self.unstable_before(end, now_ms)?;
         self.truncations += 1;
         self.is_changed = true;
         self.sync_all_data()?;
@@ -360,6 +363,7 @@ impl Log {
         self.durable_offset = self.end_offset;
         truncated.map_err(|error| self.fence("truncation failed", &io::Error::other(error.to_string())))?;
         (self.producers, self.snapshot_at) = (producers, snapshot_at);
+        self.unstable = unstable;
         Ok(())
     }
 
@@ -375,6 +379,7 @@ impl Log {
             let Some(segment) = self.segments.pop_back() else { break };
             self.rename_deleted(&segment, now_ms).map_err(what)?;
         }
+        remove_index(self.files(), &self.dir, self.segments[index].base_offset).map_err(what)?;
         // Names are synced first, so that on disk no cut segment is followed by another.
         self.sync_all_names().map_err(what)?;
         if let Some(mut segment) = self.segments.pop_back() {
@@ -387,6 +392,7 @@ impl Log {
             self.segments.push_back(segment);
         }
         self.end_offset = end;
+        self.cut_abort_index();
         self.cleaned_to = self.cleaned_to.min(end);
         Ok(())
     }
@@ -446,6 +452,7 @@ impl Log {
         // The file may still hold the old epochs.
         self.epochs_on_disk = LeaderEpochs::default();
         self.producers.clear();
+        self.unstable = Unstable::above(offset);
         self.snapshot_at = None;
         Ok(())
     }
@@ -463,6 +470,7 @@ impl Log {
         removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
         // Before the segments are removed, or a snapshot would keep their producers.
         self.producers.clear();
+        self.unstable = Unstable::above(self.end_offset);
         self.snapshot_at = None;
         self.remove_first(self.segments.len(), now_ms)?;
         self.epochs_changed |= self.epochs.clear();

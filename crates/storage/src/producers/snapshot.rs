@@ -146,6 +146,8 @@ impl ProducerStates {
             }
             states.producers.insert(producer_id, entry);
         }
+        let firsts = states.producers.values().map(|entry| entry.transaction_first_offset);
+        states.open = firsts.filter(|first| *first != NO_OFFSET).map(|first| (first, now_ms)).collect();
         if !earlier.0.is_empty() {
             return Err("unexpected data after the earlier batches");
         }

@@ -151,6 +151,7 @@ fn a_transaction_is_open_until_its_marker() {
         producer_id: ProducerId(7),
         first_offset: Offset(5),
         marker_offset: Offset(15),
+        last_stable_offset: Offset(16),
         is_abort: true,
     };
     assert_eq!(completed, expected);

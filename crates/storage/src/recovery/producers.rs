@@ -1,14 +1,19 @@
 //! Rebuilds a log's producer state: from the newest snapshot that is whole, and the batches after it.
 
 use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
 
 use ottla_protocol::ids::Offset;
+use ottla_protocol::records::BatchHeader;
 
 use super::{each_header, list, sync_dir};
-use crate::files::Entry;
+use crate::files::{Entry, Files};
 use crate::log::{Log, LogError, is_passing};
 use crate::planted::{Bug, planted};
-use crate::producers::{ProducerStates, SnapshotError, snapshot_file_name, snapshot_offset};
+use crate::producers::{
+    CompletedTransaction, ProducerStates, SnapshotError, snapshot_file_name, snapshot_offset,
+};
 
 /// The producer state for a log that will be cut at `end`, which is a batch boundary, and `end` itself if there is a snapshot for
 /// it. Reads all headers of the segment that will be the last, so that damage in it is found before the log is cut.
@@ -71,23 +76,60 @@ fn producers_at(
     read_from: Offset,
     now_ms: i64,
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    let mut producers = ProducerStates::default();
-    // Batches in the first segment that DeleteRecords hides still show what their producers wrote.
-    let mut from = log.segments.front().map_or(log.start_offset, |first| first.base_offset);
-    let mut found = None;
-    // Snapshots from before the first segment do not help: the batches after them are gone, so that the producers' next batches
-    // would look out of order.
-    while let Some(offset) = offsets.pop_if(|offset| *offset >= from) {
-        if offset > end {
+    let first = first_base(log);
+    let (mut producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
+    let from = found.unwrap_or(first);
+    let read_from = read_from.min(from);
+    if read_from < end {
+        each_header(log, read_from, end, |header, marker| {
+            if header.base_offset >= from {
+                producers.replay_with(header, marker, now_ms);
+            }
+        })?;
+    }
+    Ok((producers, found))
+}
+
+/// Calls `take` with each transactional batch and marker up to `end`, and with the transaction that it ends. Begins at the last
+/// snapshot at or below `from`.
+pub(crate) fn replay_transactions(
+    log: &Log,
+    from: Offset,
+    end: Offset,
+    now_ms: i64,
+    mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
+) -> Result<(), LogError> {
+    let (first, mut offsets) = (first_base(log), snapshot_offsets(&list(log)?));
+    let (mut producers, found) =
+        newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
+    each_header(log, found.unwrap_or(first), end, |header, marker| {
+        if header.attributes.is_transactional() {
+            take(header, producers.replay_with(header, marker, now_ms));
+        }
+    })
+}
+
+/// Where a replay can begin. Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier
+/// snapshots do not help: the batches after them are gone, so that the producers' next batches would look out of order.
+fn first_base(log: &Log) -> Offset {
+    log.segments.front().map_or(log.start_offset, |first| first.base_offset)
+}
+
+/// The newest whole snapshot `within` these offsets, and its offset; without one, no producers. `offsets` are those of all
+/// snapshots, ascending; those older than that one stay in it.
+pub(crate) fn newest_snapshot(
+    files: &dyn Files,
+    dir: &Path,
+    offsets: &mut Vec<Offset>,
+    within: RangeInclusive<Offset>,
+    now_ms: i64,
+) -> Result<(ProducerStates, Option<Offset>), LogError> {
+    while let Some(offset) = offsets.pop_if(|offset| *offset >= *within.start()) {
+        if offset > *within.end() {
             continue;
         }
-        match ProducerStates::read_snapshot(log.files(), &log.dir, offset, now_ms) {
-            Ok(Some(states)) => {
-                producers = states;
-                from = offset;
-                found = Some(offset);
-                break;
-            }
+        match ProducerStates::read_snapshot(files, dir, offset, now_ms) {
+            Ok(Some(states)) => return Ok((states, Some(offset))),
             // An older snapshot, or the log itself, holds the same information.
             Ok(None) | Err(SnapshotError::Damaged { .. }) => {}
             Err(SnapshotError::Io { path, source }) => {
@@ -95,19 +137,11 @@ fn producers_at(
             }
         }
     }
-    let read_from = read_from.min(from);
-    if read_from < end {
-        each_header(log, read_from, end, |header| {
-            if header.base_offset >= from {
-                producers.replay(header, now_ms);
-            }
-        })?;
-    }
-    Ok((producers, found))
+    Ok((ProducerStates::default(), None))
 }
 
 /// The offsets of all producer snapshots, ascending.
-pub(super) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
+pub(crate) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
     let mut offsets: Vec<Offset> = entries.iter().filter_map(|entry| snapshot_offset(&entry.name)).collect();
     offsets.sort_unstable();
     offsets

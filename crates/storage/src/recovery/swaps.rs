@@ -6,6 +6,7 @@ use std::io;
 use ottla_protocol::ids::Offset;
 
 use super::{OnDamage, base_offset_of, list, remove, sync_dir};
+use crate::aborts::remove_index;
 use crate::files::{Entry, Open};
 use crate::log::{Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SWAPPED_EXTENSIONS, read_error};
 use crate::segment::{HeaderReader, SegmentError, segment_path};
@@ -42,6 +43,8 @@ pub(super) fn finish(
                 remove(log, &segment_path(&log.dir, base, extension))?;
             }
         }
+        let removed = remove_index(log.files(), &log.dir, base_offset);
+        removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {
             let path = |extension: &str| segment_path(&log.dir, base_offset, extension);
             match log.files().rename(&path(&format!("{extension}.swap")), &path(extension)) {

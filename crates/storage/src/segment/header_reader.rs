@@ -6,6 +6,7 @@ use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use super::SegmentError;
 use crate::files::File;
+use crate::producers::EndMarker;
 
 /// Size of one read when batches are small.
 pub(super) const READ_BYTES: usize = 4096;
@@ -45,6 +46,25 @@ impl<'a> HeaderReader<'a> {
         self.position += size_bytes as u64;
         self.next_read_bytes = if size_bytes < READ_BYTES { READ_BYTES } else { HEADER_BYTES };
         Ok(Some(header))
+    }
+
+    /// Like [`HeaderReader::next_header`], with the marker that the batch holds. Its checksum is verified, since it decides
+    /// whether records are shown.
+    pub(crate) fn next_with_marker(
+        &mut self,
+    ) -> Result<Option<(BatchHeader, Option<EndMarker>)>, SegmentError> {
+        let position = self.position;
+        let Some(header) = self.next_header()? else { return Ok(None) };
+        if !header.attributes.is_control() || !header.attributes.is_transactional() {
+            return Ok(Some((header, None)));
+        }
+        if self.position > self.buf_position + self.buf.len() as u64 {
+            self.buf_position = position;
+            read_into(self.file, &mut self.buf, header.size_bytes(), position)?;
+        }
+        let payload = &self.buf[(position - self.buf_position) as usize..][HEADER_BYTES..header.size_bytes()];
+        let marker = header.verify_crc(payload).and_then(|()| EndMarker::of(&header, payload));
+        Ok(Some((header, marker.map_err(|why| SegmentError::Bad { position, why })?)))
     }
 
     /// The next batch for which `is_it` is true, and its position.

@@ -603,7 +603,15 @@ mod tests {
         let (high_watermark, log_start_offset) = (log.end_offset(), log.start_offset());
         let read = |from| {
             let slice = Some(log.read(from, high_watermark, 1 << 20, true).unwrap());
-            let read = Read { slice, has_more: false, high_watermark, log_start_offset };
+            let (last_stable_offset, aborted) = (high_watermark, Vec::new());
+            let read = Read {
+                slice,
+                has_more: false,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                aborted,
+            };
             let (data, slice, _) = answer(&wanted, Ok(read), false);
             (data.records, slice)
         };

@@ -1,0 +1,234 @@
+//! Keeps the segments' indexes of aborted transactions. That of the active segment is in memory, and is written when the segment or
+//! the log is closed. The others are read when a reader needs them, and rebuilt from the batches if they cannot be believed; both
+//! happen without the owner's lock.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{Log, LogError, read_error};
+use crate::aborts::{
+    AbortIndex, Extent, INDEX_EXTENSION, SEAL_EXTENSION, SEGMENT_ABORTS_MAX, SealedIndex, remove_index,
+};
+use crate::descriptors::{DescriptorSlot, Descriptors};
+use crate::files::Entry;
+use crate::planted::{Bug, planted};
+use crate::recovery::{base_offset_of, newest_snapshot, snapshot_offsets};
+use crate::segment::{HeaderReader, SegmentError, segment_path};
+
+/// Entries of closed segments that a log keeps in memory, 2 MiB, besides those of transactions that span segments.
+const LOADED_MAX: usize = 4 * SEGMENT_ABORTS_MAX;
+
+/// Where an index comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IndexSource {
+    Files,
+    Batches,
+}
+
+/// The reading of one segment's index. Made under the owner's lock, run without it, and handed to [`Log::indexing_end`].
+#[derive(Debug)]
+pub(crate) struct Indexing {
+    descriptors: Arc<Descriptors>,
+    dir: PathBuf,
+    source: IndexSource,
+    /// The segments that may have to be read. The index is that of the last one.
+    segments: Vec<(Extent, Arc<DescriptorSlot>)>,
+    truncations: u64,
+    done: Option<Result<AbortIndex, LogError>>,
+}
+
+impl Indexing {
+    /// Blocks, for as long as it takes to read the headers of a segment.
+    pub(crate) fn run(&mut self) {
+        let Some(&(extent, _)) = self.segments.last() else { return };
+        self.done = Some(match self.source {
+            IndexSource::Files => {
+                let read = || AbortIndex::read(&**self.descriptors.files(), &self.dir, extent);
+                let read = self.descriptors.with_reclaim(read);
+                read.map_err(|error| LogError::io("cannot read an index of aborted transactions", error))
+            }
+            IndexSource::Batches => self.rebuild(extent),
+        });
+    }
+
+    /// Replays the batches from the last producer snapshot before the segment, which says where open transactions began.
+    fn rebuild(&mut self, extent: Extent) -> Result<AbortIndex, LogError> {
+        let files = &**self.descriptors.files();
+        let listed = self.descriptors.with_reclaim(|| files.list(&self.dir));
+        let listed =
+            listed.map_err(|error| LogError::io(format!("cannot list {}", self.dir.display()), error))?;
+        let first = self.segments[0].0.base_offset;
+        let (mut producers, found) =
+            newest_snapshot(files, &self.dir, &mut snapshot_offsets(&listed), first..=extent.base_offset, 0)?;
+        let from = found.unwrap_or(first);
+        self.segments.drain(..self.segments.partition_point(|(other, _)| other.base_offset <= from) - 1);
+        let mut index = AbortIndex::empty_from(extent.base_offset);
+        for (Extent { base_offset, size_bytes, .. }, slot) in &self.segments {
+            let mut walk = || -> Result<(), SegmentError> {
+                let file = slot.get()?;
+                let mut headers = HeaderReader::new(&*file, 0, *size_bytes);
+                while let Some((header, marker)) = headers.next_with_marker()? {
+                    if header.base_offset >= from && header.attributes.is_transactional() {
+                        let ended = producers.replay_with(&header, marker, 0);
+                        if *base_offset == extent.base_offset {
+                            index.note(ended);
+                        }
+                    }
+                }
+                Ok(())
+            };
+            let path = segment_path(&self.dir, *base_offset, "log");
+            walk().map_err(|error| read_error(&path, *base_offset, error))?;
+        }
+        index.open_from = producers.first_open_offset().unwrap_or(extent.end);
+        Ok(index)
+    }
+}
+
+impl Log {
+    pub(super) fn extent(&self, index: usize) -> Extent {
+        let segment = &self.segments[index];
+        let end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
+        Extent { base_offset: segment.base_offset, end, size_bytes: segment.size_bytes }
+    }
+
+    /// The contents of the index files of the segment at `index`; `None` if it needs none.
+    pub(super) fn sealed_index(&self, index: usize) -> Option<SealedIndex> {
+        self.segments[index].aborts.as_ref()?.sealed(&self.dir, self.extent(index))
+    }
+
+    /// Completes the index of the segment at `index`, which ends where the log does, and returns what is to be written.
+    pub(super) fn close_abort_index(&mut self, index: usize) -> Option<SealedIndex> {
+        let open_from = self.producers.first_open_offset().unwrap_or(self.end_offset);
+        let aborts = self.segments[index].aborts.as_mut()?;
+        aborts.open_from = open_from;
+        if !aborts.entries.is_empty() {
+            self.shrink_abort_indexes(index);
+        }
+        self.sealed_index(index)
+    }
+
+    /// Limits the memory of closed segments' indexes. That of the segment at `kept` stays whole.
+    fn shrink_abort_indexes(&mut self, kept: usize) {
+        let closed = self.segments.len() - 1;
+        let loaded = self.segments.iter().take(closed).filter_map(|segment| segment.aborts.as_ref());
+        if loaded.map(|aborts| aborts.entries.len()).sum::<usize>() <= LOADED_MAX {
+            return;
+        }
+        for (_, segment) in self.segments.iter_mut().enumerate().take(closed).filter(|(i, _)| *i != kept) {
+            if let Some(aborts) = &mut segment.aborts {
+                aborts.shrink(segment.base_offset);
+            }
+        }
+    }
+
+    /// Cuts the index of the last segment, which is the active one now, to the log's end.
+    pub(super) fn cut_abort_index(&mut self) {
+        let end = self.end_offset;
+        let Some(active) = self.segments.back_mut() else { return };
+        let whole = active.aborts.take().filter(|aborts| !aborts.is_shrunk);
+        let mut aborts = whole.unwrap_or_else(|| AbortIndex::empty_from(end));
+        aborts.entries.retain(|entry| entry.last_offset < end && !planted(Bug::AbortForgotten));
+        aborts.complete_from = aborts.complete_from.min(end);
+        active.aborts = Some(aborts);
+    }
+
+    pub(crate) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
+        let first = if source == IndexSource::Files { index } else { 0 };
+        Indexing {
+            descriptors: Arc::clone(&self.descriptors),
+            dir: self.dir.clone(),
+            source,
+            segments: (first..=index).map(|i| (self.extent(i), Arc::clone(&self.segments[i].log))).collect(),
+            truncations: self.truncations,
+            done: None,
+        }
+    }
+
+    /// Takes the index that was read, unless truncation, retention or compaction has changed its segments meanwhile.
+    ///
+    /// # Errors
+    /// `Io`, `Damaged`: it could not be read.
+    pub(crate) fn indexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
+        let Indexing { source, segments, truncations, done, .. } = indexing;
+        let is_there = |(extent, slot): &(Extent, Arc<DescriptorSlot>)| {
+            let segment = self.segments.get(self.segment_index(extent.base_offset));
+            segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, slot))
+        };
+        let is_valid = truncations == self.truncations && segments.iter().all(is_there);
+        let (Some(done), Some((extent, _)), true) = (done, segments.last(), is_valid) else { return Ok(()) };
+        let mut read = done?;
+        let index = self.segment_index(extent.base_offset);
+        let segment = &mut self.segments[index];
+        match &segment.aborts {
+            // Another reader was quicker, and may have rebuilt it.
+            Some(known) if source == IndexSource::Files && !known.is_shrunk => return Ok(()),
+            _ if segment.size_bytes == extent.size_bytes => {}
+            Some(known) if !known.is_shrunk && known.complete_from <= extent.end => {
+                read.entries.extend(known.entries.iter().filter(|entry| entry.last_offset >= extent.end));
+                read.has_transactions |= known.has_transactions;
+                read.open_from = known.open_from;
+            }
+            Some(_) | None => return Ok(()),
+        }
+        segment.aborts = Some(read);
+        self.shrink_abort_indexes(index);
+        if source == IndexSource::Batches {
+            self.keep_abort_index(index);
+        }
+        Ok(())
+    }
+
+    /// Writes an index that was rebuilt, or has that done when the log is closed. Without a sync, since others wait for the lock.
+    pub(super) fn keep_abort_index(&mut self, index: usize) {
+        if index + 1 == self.segments.len() {
+            self.is_changed = true;
+        } else if let Some(sealed) = self.sealed_index(index).filter(|_| self.fenced.is_none()) {
+            // If it cannot be written, it is rebuilt once more.
+            drop(sealed.write(self.files(), false));
+        }
+    }
+
+    /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held.
+    pub(crate) fn recover_abort_indexes(&mut self, entries: &[Entry]) -> Result<(), LogError> {
+        let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
+        let mut is_removed = false;
+        let failed = |error| LogError::io("cannot remove an index of aborted transactions", error);
+        for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)) {
+            let segment = self.segments.get(self.segment_index(base_offset));
+            if segment.is_some_and(|segment| segment.base_offset == base_offset && segment.was_scanned()) {
+                is_removed |= remove_index(self.files(), &self.dir, base_offset).map_err(failed)?;
+            }
+        }
+        if is_removed {
+            self.files().sync_dir(&self.dir).map_err(failed)?;
+        }
+        for index in 0..self.segments.len() {
+            let Extent { base_offset, end, .. } = self.extent(index);
+            let is_active = index + 1 == self.segments.len();
+            let segment = &mut self.segments[index];
+            if segment.was_scanned() && (!segment.has_transactions || planted(Bug::AbortForgotten)) {
+                segment.aborts = Some(AbortIndex::empty_from(base_offset));
+                self.keep_abort_index(index);
+            } else if segment.was_scanned() {
+                segment.aborts = Some(AbortIndex::empty_from(end));
+                self.index_now(index, IndexSource::Batches)?;
+            } else if is_active && of(SEAL_EXTENSION).any(|sealed| sealed == base_offset) {
+                self.index_now(index, IndexSource::Files)?;
+            } else if is_active {
+                segment.aborts = Some(AbortIndex::empty_from(end));
+            }
+        }
+        Ok(())
+    }
+
+    fn index_now(&mut self, index: usize, source: IndexSource) -> Result<(), LogError> {
+        let mut indexing = self.indexing_begin(index, source);
+        indexing.run();
+        match self.indexing_end(indexing) {
+            // It lies in an earlier segment, and matters only to readers that need this index.
+            Err(LogError::Damaged(_)) => Ok(()),
+            ended => ended,
+        }
+    }
+}
