@@ -13,5 +13,7 @@ mod leaders;
 mod mock_broker;
 mod refusals;
 mod support;
+mod transaction_coordinator;
+mod transactions;
 mod truncation;
 mod waiting;

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse};
+use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse, FinalizedFeatureKey};
 use ottla_protocol::generated::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Group;
 use crate::support::{long_poll, until};
+use crate::transaction_coordinator::TransactionCoordinator;
 use crate::{administration, changes, descriptions};
 
 /// The topic's name.
@@ -75,6 +76,8 @@ pub struct BrokerState {
     /// Administrative requests, as text.
     pub asked: Vec<String>,
     pub group: Group,
+    /// If there is one, it also gets Produce.
+    pub transactions: Option<TransactionCoordinator>,
 }
 
 impl BrokerState {
@@ -119,6 +122,7 @@ impl BrokerState {
             made: Vec::new(),
             asked: Vec::new(),
             group: Group::default(),
+            transactions: None,
         }
     }
 
@@ -214,7 +218,7 @@ struct MockService {
 /// A received request.
 pub struct Call {
     pub api: ApiKey,
-    version: i16,
+    pub version: i16,
     correlation_id: i32,
     reader: Reader,
 }
@@ -271,12 +275,14 @@ impl Service for MockService {
                     Answer::Frame(ReplyFrame::new(frame))
                 })
             }
-            ApiKey::Produce => {
+            ApiKey::Produce if state.transactions.is_none() => {
                 let request = call.read();
                 Reply::bytes(call.frame(&produce(&state, &request)))
             }
             _ => {
-                let answer = state.group.answer(&mut call);
+                let answer =
+                    state.transactions.as_mut().and_then(|transactions| transactions.answer(&mut call));
+                let answer = answer.or_else(|| state.group.answer(&mut call));
                 let frame = answer.unwrap_or_else(|| administration::answer(&mut call, &mut state));
                 match state.lost.take_if(|lost| *lost == api) {
                     Some(_) => Reply::Close("the answer is lost".into()),
@@ -294,7 +300,16 @@ fn versions(state: &BrokerState) -> ApiVersionsResponse {
         max_version: *max,
         ..ApiVersion::default()
     };
-    ApiVersionsResponse { api_keys: state.served.iter().map(api).collect(), ..ApiVersionsResponse::default() }
+    let feature = |transactions: &TransactionCoordinator| FinalizedFeatureKey {
+        name: Str::from_static("transaction.version"),
+        max_version_level: transactions.level,
+        ..FinalizedFeatureKey::default()
+    };
+    ApiVersionsResponse {
+        api_keys: state.served.iter().map(api).collect(),
+        finalized_features: state.transactions.iter().map(feature).collect(),
+        ..ApiVersionsResponse::default()
+    }
 }
 
 impl MockService {
