@@ -1,7 +1,7 @@
 //! The transactional producer: which requests it sends in both protocols, after refusals, lost answers and futures that
 //! are dropped, and where its consumer continues.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use ottla_client_sdk::{
@@ -290,6 +290,19 @@ async fn a_fenced_producer_stops_and_asks_for_no_new_epoch() {
         assert!(matches!(transaction.send(Record::to(TOPIC)).await, Err(Error::Fenced { .. })));
         assert!(matches!(transaction.abort().await, Err(Error::Fenced { .. })));
         scene.check(&[]);
+    }
+}
+
+#[tokio::test]
+async fn a_producer_whose_transaction_was_ended_by_another_leaves_it_time_to_start() {
+    for api in [ApiKey::Produce, ApiKey::EndTxn] {
+        let scene = Scene::new(NEW).await;
+        let mut producer = scene.producer().await;
+        scene.refuse(&[(api, ErrorCode::InvalidProducerEpoch)]);
+        let began = Instant::now();
+        assert_aborted(commit(&mut producer, 1).await, ErrorCode::InvalidProducerEpoch);
+        commit(&mut producer, 1).await.unwrap();
+        assert!(began.elapsed() > Duration::from_secs(1), "the longest pause between retries");
     }
 }
 

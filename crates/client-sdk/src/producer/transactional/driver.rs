@@ -18,6 +18,8 @@ use crate::producer::Shared;
 
 /// The pause between calls that nobody waits for.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
+/// Longer than clients pause between attempts at InitProducerId; see `Driver::give_way`.
+const GIVE_WAY_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) type Responder = oneshot::Sender<Result<(), Error>>;
 
@@ -50,11 +52,13 @@ pub(super) struct Driver {
     state: State,
     /// When to call `settle` without being asked: consumers wait for a transaction that has not ended.
     settle_at: Option<Instant>,
+    /// The next transaction does not begin earlier.
+    begin_at: Option<Instant>,
 }
 
 impl Driver {
     pub fn new(shared: Arc<Shared>, calls: Calls) -> Driver {
-        Driver { shared, calls, state: State::Ready, settle_at: None }
+        Driver { shared, calls, state: State::Ready, settle_at: None, begin_at: None }
     }
 
     /// Runs until there are no more commands.
@@ -107,6 +111,9 @@ impl Driver {
             self.shared.fail_transaction(None);
             return;
         }
+        if let Some(at) = self.begin_at.take().filter(|_| self.state != State::Fenced) {
+            sleep_until(at).await;
+        }
         let failure = match self.settle().await {
             Ok(()) => {
                 self.state = State::Open { has_asked: false };
@@ -150,6 +157,7 @@ impl Driver {
             return Err(self.unknown(last));
         }
         let may_be_committed = self.calls.has_retried || last.code().is_none() || last.is_unforeseen();
+        self.give_way(&last);
         self.state = State::Aborting;
         // A transaction that is committed cannot be aborted.
         let is_aborted = self.calls.end(false).await.is_ok();
@@ -186,11 +194,20 @@ impl Driver {
             // It could not begin.
             State::Ready | State::Committing | State::Aborting | State::EpochSpent => return Ok(()),
         }
-        self.shared.fail_transaction(None);
+        self.give_way(&self.shared.fail_transaction(None));
         // A batch in flight must not arrive after the marker.
         self.shared.flush().await;
         self.state = if self.is_empty() { State::Ready } else { State::Aborting };
         self.settle().await
+    }
+
+    /// Pauses after a transaction that a new producer may have ended. With KIP-890, Kafka lets the old one go on until
+    /// the new one asks again, and if another transaction is open by then, the new one would never start.
+    fn give_way(&mut self, failure: &Error) {
+        use ErrorCode::{InvalidProducerEpoch, InvalidTxnState, ProducerFenced};
+        if matches!(failure.code(), Some(ProducerFenced | InvalidProducerEpoch | InvalidTxnState)) {
+            self.begin_at = Some(Instant::now() + GIVE_WAY_PAUSE);
+        }
     }
 
     /// Whether no broker knows of the open transaction.
