@@ -10,7 +10,9 @@ use ottla_cluster::groups::{
     Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request,
 };
 use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::transactions::Marker;
 use ottla_partition::Partition;
+use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::ids::LeaderEpoch;
@@ -159,7 +161,7 @@ impl Groups {
         }
     }
 
-    /// [`Groups::ask`], [`answered_within`] `offsets.commit.timeout.ms`.
+    /// [`Groups::ask`] by [`Shard::ask_to_store`].
     pub(crate) fn ask_to_store(
         &self,
         image: &MetadataImage,
@@ -167,7 +169,23 @@ impl Groups {
         client: &Client,
         request: Request,
     ) -> HandlerResponse<Result<Reply, ErrorCode>> {
-        answered_within(self.context.host.config.commit_timeout, self.ask(image, group_id, client, request))
+        match self.shard_of(image, group_id) {
+            Ok(shard) => shard.ask_to_store(client, request, None),
+            Err(code) => HandlerResponse::Now(Err(code)),
+        }
+    }
+
+    /// Ends a transaction in a partition of `__consumer_offsets`, through its shard. Answers when the marker is committed and applied.
+    pub(crate) fn write_marker(&self, index: i32, marker: Marker) -> HandlerResponse<Result<(), ErrorCode>> {
+        let Some(shard) = self.get(index) else {
+            return HandlerResponse::Now(Err(ErrorCode::NotCoordinator));
+        };
+        // Otherwise a client would seem to take more memory with each of its transactions.
+        let committer = shard.read(|machine| machine.committer(marker.producer.id)).unwrap_or_default();
+        shard.ask_to_store(&committer, Request::EndTransaction(marker), None).map(|reply| match reply? {
+            Reply::EndTransaction(outcome) => outcome,
+            other => unexpected_reply("a marker", &other),
+        })
     }
 
     /// Waits for commits of the requested offsets that are not on disk yet, for at most `offsets.commit.timeout.ms`, and returns whether
@@ -202,6 +220,16 @@ impl Groups {
 }
 
 impl Shard<GroupHost> {
+    /// [`Shard::ask_verified`], [`answered_within`] `offsets.commit.timeout.ms`.
+    pub(crate) fn ask_to_store(
+        &self,
+        client: &Client,
+        request: Request,
+        guard: Option<VerificationGuard>,
+    ) -> HandlerResponse<Result<Reply, ErrorCode>> {
+        answered_within(self.host().config.commit_timeout, self.ask_verified(client, request, guard))
+    }
+
     /// Visits all groups, some of them at a time, so that requests need not wait for the rest. Blocks.
     ///
     /// # Errors

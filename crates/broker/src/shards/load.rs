@@ -9,6 +9,7 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchError, Batches, DecompressLimit};
 use ottla_storage::log::LogSlice;
+use ottla_storage::producers::EndMarker;
 
 use super::{Host, ShardContext};
 use crate::clock::now_ms;
@@ -109,8 +110,8 @@ fn replay(loaded: &mut Loaded<impl Machine>, batch: &Batch<'_>) -> Result<(), Lo
         // Kafka ignores records without a key, too.
         let Some(key) = record.key else { continue };
         if header.attributes.is_control() {
-            if let Some(is_commit) = is_commit(key) {
-                loaded.machine.replay_marker(header.producer_id, is_commit);
+            if let Some(marker) = record.value.and_then(|value| EndMarker::parse(key, value)) {
+                loaded.machine.replay_marker(header.producer_id, !marker.is_abort);
             }
             continue;
         }
@@ -119,16 +120,6 @@ fn replay(loaded: &mut Loaded<impl Machine>, batch: &Batch<'_>) -> Result<(), Lo
         loaded.records += 1;
     }
     Ok(())
-}
-
-/// Whether the control record with this key commits a transaction (type 1) or aborts it (type 0). The key consists of version and type, 16
-/// bits each.
-fn is_commit(key: &[u8]) -> Option<bool> {
-    match key {
-        [_, _, 0, 0] => Some(false),
-        [_, _, 0, 1] => Some(true),
-        _ => None,
-    }
 }
 
 /// Does the work on a blocking thread.

@@ -10,7 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_cluster::machine::{Action, Actions, Client, Machine, RequestId, StateRecord, StoreError, StoreId};
+use ottla_cluster::transactions::Producer;
 use ottla_partition::append::{Appended, PendingCommit};
+use ottla_partition::transactions::VerificationGuard;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;
@@ -94,6 +96,13 @@ impl Stage {
     }
 }
 
+/// The request that the machine has just handled.
+#[derive(Clone, Copy)]
+struct Asked {
+    request_id: RequestId,
+    guard: Option<VerificationGuard>,
+}
+
 /// What the task waits for.
 struct Next {
     /// The oldest write whose outcome the machine has not received.
@@ -153,8 +162,12 @@ impl<H: Host> Shard<H> {
 
     /// The partition that has its log.
     #[must_use]
-    pub(crate) fn partition(&self) -> &Partition {
+    pub(crate) fn partition(&self) -> &Arc<Partition> {
         &self.partition
+    }
+
+    pub(super) fn host(&self) -> &H {
+        &self.context.host
     }
 
     pub(super) fn stage(&self) -> Stage {
@@ -167,6 +180,16 @@ impl<H: Host> Shard<H> {
         client: &Client,
         request: Request<H>,
     ) -> HandlerResponse<Result<Reply<H>, ErrorCode>> {
+        self.ask_verified(client, request, None)
+    }
+
+    /// [`Shard::ask`] with the guard under which the request may open a transaction in the shard's partition.
+    pub(super) fn ask_verified(
+        &self,
+        client: &Client,
+        request: Request<H>,
+        guard: Option<VerificationGuard>,
+    ) -> HandlerResponse<Result<Reply<H>, ErrorCode>> {
         let mut inner = self.lock();
         if let Err(code) = self.check(&inner) {
             return HandlerResponse::Now(Err(code));
@@ -175,7 +198,9 @@ impl<H: Host> Shard<H> {
         inner.next_request_id += 1;
         self.context.host.before_request(&mut inner.machine, client);
         let actions = inner.machine.handle(self.context.clock.now(), request_id, client, request);
-        if let Some(reply) = self.perform(&mut inner, actions, Some(client), Some(request_id)) {
+        if let Some(reply) =
+            self.perform(&mut inner, actions, Some(client), Some(Asked { request_id, guard }))
+        {
             return HandlerResponse::Now(Ok(reply));
         }
         let (sender, receiver) = oneshot::channel();
@@ -232,41 +257,50 @@ impl<H: Host> Shard<H> {
         Some(last.told.get_or_insert_with(|| watch::Sender::new(())).subscribe())
     }
 
-    /// Performs the machine's actions, which a request of `client` may have caused. The reply to `own` is returned instead of sent.
+    /// Performs the machine's actions, which a request of `client` may have caused. The reply to `asked` is returned instead of sent.
     fn perform(
         &self,
         inner: &mut Inner<H>,
         actions: Actions<H::Machine>,
         client: Option<&Client>,
-        own: Option<RequestId>,
+        asked: Option<Asked>,
     ) -> Option<Reply<H>> {
         let mut own_reply = None;
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
-            match action {
-                Action::Reply { request_id, reply } if Some(request_id) == own => own_reply = Some(reply),
+            let (id, appended) = match action {
+                Action::Store { id, records } => (id, self.append(&records, None)),
+                Action::StoreInTransaction { id, producer, records } => {
+                    (id, self.append(&records, Some((producer, asked.and_then(|asked| asked.guard)))))
+                }
+                Action::StoreMarker { id, marker } => {
+                    (id, store::append_marker(&self.partition, &marker, now_ms()))
+                }
                 Action::Reply { request_id, reply } => {
-                    if let Some(waiting) = inner.waiting.remove(&request_id) {
+                    if asked.is_some_and(|asked| asked.request_id == request_id) {
+                        own_reply = Some(reply);
+                    } else if let Some(waiting) = inner.waiting.remove(&request_id) {
                         // The client may have disconnected.
                         drop(waiting.send(reply));
                     }
+                    continue;
                 }
-                Action::Store { id, records } => match self.append(&records) {
-                    Ok(appended) => {
-                        inner.stores.push_back(Stored { id, appended, client: client.cloned(), told: None });
-                        if inner.stores.len() == 1 {
-                            self.changed.notify_one();
-                        }
-                    }
-                    // It is not in the log, so the machine can be informed before earlier writes are finished.
-                    Err(error) => {
-                        actions.extend(inner.machine.handle_stored(self.context.clock.now(), id, Err(error)));
-                    }
-                },
-                Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => {
-                    unreachable!("no handler sends transactions to a shard")
+                Action::Tell(event) => {
+                    self.context.host.tell(&event);
+                    continue;
                 }
-                Action::Tell(event) => self.context.host.tell(&event),
+            };
+            match appended {
+                Ok(appended) => {
+                    inner.stores.push_back(Stored { id, appended, client: client.cloned(), told: None });
+                    if inner.stores.len() == 1 {
+                        self.changed.notify_one();
+                    }
+                }
+                // It is not in the log, so the machine can be informed before earlier writes are finished.
+                Err(error) => {
+                    actions.extend(inner.machine.handle_stored(self.context.clock.now(), id, Err(error)));
+                }
             }
         }
         self.count_held(inner, client);
@@ -283,9 +317,13 @@ impl<H: Host> Shard<H> {
         }
     }
 
-    fn append(&self, records: &[StateRecord]) -> Result<Appended, StoreError> {
+    fn append(
+        &self,
+        records: &[StateRecord],
+        transaction: Option<(Producer, Option<VerificationGuard>)>,
+    ) -> Result<Appended, StoreError> {
         let (codec, most) = (self.context.compression, self.batch_bytes_max.load(Ordering::Relaxed));
-        store::append(&self.partition, records, codec, most, now_ms())
+        store::append(&self.partition, records, transaction, codec, most, now_ms())
     }
 
     /// Notes how much the machine holds now; `client` is the one that made it grow, or shrink.

@@ -1,20 +1,26 @@
-//! Stores what a machine requests: appends its records as one batch, and translates the partition's errors.
+//! Stores what a machine requests: appends its records as one batch, or a marker, and translates the partition's errors.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_cluster::machine::{StateRecord, StoreError};
+use ottla_cluster::transactions::{Marker, Producer};
 use ottla_partition::append::{Acks, Appended};
+use ottla_partition::transactions::VerificationGuard;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::records::{BatchHeader, BuildError, Builder, Compression, HEADER_BYTES};
 
-/// Appends the records as one batch.
+/// The sequence of a coordinator's batches, which are never sent twice.
+const NO_SEQUENCE: i32 = -1;
+
+/// Appends the records as one batch, which may belong to the `transaction` of a producer.
 ///
 /// # Errors
 /// The error for the machine.
 pub(super) fn append(
     partition: &Arc<Partition>,
     records: &[StateRecord],
+    transaction: Option<(Producer, Option<VerificationGuard>)>,
     compression: Compression,
     batch_bytes_max: usize,
     wall_ms: i64,
@@ -25,17 +31,32 @@ pub(super) fn append(
     if compression == Compression::None && bytes > batch_bytes_max {
         return Err(StoreError::TooLarge);
     }
-    let batch = Bytes::from(encode(records, compression, wall_ms).map_err(|error| of_build(&error))?);
+    let mut builder = Builder::new(compression);
+    if let Some((producer, _)) = transaction {
+        builder = builder.producer(producer.id, producer.epoch, NO_SEQUENCE).transactional();
+    }
+    let batch = Bytes::from(encode(builder, records, wall_ms).map_err(|error| of_build(&error))?);
     if batch.len() > batch_bytes_max {
         return Err(StoreError::TooLarge);
     }
     let header = BatchHeader::parse(&batch).expect("a batch that was just built parses");
     let payload = batch.slice(HEADER_BYTES..);
-    partition.append_as_leader(&header, &payload, Acks::All, wall_ms).map_err(|error| of_partition(&error))
+    let appended = match transaction {
+        Some((_, guard)) => partition.append_transactional(&header, &payload, guard, wall_ms),
+        None => partition.append_as_leader(&header, &payload, Acks::All, wall_ms),
+    };
+    appended.map_err(|error| of_partition(&error))
 }
 
-fn encode(records: &[StateRecord], compression: Compression, wall_ms: i64) -> Result<Vec<u8>, BuildError> {
-    let mut builder = Builder::new(compression);
+pub(super) fn append_marker(
+    partition: &Arc<Partition>,
+    marker: &Marker,
+    wall_ms: i64,
+) -> Result<Appended, StoreError> {
+    partition.append_marker(marker, wall_ms).map_err(|error| of_partition(&error))
+}
+
+fn encode(mut builder: Builder, records: &[StateRecord], wall_ms: i64) -> Result<Vec<u8>, BuildError> {
     for record in records {
         builder.append(wall_ms, Some(&record.key), record.value.as_deref(), &[])?;
     }
@@ -66,11 +87,11 @@ pub(super) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::StaleBrokerEpoch
         | PartitionError::Corrupt(_)
         | PartitionError::OutOfOrderSequence(_)
-        | PartitionError::InvalidProducerEpoch(_)
-        | PartitionError::InvalidTxnState(_)
-        | PartitionError::CoordinatorFenced { .. }
         | PartitionError::Internal
         | PartitionError::CompactedOnly => StoreError::Failed,
+        PartitionError::InvalidProducerEpoch(_) => StoreError::ProducerFenced,
+        PartitionError::CoordinatorFenced { .. } => StoreError::CoordinatorFenced,
+        PartitionError::InvalidTxnState(_) => StoreError::InvalidTxnState,
         PartitionError::TooLarge(_) => StoreError::TooLarge,
     }
 }
