@@ -7,7 +7,8 @@ use ottla_protocol::generated::records::group::OffsetCommitValue;
 
 use super::random::Rng;
 use super::*;
-use crate::groups::record::{Key, read_key, read_value};
+use crate::groups::record::{Key, read_key};
+use crate::state_record::read_value;
 
 const SEEDS: u64 = 300;
 const STEPS: usize = 60;
