@@ -20,6 +20,9 @@ pub(crate) const REQUEST_INLINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Most invalid records listed in the response to one request. Each takes a message, and a hundred of them may arrive in a few bytes.
 pub(crate) const RECORD_FAULTS_MAX: usize = 10_000;
 
+/// Producers after which a response to DescribeProducers describes no further partition. A partition may have 100,000.
+pub(crate) const DESCRIBED_PRODUCERS_MAX: usize = 200_000;
+
 /// ListOffsets requests that search records for a timestamp simultaneously: each occupies one of the 64 threads for blocking work.
 pub(crate) const LOOKUPS_MAX: usize = 8;
 

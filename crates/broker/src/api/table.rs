@@ -124,6 +124,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeQuorum, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<DescribeQuorumRequest>()),
     row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
     row(ApiKey::DescribeCluster, &[(Cluster, Describe)], LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
+    row(ApiKey::DescribeProducers, &[(Topic, Read)], Always, |raw| raw.now(records::describe_producers::handle)),
     row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
     row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)],
         Always, |raw| raw.now(transactions::describe_transactions::handle)),

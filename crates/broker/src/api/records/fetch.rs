@@ -15,7 +15,7 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
-    FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
     PartitionData,
 };
 use ottla_protocol::ids::{LeaderEpoch, Offset};
@@ -46,7 +46,7 @@ const ZSTD_SINCE: i16 = 10;
 /// First Fetch version of clients that know KAFKA_STORAGE_ERROR (KIP-112).
 const STORAGE_ERROR_SINCE: i16 = 6;
 /// `IsolationLevel` of a consumer that reads committed transactions only.
-const READ_COMMITTED: i8 = 1;
+pub(crate) const READ_COMMITTED: i8 = 1;
 
 /// The replica id of tools that compare replicas, such as `kafka-replica-verification`. They need a consumer's rights, and followers
 /// answer them, too.
@@ -324,8 +324,12 @@ impl FetchWait {
             let limits =
                 ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch: round.bytes == 0 };
             let source = if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() };
+            let read = |partition: &Arc<Partition>| match self.limits.read_committed {
+                true => partition.read_committed(wanted.offset, limits, source, now_ms),
+                false => partition.read(wanted.offset, limits, source, now_ms),
+            };
             let part = match found {
-                Ok(partition) => partition.read(wanted.offset, limits, source, now_ms).map_err(|error| {
+                Ok(partition) => read(partition).map_err(|error| {
                     tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
                     let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
                     round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
@@ -479,9 +483,14 @@ fn answer(
         }
         Ok(read) => {
             data.high_watermark = read.high_watermark.0;
-            data.last_stable_offset = read.high_watermark.0;
+            data.last_stable_offset = read.last_stable_offset.0;
             data.log_start_offset = read.log_start_offset.0;
-            data.aborted_transactions = read_committed.then(Vec::new);
+            let aborted = read.aborted.iter().map(|aborted| AbortedTransaction {
+                producer_id: aborted.producer_id.0,
+                first_offset: aborted.first_offset.0,
+                ..Default::default()
+            });
+            data.aborted_transactions = read_committed.then(|| aborted.collect());
             let bounds = (read.log_start_offset, read.high_watermark);
             let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);
             data.records = records;

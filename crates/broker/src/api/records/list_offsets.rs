@@ -15,7 +15,7 @@ use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
-use crate::api::records::fetch::DEBUGGING_REPLICA_ID;
+use crate::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
 use crate::api::request::RawRequest;
 use crate::api::state::State;
 use crate::clock::now_ms;
@@ -36,6 +36,17 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// First version whose clients know OFFSET_NOT_AVAILABLE. Older ones get another code after which clients retry.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
+
+/// Who asks, which determines where a log ends for them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    /// At the high watermark.
+    Uncommitted,
+    /// At the last stable offset.
+    Committed,
+    /// A tool that compares replicas: at the end of this one.
+    Debugging,
+}
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let (state, version, connection) = (raw.state.clone(), raw.call.version, raw.connection.clone());
@@ -91,14 +102,18 @@ fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> ListOffs
     let image = state.image();
     let now_ms = now_ms();
     let twice = named_twice(request);
-    let is_debugging = request.replica_id == DEBUGGING_REPLICA_ID;
+    let reader = match request.isolation_level {
+        _ if request.replica_id == DEBUGGING_REPLICA_ID => Reader::Debugging,
+        READ_COMMITTED => Reader::Committed,
+        _ => Reader::Uncommitted,
+    };
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index);
             let tells_end = asked.timestamp >= LATEST || asked.timestamp == MAX_TIMESTAMP;
-            let partition = partition.and_then(|found| match tells_end && !is_debugging {
+            let partition = partition.and_then(|found| match tells_end && reader != Reader::Debugging {
                 true => state.controller.check_ends(&found).map(|()| found),
                 false => Ok(found),
             });
@@ -106,7 +121,7 @@ fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> ListOffs
                 _ if twice.contains(&(&topic.name, asked.partition_index)) => {
                     failed(ErrorCode::InvalidRequest)
                 }
-                Ok(partition) => look_up(&partition, asked, is_debugging, version, now_ms),
+                Ok(partition) => look_up(&partition, asked, reader, version, now_ms),
                 Err(code) => failed(code),
             };
             answer.partition_index = asked.partition_index;
@@ -129,10 +144,11 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
 fn look_up(
     partition: &Arc<Partition>,
     asked: &ListOffsetsPartition,
-    is_debugging: bool,
+    reader: Reader,
     version: i16,
     now_ms: i64,
 ) -> ListOffsetsPartitionResponse {
+    let is_debugging = reader == Reader::Debugging;
     let source =
         if is_debugging { ReadFrom::AnyReplica } else { LeaderEpoch(asked.current_leader_epoch).into() };
     let oldest_version = match asked.timestamp {
@@ -157,6 +173,7 @@ fn look_up(
         failed(if is_known { ErrorCode::OffsetNotAvailable } else { ErrorCode::LeaderNotAvailable })
     };
     let is_settled = bounds.is_settled || is_debugging;
+    let is_visible = |offset| reader != Reader::Committed || offset < bounds.last_stable_offset;
     match asked.timestamp {
         LATEST | MAX_TIMESTAMP if !is_settled => not_available(),
         // As in Kafka, tools are told the end of this replica's log, committed or not.
@@ -164,15 +181,16 @@ fn look_up(
             let end = partition.observe(|log, _| log.end_offset()).unwrap_or(bounds.high_watermark);
             found(end.0, -1, bounds.epoch)
         }
+        LATEST if reader == Reader::Committed => found(bounds.last_stable_offset.0, -1, bounds.epoch),
         LATEST => found(bounds.high_watermark.0, -1, bounds.epoch),
         EARLIEST | EARLIEST_LOCAL => found(bounds.log_start_offset.0, -1, bounds.start_epoch),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => found(-1, -1, LeaderEpoch::NONE),
         timestamp => {
             let by_time = (timestamp != MAX_TIMESTAMP).then_some(timestamp);
             match partition.find_by_time(by_time, source, now_ms) {
-                Ok(Some(record)) => found(record.offset.0, record.timestamp, record.leader_epoch),
-                Ok(None) if !is_settled => not_available(),
-                Ok(None) => found(-1, -1, LeaderEpoch::NONE),
+                Ok(Some(record)) if is_visible(record.offset) => found(record.offset.0, record.timestamp, record.leader_epoch),
+                Ok(_) if !is_settled => not_available(),
+                Ok(_) => found(-1, -1, LeaderEpoch::NONE),
                 Err(error) => failed(error.code()),
             }
         }

@@ -1,6 +1,7 @@
 //! Writing and reading records.
 
 pub(crate) mod delete_records;
+pub(crate) mod describe_producers;
 pub(crate) mod early_batches;
 pub(crate) mod fetch;
 pub(crate) mod fetch_sessions;

@@ -96,6 +96,16 @@ async fn records(matrix: &mut Matrix<'_>) {
             ..Default::default()
         })
         .await;
+    matrix
+        .each(never, |_, target| describe_producers::DescribeProducersRequest {
+            topics: vec![describe_producers::TopicRequest {
+                name: target.name.clone(),
+                partition_indexes: vec![0],
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+        .await;
     matrix.each(never, |_, _| init_producer_id::InitProducerIdRequest::default()).await;
 }
 
