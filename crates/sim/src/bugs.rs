@@ -27,6 +27,9 @@ const ALL: &[Planted] = &[
     Planted::Storage(storage::Bug::SyncCoversCut),
     Planted::Storage(storage::Bug::CleanerForgets),
     Planted::Storage(storage::Bug::DeletedProducersUnknown),
+    Planted::Storage(storage::Bug::StableIgnoresOpen),
+    Planted::Storage(storage::Bug::StablePassesMarker),
+    Planted::Storage(storage::Bug::AbortForgotten),
     Planted::Cluster(cluster::Bug::TruncateToHighWatermark),
     Planted::Cluster(cluster::Bug::WatermarkOnLeaderChange),
     Planted::Cluster(cluster::Bug::JoinsBehind),
@@ -42,6 +45,13 @@ const ALL: &[Planted] = &[
     Planted::Cluster(cluster::Bug::DamageKept),
     Planted::Cluster(cluster::Bug::DeletedHereOnly),
     Planted::Cluster(cluster::Bug::CancelDropsEligible),
+    Planted::Cluster(cluster::Bug::TransactionsUnsynced),
+    Planted::Cluster(cluster::Bug::GuardIgnoresMarker),
+    Planted::Cluster(cluster::Bug::MarkersBeforePrepare),
+    Planted::Cluster(cluster::Bug::PrepareNotResumed),
+    Planted::Cluster(cluster::Bug::FailedMarkerIgnored),
+    Planted::Cluster(cluster::Bug::TimeoutNeverAborts),
+    Planted::Cluster(cluster::Bug::EpochNotRaised),
 ];
 
 impl Planted {

@@ -77,6 +77,8 @@ pub(crate) const CLIENTS_FROM: Address = 1001;
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
 const LATE_US: u64 = 8_000_000;
+/// One in this many requests about transactions arrives again later, and one in as many of those only then.
+const STRAGGLER_ODDS: u64 = 8;
 
 impl Env {
     pub(crate) fn new(seed: u64, verbose: bool) -> Self {
@@ -168,6 +170,12 @@ impl Env {
             self.trace.count("lost");
             return;
         }
+        if message.is_transactional() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
+            self.straggle(from, to, message.clone());
+            if self.random.one_in(STRAGGLER_ODDS) {
+                return;
+            }
+        }
         // Proposals are often sent again, and the first one may still arrive.
         let is_proposal = matches!(&message, Message::Control(_, request) if matches!(**request, ControlRequest::Alter(_)))
             && !self.is_healed;
@@ -192,6 +200,14 @@ impl Env {
             *last_us = at_us;
         }
         self.push(at_us, to, EventKind::Message { from, message, stream });
+    }
+
+    /// Delivers a request on a connection that its sender has given up, often during one of the next transactions.
+    fn straggle(&mut self, from: Address, to: Address, message: Message) {
+        self.trace.count("stragglers");
+        let late_us_max = LATE_US >> self.random.below(10);
+        let at_us = self.now_us + self.delay_us() + self.random.below(late_us_max);
+        self.push(at_us, to, EventKind::Message { from, message, stream: u64::MAX });
     }
 
     fn delay_us(&mut self) -> u64 {

@@ -66,6 +66,10 @@ const KINDS: &[(&str, u64)] = &[
     ("elect", 1),
 ];
 
+/// What may be left of unsynced data after a loss of power.
+const SURVIVALS: [Survival; 4] =
+    [Survival::SyncedOnly, Survival::Prefix, Survival::TornPrefix, Survival::AnyPages];
+
 /// When records may rot, one in this many faults is rot.
 const ROT_ODDS: u64 = 4;
 
@@ -143,7 +147,7 @@ impl World {
             "kill" => self.crash(victim, false),
             "power" => self.crash(victim, true),
             "outage" => {
-                // Data that is only in memory is not guaranteed to survive if all brokers fail.
+                // Data that is only in memory is not guaranteed to survive if all brokers fail: see `black_out`.
                 let loses_power = self.config.durability == Durability::Durable;
                 for victim in self.brokers.keys().copied().collect::<Vec<_>>() {
                     self.crash(victim, loses_power);
@@ -200,9 +204,8 @@ impl World {
     }
 
     fn crash(&mut self, victim: Address, loses_power: bool) {
-        let survivals = [Survival::SyncedOnly, Survival::Prefix, Survival::TornPrefix, Survival::AnyPages];
         let survival = if loses_power && self.may_lose_memory(victim) {
-            *self.env.random.pick(&survivals).expect("there are some")
+            *self.env.random.pick(&SURVIVALS).expect("there are some")
         } else {
             Survival::All
         };
@@ -230,6 +233,31 @@ impl World {
         let longest_us = if self.env.random.one_in(3) { 8_000_000 } else { 1_500_000 };
         let after_us = self.env.random.between(50_000, longest_us);
         self.brokers.get_mut(&victim).expect("it is there").start_after(&mut self.env, after_us);
+    }
+
+    /// All brokers lose power at once, although records were acknowledged from memory. Those may be lost, but nothing of
+    /// a transaction. This is the last fault of a run, because the history checks less after a loss, and follows one only
+    /// in logs that are complete.
+    fn black_out(&mut self) {
+        let RunConfig { durability, cleanup, allows_unclean, .. } = self.config;
+        let is_damaged = self.brokers.values().any(|broker| broker.damaged.is_some());
+        if durability == Durability::Durable || cleanup != Cleanup::Keep || allows_unclean || is_damaged {
+            return;
+        }
+        self.env.trace.count("blackouts");
+        for victim in self.brokers.keys().copied().collect::<Vec<_>>() {
+            let (survival, registered) =
+                (*self.env.random.pick(&SURVIVALS).expect("there are some"), self.registered(victim));
+            let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
+            if broker.process.is_some() {
+                broker.crash(&mut self.env, survival);
+            } else {
+                broker.disk.crash(survival, &mut self.env.random);
+            }
+            broker.damaged = registered;
+            self.history.damage(victim, true);
+        }
+        self.history.note_blackout();
     }
 
     /// The epoch of a broker's registration.
@@ -320,7 +348,7 @@ impl World {
             let tp = topic.zip(number.parse().ok()).map(|((_, id), number)| (*id, number));
             tp.is_some_and(|tp| {
                 let leads = image.partition(tp.0, tp.1).is_some_and(|known| known.leader == victim_id);
-                (leads || !is_read_again) && next <= history.read_to(tp, name == crate::OFFSETS)
+                (leads || !is_read_again) && next <= history.read_to(tp, name != crate::TOPIC)
             })
         };
         if let Some((path, offset)) = self.brokers[&victim].disk.rot(&mut self.env.random, is_meant) {
@@ -360,7 +388,7 @@ impl World {
         let Some(topic) = self.env.random.pick(&topics) else { return };
         let number = self.env.random.below(topic.partitions.len() as u64);
         let mut replicas: Vec<i32> = self.brokers.values().map(|broker| broker.id.0).collect();
-        // The controller adds the third replica of the offsets topic again.
+        // The controller adds the third replica of an internal topic again.
         let count = if &*topic.name == crate::TOPIC && self.env.random.one_in(4) { 2 } else { 3 };
         while replicas.len() > count {
             let at = self.env.random.below(replicas.len() as u64);
@@ -448,6 +476,7 @@ impl World {
         for (_, fault) in std::mem::take(&mut self.faults.active) {
             self.end(fault);
         }
+        self.black_out();
         self.env.net.cuts.clear();
         let now_us = self.env.now_us;
         self.env.paused.values_mut().for_each(|until| *until = now_us);

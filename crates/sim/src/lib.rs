@@ -34,3 +34,5 @@ const TOPIC: &str = "data";
 const PARTITIONS: i32 = 2;
 /// The topic that stores the groups.
 const OFFSETS: &str = "__consumer_offsets";
+/// The topic that stores the transactions. It has one partition.
+const TRANSACTIONS: &str = "__transaction_state";

@@ -7,6 +7,8 @@ use ottla_cluster::controller::DirectoryAssignment;
 use ottla_cluster::groups::{Reply, Request};
 use ottla_cluster::image::MetadataRecord;
 use ottla_cluster::replica::DurableReport;
+use ottla_cluster::transactions::{self, Marker, Producer, TransactionVersion};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -14,7 +16,7 @@ use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, 
 use ottla_protocol::generated::create_topics::CreateTopicsRequest;
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
 /// The address of a node: brokers start at 1, coordinators at 101, clients at 1001.
 pub(crate) type Address = u32;
@@ -49,7 +51,7 @@ pub(crate) enum Message {
     Durable(MessageSequence, Vec<(Tp, DurableReport)>),
     /// The leader does not know this connection.
     Reset(u64),
-    /// A client's request to a broker.
+    /// A client's request to a broker. In matters of transactions, brokers are clients of each other.
     Ask(Correlation, ClientRequest),
     /// The answer to a client.
     Answer(Correlation, ClientAnswer),
@@ -94,6 +96,12 @@ impl Message {
             _ => None,
         }
     }
+
+    /// Whether it is a request that may change a transaction.
+    pub(crate) fn is_transactional(&self) -> bool {
+        use ClientRequest::{Marker, Transaction, Write};
+        matches!(self, Self::Ask(_, Transaction { .. } | Write(_) | Marker { .. }))
+    }
 }
 
 /// A client's request to a broker.
@@ -109,8 +117,42 @@ pub(crate) enum ClientRequest {
     Fetch { tp: Tp, offset: Offset, epoch: LeaderEpoch },
     /// A request about a group, to this partition of the offsets topic.
     Group { partition: i32, request: Box<Request> },
-    /// Requests the committed offsets of a group.
-    Offsets { partition: i32, group: &'static str },
+    /// Requests the stable offset of a group for the partition `of` of the topic under test.
+    Offset { partition: i32, group: &'static str, of: i32 },
+    /// Requests batches from an offset up to the last stable offset, without waiting for any.
+    FetchCommitted { tp: Tp, offset: Offset, epoch: LeaderEpoch },
+    /// A request to the transaction coordinator. Only the history looks at the time.
+    Transaction { request: Box<transactions::Request>, sent_us: u64 },
+    /// Produce in a transaction, or TxnOffsetCommit.
+    Write(Box<TransactionalWrite>),
+    /// WriteTxnMarkers. Only the history looks at the time.
+    Marker { tp: Tp, marker: Marker, sent_us: u64 },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct TransactionalWrite {
+    pub tp: Tp,
+    pub transactional_id: &'static str,
+    pub producer: Producer,
+    pub version: TransactionVersion,
+    pub content: Content,
+}
+
+/// What a transaction writes to a partition.
+#[derive(Clone, Debug)]
+pub(crate) enum Content {
+    Batch(Bytes),
+    /// A request for the group coordinator.
+    Offset(Box<Request>),
+}
+
+/// What a consumer of committed records is sent.
+#[derive(Clone, Debug)]
+pub(crate) struct CommittedRead {
+    pub batches: Bytes,
+    /// The producers and first offsets of aborted transactions.
+    pub aborted: Vec<(ProducerId, Offset)>,
+    pub last_stable_offset: Offset,
 }
 
 /// An answer to a client.
@@ -125,9 +167,16 @@ pub(crate) enum ClientAnswer {
     /// Batches and the high watermark.
     Fetched(Result<(Bytes, Offset), Failure>),
     /// The answer of a group.
-    Group(Result<Box<Reply>, Failure>),
-    /// Committed offsets by partition.
-    Offsets(Result<Vec<(i32, i64)>, Failure>),
+    Group(Box<Reply>),
+    /// A committed offset, or -1.
+    Offset(Result<i64, Failure>),
+    FetchedCommitted(Result<CommittedRead, Failure>),
+    /// The answer of the transaction coordinator.
+    Transaction(transactions::Reply),
+    /// Whether a transactional batch or a marker is committed.
+    Written(Result<(), ErrorCode>),
+    /// The broker does not have the shard, or has not loaded it.
+    NotCoordinator,
 }
 
 /// Why a request was refused.

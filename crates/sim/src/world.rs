@@ -9,11 +9,14 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 use ottla_protocol::ids::ProducerId;
 
 use crate::broker::{Broker, Cleanup, RunConfig};
-use crate::client::{Client, Committer, Consumer, Deleter, Member, Producer, Workload};
+use crate::client::{
+    Client, Committer, Consumer, Deleter, Member, Places, Producer, Reader, TRANSACTIONAL_IDS, Transactor,
+    Workload,
+};
 use crate::env::{CLIENTS_FROM, Env, Event, EventKind};
 use crate::faults::{Faults, HEALED_US};
 use crate::history::History;
-use crate::message::{Address, ControlRequest, Message, Tp};
+use crate::message::{Address, ControlRequest, Message};
 use crate::quorum::{COORDINATORS, Quorum};
 use crate::small_map::SmallMap;
 
@@ -186,7 +189,6 @@ impl World {
     /// Creates topics once all brokers serve, and starts clients once there are topics.
     fn prepare(&mut self) {
         let serving = self.quorum.image().brokers().filter(|broker| !broker.fenced).count();
-        let topics: Vec<_> = self.quorum.image().topics().cloned().collect();
         if !self.is_created && serving == self.brokers.len() {
             self.is_created = true;
             let RunConfig { allows_unclean, min_insync_replicas, durability, .. } = self.config;
@@ -209,31 +211,37 @@ impl World {
                 configs,
                 ..CreatableTopic::default()
             };
-            let topics =
-                vec![topic(crate::TOPIC, crate::PARTITIONS, configs), topic(crate::OFFSETS, 1, vec![least])];
+            let topics = vec![
+                topic(crate::TOPIC, crate::PARTITIONS, configs),
+                topic(crate::OFFSETS, 1, vec![least.clone()]),
+                topic(crate::TRANSACTIONS, 1, vec![least]),
+            ];
             self.control(ControlRequest::Create(CreateTopicsRequest {
                 topics,
                 ..CreateTopicsRequest::default()
             }));
         }
-        if !topics.is_empty() && self.clients.is_empty() {
-            let tps: Vec<(bool, Tp)> = topics
-                .iter()
-                .flat_map(|t| t.partitions().map(|(n, _)| (&*t.name == crate::OFFSETS, (t.id, n))))
-                .collect();
-            self.connect(&tps);
+        if self.quorum.image().topics().next().is_some() && self.clients.is_empty() {
+            self.connect();
         }
     }
 
-    fn connect(&mut self, tps: &[(bool, Tp)]) {
-        let mut workloads: Vec<Box<dyn Workload>> = Vec::new();
-        for (is_offsets, tp) in tps {
-            if *is_offsets {
-                workloads.push(Box::new(Committer::new(*tp)));
-                workloads
-                    .extend((0..3).map(|number| Box::new(Member::new(*tp, number)) as Box<dyn Workload>));
-                continue;
-            }
+    fn connect(&mut self) {
+        let id_of = |name| self.quorum.image().topic_by_name(name).expect("they are created together").id;
+        let places = Places {
+            data: (0..crate::PARTITIONS).map(|number| (id_of(crate::TOPIC), number)).collect(),
+            offsets: (id_of(crate::OFFSETS), 0),
+            coordinator: (id_of(crate::TRANSACTIONS), 0),
+        };
+        let mut workloads: Vec<Box<dyn Workload>> = vec![Box::new(Committer::new(places.offsets))];
+        for number in 0..3 {
+            workloads.push(Box::new(Member::new(places.offsets, number)));
+        }
+        for index in 0..TRANSACTIONAL_IDS.len() {
+            workloads.push(Box::new(Transactor::new(&mut self.env, index, places.clone())));
+        }
+        for tp in &places.data {
+            workloads.push(Box::new(Reader::new(*tp)));
             for _ in 0..2 {
                 let id = ProducerId(i64::try_from(workloads.len()).unwrap_or(0));
                 let pace_us = self.env.random.between(20_000, 300_000);
@@ -274,7 +282,8 @@ impl World {
         }
     }
 
-    /// Checks that after healing all replicas are in sync, and equal once nothing is written any more.
+    /// Checks that after healing all replicas are in sync, and equal once nothing is written any more. The
+    /// transactions that the clients leave open time out meanwhile.
     fn check_replicas(&mut self) {
         self.clients.clear();
         let until_us = END_US + 3_000_000;
@@ -303,5 +312,6 @@ impl World {
                 self.history.compare_replicas(&mut self.env, tp, &replicas);
             }
         }
+        self.history.check_whole(&mut self.env);
     }
 }

@@ -22,20 +22,31 @@ fn nothing_is_lost_whatever_goes_wrong() {
     }
     // The runs are only useful if these events occur in them.
     let needed = [
+        "aborted batches dropped",
         "acknowledged",
         "assignments",
         "commits",
+        "committed batches read",
         "controllers",
         "cut off",
         "duplicates",
         "elections",
+        "epochs exhausted",
         "group loads",
         "isr changes",
         "kills",
         "power losses",
         "producer epochs",
+        "stable offsets",
+        "stragglers",
+        "transactions aborted with V1",
+        "transactions aborted with V2",
+        "transactions committed with V1",
+        "transactions committed with V2",
+        "transactions timed out",
         "truncations",
         "twice",
+        "zombies",
     ];
     for what in needed {
         assert!(seen.get(what).copied().unwrap_or(0) > 0, "{what} never happened: {seen:?}");

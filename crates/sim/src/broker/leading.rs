@@ -1,18 +1,24 @@
 //! A broker as the leader of partitions: answers clients, immediately or later, and proposes changes of the ISR.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ottla_cluster::replica::{Proposal, ProposalAnswer, ProposalError};
-use ottla_partition::PartitionError;
 use ottla_partition::append::{Acks, Appended};
-use ottla_partition::read::ReadLimits;
+use ottla_partition::read::{ReadFrom, ReadLimits};
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
 use super::Process;
+use super::shard::Asker;
 use crate::env::Env;
 use crate::history::History;
-use crate::message::{Address, ClientAnswer, ClientRequest, Correlation, Failure, Message, Tp};
+use crate::message::{
+    Address, ClientAnswer, ClientRequest, CommittedRead, Correlation, Failure, Message, Tp,
+};
 
 /// How long a produce request waits for its records to be committed.
 const PRODUCE_WAIT_US: u64 = 1_000_000;
@@ -24,7 +30,8 @@ const LIMITS: ReadLimits = ReadLimits { max_bytes: 16 << 10, at_least_one_batch:
 pub(super) struct ParkedProduce {
     tp: Tp,
     appended: Appended,
-    crc: u32,
+    /// `None` for a transactional batch or a marker.
+    crc: Option<u32>,
     to: Address,
     correlation: Correlation,
     until_us: u64,
@@ -44,10 +51,12 @@ impl Process {
     pub(super) fn handle_request(
         &mut self,
         env: &mut Env,
+        history: &mut History,
         from: Address,
         correlation: Correlation,
         request: ClientRequest,
     ) {
+        let asker = (from, correlation);
         let answer = match request {
             ClientRequest::Metadata => ClientAnswer::Metadata(self.leaders()),
             ClientRequest::Produce { tp, acks_all, batch } => {
@@ -59,7 +68,7 @@ impl Process {
                 match appended {
                     Ok(appended) if acks_all => {
                         let until_us = env.now_us + PRODUCE_WAIT_US;
-                        let crc = header.crc;
+                        let crc = Some(header.crc);
                         let to = from;
                         self.produces.push(ParkedProduce { tp, appended, crc, to, correlation, until_us });
                         return;
@@ -75,10 +84,25 @@ impl Process {
             }
             ClientRequest::Delete { tp } => return self.handle_delete(env, from, correlation, tp),
             ClientRequest::Group { partition, request } => {
-                return self.handle_group_request(env, from, correlation, partition, *request);
+                let host = self.host(env);
+                return self.groups.ask(env, host, partition, Some(asker), *request, None);
             }
-            ClientRequest::Offsets { partition, group } => {
-                ClientAnswer::Offsets(self.handle_offsets_request(partition, group))
+            ClientRequest::Offset { partition, group, of } => {
+                ClientAnswer::Offset(self.handle_offset_request(partition, group, of))
+            }
+            ClientRequest::FetchCommitted { tp, offset, epoch } => {
+                let (partition, now_ms) =
+                    (self.partitions.get(&tp).ok_or(PartitionError::NotLeader), self.wall_ms(env));
+                let read =
+                    partition.and_then(|partition| read_committed(partition, offset, epoch.into(), now_ms));
+                ClientAnswer::FetchedCommitted(read.map_err(|error| failure(&error)))
+            }
+            ClientRequest::Transaction { request, sent_us } => {
+                return self.handle_transaction_request(env, history, asker, *request, sent_us);
+            }
+            ClientRequest::Write(write) => return self.handle_write(env, asker, *write),
+            ClientRequest::Marker { tp, marker, sent_us } => {
+                return self.handle_marker(env, history, asker, tp, marker, sent_us);
             }
         };
         env.send(self.address(), from, Message::Answer(correlation, answer));
@@ -109,6 +133,30 @@ impl Process {
         appended
     }
 
+    /// Answers a transactional batch or a marker.
+    pub(super) fn answer_when_committed(
+        &mut self,
+        env: &mut Env,
+        (to, correlation): Asker,
+        tp: Tp,
+        appended: Result<Appended, PartitionError>,
+    ) {
+        match appended {
+            Ok(appended) => {
+                let until_us = env.now_us + PRODUCE_WAIT_US;
+                self.produces.push(ParkedProduce { tp, appended, crc: None, to, correlation, until_us });
+            }
+            Err(error) => {
+                env.trace.tell(|| format!("broker {} refuses a write in {}: {error}", self.id, tp.1));
+                self.refuse_write(env, (to, correlation), error.code());
+            }
+        }
+    }
+
+    pub(super) fn refuse_write(&self, env: &mut Env, (to, correlation): Asker, code: ErrorCode) {
+        env.send(self.address(), to, Message::Answer(correlation, ClientAnswer::Written(Err(code))));
+    }
+
     pub(super) fn answer_produces(&mut self, env: &mut Env, history: &mut History) {
         let me = self.address();
         let partitions = &self.partitions;
@@ -116,14 +164,17 @@ impl Process {
             let Some(partition) = partitions.get(&parked.tp) else { return false };
             let (upto, epoch) = (parked.appended.next_offset, parked.appended.epoch);
             let answer = match partition.is_committed(upto, epoch) {
-                Ok(true) => {
-                    history.acknowledge(env, me, parked.tp, parked.appended.base_offset, parked.crc);
-                    Ok(parked.appended.base_offset)
-                }
+                Ok(true) => Ok(parked.appended.base_offset),
                 Ok(false) if env.now_us < parked.until_us => return true,
                 Ok(false) | Err(_) => Err(Failure::Unknown),
             };
-            let answer = ClientAnswer::Produced(parked.crc, answer);
+            if let (Some(crc), Ok(base)) = (parked.crc, answer) {
+                history.acknowledge(env, me, parked.tp, base, crc);
+            }
+            let answer = match parked.crc {
+                Some(crc) => ClientAnswer::Produced(crc, answer),
+                None => ClientAnswer::Written(answer.map(drop).map_err(|_| ErrorCode::RequestTimedOut)),
+            };
             env.send(me, parked.to, Message::Answer(parked.correlation, answer));
             false
         });
@@ -169,7 +220,9 @@ impl Process {
                 self.ticking.insert(tp);
             }
         }
-        self.tick_groups(env);
+        let host = self.host(env);
+        self.groups.tick(env, host);
+        self.transactions.tick(env, host);
         self.follow_all(env);
         self.place_all(env);
         let is_offline = self.partitions.values().any(|partition| partition.failure().is_some())
@@ -181,6 +234,21 @@ impl Process {
             drop(directory.has_room_again(4096));
         }
     }
+}
+
+/// Reads as for a consumer with `isolation.level=read_committed`.
+pub(crate) fn read_committed(
+    partition: &Arc<Partition>,
+    from: Offset,
+    source: ReadFrom,
+    now_ms: i64,
+) -> Result<CommittedRead, PartitionError> {
+    let read = partition.read_committed(from, LIMITS, source, now_ms)?;
+    Ok(CommittedRead {
+        batches: read.slice.map_or(Bytes::new(), |slice| whole(&slice)),
+        aborted: read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect(),
+        last_stable_offset: read.last_stable_offset,
+    })
 }
 
 pub(super) fn whole(slice: &LogSlice) -> Bytes {

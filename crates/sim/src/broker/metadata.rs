@@ -268,8 +268,11 @@ impl Process {
             self.leave(tp);
             partition.unlead();
         }
-        if &*topic.name == crate::OFFSETS {
-            self.coordinate(env, tp, image, &partition);
+        let host = self.host(env);
+        match &*topic.name {
+            crate::OFFSETS => self.groups.coordinate(env, host, tp, image, &partition),
+            crate::TRANSACTIONS => self.transactions.coordinate(env, host, tp, image, &partition),
+            _ => {}
         }
     }
 
@@ -305,8 +308,11 @@ impl Process {
     fn give_up(&mut self, env: &mut Env, history: &mut History, topic: &TopicImage, tp: Tp) {
         let Some(partition) = self.partitions.remove(&tp) else { return };
         self.unfollow(env, tp);
-        if &*topic.name == crate::OFFSETS {
-            self.resign(env, tp.1);
+        let host = self.host(env);
+        match &*topic.name {
+            crate::OFFSETS => self.groups.resign(env, host, tp.1),
+            crate::TRANSACTIONS => self.transactions.resign(env, host, tp.1),
+            _ => {}
         }
         self.syncing.remove(&tp);
         drop(partition.retire());
@@ -385,6 +391,13 @@ impl Process {
             env.trace.count(if answer.is_ok() { "isr changes" } else { "isr refusals" });
             self.answer_proposal(env, tp, &proposal, answer);
         }
+    }
+
+    /// A partition with its leader, as far as this broker knows.
+    pub(super) fn leader_of(&self, topic: &str, partition: i32) -> Option<(Tp, Address, LeaderEpoch)> {
+        let topic = self.image.topic_by_name(topic)?;
+        let image = topic.partition(partition)?;
+        Some(((topic.id, partition), Address::try_from(image.leader.0).ok()?, image.leader_epoch))
     }
 
     /// The leaders that this broker knows, for clients.

@@ -1,24 +1,32 @@
 //! A broker: a disk that persists, and a process that is started and stopped. The process runs `ottla_partition` and
-//! `ottla_cluster::groups` like the real one, with the simulator's queue instead of threads and sockets.
+//! the machines of `ottla_cluster` like the real one, with the simulator's queue instead of threads and sockets.
 
 mod deleting;
 mod followers;
 mod following;
-pub(crate) mod groups;
+mod groups;
 mod leading;
+mod markers;
 mod metadata;
 mod owner;
+mod shard;
 mod syncing;
+mod transactions;
+mod verifying;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_cluster::groups::GroupShard;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
+use ottla_cluster::transactions::{Reply, TransactionShard};
 use ottla_partition::partition::TopicSettings;
 use ottla_partition::replicate::Now;
 use ottla_partition::{Partition, PartitionKey};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::compaction::KeyHash;
@@ -29,7 +37,7 @@ use ottla_storage::log::LogConfig;
 use crate::disk::Disk;
 use crate::env::Env;
 use crate::history::History;
-use crate::message::{Address, Correlation, Message, Timer, Tp};
+use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
 use crate::quorum::{CLUSTER, COORDINATORS};
 use crate::small_map::SmallMap;
 
@@ -37,10 +45,14 @@ pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
 use followers::Followers;
 use following::Fetcher;
-use groups::Shard;
+pub(crate) use leading::read_committed;
 use leading::{ParkedFetch, ParkedProduce};
+use markers::PendingMarkers;
 use owner::{Owner, PartitionEvent};
+use shard::{Host, Shards};
+pub(crate) use shard::{Hosted, replayed};
 use syncing::Syncing;
+use verifying::ParkedWrite;
 
 /// Paths of the log directories.
 pub(crate) const DIRECTORIES: [&str; 2] = ["/data", "/more"];
@@ -75,7 +87,7 @@ pub(crate) struct RunConfig {
     /// Number of log directories, each on its own device.
     pub directories: usize,
     pub cleanup: Cleanup,
-    /// Whether the offsets topic is compacted, as in production.
+    /// Whether the internal topics are compacted, as in production.
     pub compacts: bool,
     /// Whether replicas that are not in sync may be elected if no other can.
     pub allows_unclean: bool,
@@ -142,7 +154,10 @@ pub(crate) struct Process {
     deletes: Vec<ParkedDelete>,
     hash: KeyHash,
     followers: Followers,
-    shards: SmallMap<i32, Shard>,
+    groups: Shards<GroupShard>,
+    transactions: Shards<TransactionShard>,
+    writes: Vec<ParkedWrite>,
+    markers: Vec<PendingMarkers>,
     /// Faults that must never occur.
     faults: Vec<(Tp, String)>,
     /// Partitions whose log was truncated because of damage.
@@ -248,7 +263,10 @@ impl Broker {
             deletes: Vec::new(),
             hash: KeyHash::random(),
             followers: Followers::default(),
-            shards: SmallMap::default(),
+            groups: Shards::default(),
+            transactions: Shards::default(),
+            writes: Vec::new(),
+            markers: Vec::new(),
             ticking: BTreeSet::new(),
             placed: SmallMap::default(),
             offline_since_us: None,
@@ -374,6 +392,11 @@ impl Process {
         Now { wall_ms: self.wall_ms(env), steady_ms: self.steady_ms(env) }
     }
 
+    fn host(&self, env: &Env) -> Host {
+        let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.wall_ms(env) };
+        Host { id: self.id, address: self.address(), now }
+    }
+
     fn has_lost_all(&self) -> bool {
         self.owner.directories.iter().all(|directory| directory.fenced().is_some())
     }
@@ -431,7 +454,18 @@ impl Process {
             }
             Message::Reset(connection) => self.fetch_reset(env, from, connection),
             Message::Ask(correlation, request) if correlation > self.since => {
-                self.handle_request(env, from, correlation, request);
+                self.handle_request(env, history, from, correlation, request);
+            }
+            Message::Answer(correlation, ClientAnswer::Transaction(reply)) => {
+                self.handle_verification(env, correlation, &reply);
+            }
+            Message::Answer(correlation, ClientAnswer::Written(outcome)) => {
+                self.handle_marker_answer(correlation, outcome);
+            }
+            Message::Answer(correlation, ClientAnswer::NotCoordinator) => {
+                let code = ErrorCode::NotCoordinator;
+                self.handle_verification(env, correlation, &Reply::Refused(code));
+                self.handle_marker_answer(correlation, Err(code));
             }
             Message::Ask(..)
             | Message::Control(..)
@@ -445,7 +479,10 @@ impl Process {
     fn settle(&mut self, env: &mut Env, history: &mut History) {
         self.handle_partition_events(env);
         self.answer_produces(env, history);
-        self.settle_groups(env, history);
+        let host = self.host(env);
+        self.groups.settle(env, host, history);
+        self.report_markers(env);
+        self.settle_transactions(env, history);
         self.handle_partition_events(env);
         self.answer_fetches(env);
         self.answer_deletes(env);
@@ -484,7 +521,7 @@ impl Process {
             Cleanup::Retention(bytes) if &**name == crate::TOPIC => bytes,
             Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
         };
-        let is_internal = &**name == crate::OFFSETS;
+        let is_internal = &**name != crate::TOPIC;
         let is_compacted = self.config.compacts && is_internal;
         let settings = TopicSettings {
             log: LogConfig {

@@ -3,7 +3,7 @@
 
 use ottla_cluster::groups::{Reply, Request};
 use ottla_protocol::generated::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
 use ottla_protocol::ids::LeaderEpoch;
 
@@ -13,7 +13,7 @@ use crate::history::History;
 use crate::message::{ClientAnswer, ClientRequest, Tp};
 
 /// OffsetCommit's version.
-const VERSION: i16 = 9;
+pub(super) const VERSION: i16 = 9;
 
 pub(crate) struct Committer {
     tp: Tp,
@@ -35,7 +35,7 @@ pub(super) fn commit(
     member: &ottla_protocol::wire::Str,
     partition: i32,
     offset: i64,
-) -> Request {
+) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: partition,
         committed_offset: offset,
@@ -46,14 +46,18 @@ pub(super) fn commit(
         partitions: vec![partition],
         ..OffsetCommitRequestTopic::default()
     };
-    let request = OffsetCommitRequest {
+    OffsetCommitRequest {
         group_id: group.into(),
         generation_id_or_member_epoch: generation,
         member_id: member.clone(),
         topics: vec![topic],
         ..OffsetCommitRequest::default()
-    };
-    Request::Commit { request, version: VERSION }
+    }
+}
+
+/// The error code in the answer to a [`commit`].
+pub(super) fn error_of(response: &OffsetCommitResponse) -> i16 {
+    response.topics[0].partitions[0].error_code
 }
 
 impl Workload for Committer {
@@ -63,28 +67,26 @@ impl Workload for Committer {
 
     fn request(&mut self, env: &mut Env, _: LeaderEpoch) -> ClientRequest {
         if self.sent > 0 && env.random.one_in(3) {
-            return ClientRequest::Offsets { partition: self.tp.1, group: "solo" };
+            return ClientRequest::Offset { partition: self.tp.1, group: "solo", of: 0 };
         }
         self.sent += 1;
-        let request = commit("solo", -1, &"".into(), 0, self.sent);
+        let request =
+            Request::Commit { request: commit("solo", -1, &"".into(), 0, self.sent), version: VERSION };
         ClientRequest::Group { partition: self.tp.1, request: Box::new(request) }
     }
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         match answer {
-            ClientAnswer::Group(Ok(reply)) => {
+            ClientAnswer::Group(reply) => {
                 let Reply::Commit(response) = *reply else { return NextAction::look_again(env) };
-                let is_stored =
-                    response.topics.iter().all(|t| t.partitions.iter().all(|p| p.error_code == 0));
-                if !is_stored {
+                if error_of(&response) != 0 {
                     return NextAction::look_again(env);
                 }
                 self.acknowledged = self.sent;
                 self.served_us = env.now_us;
                 NextAction::after(env.random.between(20_000, 200_000))
             }
-            ClientAnswer::Offsets(Ok(offsets)) => {
-                let found = offsets.iter().find(|(partition, _)| *partition == 0).map_or(-1, |(_, at)| *at);
+            ClientAnswer::Offset(Ok(found)) => {
                 if found < self.acknowledged || found > self.sent {
                     let (acknowledged, sent) = (self.acknowledged, self.sent);
                     let what = format!(

@@ -8,7 +8,7 @@ use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupRequestAs
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::Str;
 
-use super::{NextAction, Workload};
+use super::{NextAction, Workload, committer};
 use crate::env::Env;
 use crate::history::History;
 use crate::message::{ClientAnswer, ClientRequest, Tp};
@@ -105,10 +105,7 @@ impl Member {
             }
             (Reply::Sync(response), _) => response.error_code,
             (Reply::Heartbeat(response), _) => response.error_code,
-            (Reply::Commit(response), _) => {
-                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-                partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
-            }
+            (Reply::Commit(response), _) => committer::error_of(&response),
             _ => return NextAction::look_again(env),
         };
         if error != 0 {
@@ -143,7 +140,8 @@ impl Workload for Member {
             }),
             Stage::Stable { generation, assigned: Some(partition) } if env.random.one_in(2) => {
                 self.committed += 1;
-                super::committer::commit(GROUP, *generation, &member_id, *partition, self.committed)
+                let request = committer::commit(GROUP, *generation, &member_id, *partition, self.committed);
+                Request::Commit { request, version: committer::VERSION }
             }
             Stage::Stable { generation, .. } => Request::Heartbeat(HeartbeatRequest {
                 group_id,
@@ -157,7 +155,7 @@ impl Workload for Member {
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         match answer {
-            ClientAnswer::Group(Ok(reply)) => self.group_answer(env, history, *reply),
+            ClientAnswer::Group(reply) => self.group_answer(env, history, *reply),
             _ => NextAction::look_again(env),
         }
     }

@@ -5,6 +5,8 @@ mod consumer;
 mod deleter;
 mod member;
 mod producer;
+mod reader;
+mod transactor;
 
 use std::collections::BTreeMap;
 
@@ -19,9 +21,11 @@ pub(crate) use consumer::Consumer;
 pub(crate) use deleter::Deleter;
 pub(crate) use member::Member;
 pub(crate) use producer::{IN_FLIGHT_MAX, Producer};
+pub(crate) use reader::Reader;
+pub(crate) use transactor::{Places, TRANSACTIONAL_IDS, Transactor};
 
 /// The groups that clients use.
-pub(crate) const GROUPS: &[&str] = &["solo", "team"];
+pub(crate) const GROUPS: &[&str] = &["solo", "team", transactor::GROUP];
 
 /// What a client does. It sends requests, and continues when all have been answered or have timed out.
 pub(crate) trait Workload {
@@ -35,6 +39,8 @@ pub(crate) trait Workload {
     }
     /// Handles an answer. Returns how long to pause after the last one, and whether to look up the leader again.
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction;
+    /// Called when a request was not answered in time.
+    fn timed_out(&mut self, _env: &mut Env) {}
     /// When a request last succeeded.
     fn served_us(&self) -> u64;
     /// Its name in messages.
@@ -93,6 +99,7 @@ impl Client {
             env.trace.count("client timeouts");
             self.outstanding.clear();
             self.must_look = true;
+            self.workload.timed_out(env);
             self.ask(env);
         }
     }

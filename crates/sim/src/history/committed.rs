@@ -13,6 +13,8 @@ use crate::message::{Address, Tp};
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
     pub batches: Vec<BatchSummary>,
+    /// The offset after the last transactional batch or marker.
+    pub transactional_end: Offset,
     /// Last sequence number in each epoch of each producer.
     sequences: BTreeMap<(ProducerId, i16), i32>,
 }
@@ -34,7 +36,7 @@ impl Committed {
         let lost = self.batches.len() - kept;
         self.batches.truncate(kept);
         self.sequences.clear();
-        for batch in &self.batches {
+        for batch in self.batches.iter().filter(|batch| batch.has_sequence()) {
             self.sequences.insert((batch.producer, batch.producer_epoch), batch.last_sequence());
         }
         lost
@@ -76,7 +78,7 @@ impl History {
             if batch.base != committed.end() {
                 wrong = Some(format!("{batch:?} behind {}", committed.end()));
             }
-            if batch.producer != ProducerId::NONE {
+            if batch.has_sequence() {
                 let writer = (batch.producer, batch.producer_epoch);
                 let last = committed.sequences.get(&writer);
                 let expected = last.map_or(0, |last| last + 1);
@@ -85,6 +87,9 @@ impl History {
                     wrong = Some(format!("{batch:?} is not the next of its producer, {expected}"));
                 }
                 committed.sequences.insert(writer, batch.last_sequence());
+            }
+            if batch.is_transactional {
+                committed.transactional_end = batch.next;
             }
             committed.batches.push(*batch);
             env.trace.mix(&[batch.base.0.cast_unsigned(), u64::from(batch.crc)]);

@@ -1,28 +1,17 @@
 //! Invariants: a group coordinator answers from the same state as a replay of its log yields, and acknowledged commits
 //! are never lost.
 
-use std::sync::Arc;
-
 use ottla_cluster::groups::GroupShard;
-use ottla_partition::Partition;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
-use ottla_protocol::ids::{Offset, Uuid};
+use ottla_protocol::ids::Uuid;
 
 use super::History;
-use crate::broker::groups::replayed;
 use crate::env::Env;
-use crate::message::{Address, Tp};
+use crate::message::Tp;
 
 impl History {
     /// Compares a running machine with one that has just been loaded.
-    pub(crate) fn compare_groups(
-        &mut self,
-        env: &mut Env,
-        tp: Tp,
-        live: &GroupShard,
-        fresh: Option<&GroupShard>,
-    ) {
-        let Some(fresh) = fresh else { return };
+    pub(crate) fn compare_groups(&mut self, env: &mut Env, tp: Tp, live: &GroupShard, fresh: &GroupShard) {
         env.trace.count("group comparisons");
         for group in crate::client::GROUPS {
             let all = OffsetFetchRequestGroup { group_id: (*group).into(), ..Default::default() };
@@ -49,26 +38,6 @@ impl History {
                 let what = format!("groups: {group} of {} is {members:?}, its log says {said:?}", tp.1);
                 self.violate(env, what);
             }
-        }
-    }
-}
-
-impl History {
-    /// Checks that all replicas have the same state of groups, whether compacted or not.
-    pub(super) fn compare_group_logs(
-        &mut self,
-        env: &mut Env,
-        tp: Tp,
-        replicas: &[(Address, Arc<Partition>)],
-    ) {
-        if !self.is_internal(tp) {
-            return;
-        }
-        let committed = self.committed.get(&tp).map_or(Offset(0), super::Committed::end);
-        let machines = replicas.iter().filter_map(|(_, replica)| replayed(replica, committed)?.ok());
-        let machines: Vec<_> = machines.collect();
-        for pair in machines.windows(2) {
-            self.compare_groups(env, tp, &pair[0], Some(&pair[1]));
         }
     }
 

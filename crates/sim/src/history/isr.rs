@@ -1,5 +1,6 @@
 //! Invariant: every member of the committed ISR has everything that is committed, on disk if the topic is durable. So
 //! does every eligible replica. Only the last in-sync replica may have lost something, if the metadata marks it.
+//! Transactional batches and markers are on disk whatever the topic.
 
 use ottla_cluster::replica::Durability;
 
@@ -12,7 +13,8 @@ impl History {
         if self.is_unsettled(tp) {
             return;
         }
-        let Some(end) = self.committed.get(&tp).map(super::Committed::end) else { return };
+        let Some(committed) = self.committed.get(&tp) else { return };
+        let (end, transactional_end) = (committed.end(), committed.transactional_end);
         let Some(partition) = self.image.partition(tp.0, tp.1).cloned() else { return };
         let counted = partition.isr.iter().chain(&partition.eligible);
         for member in counted.filter(|id| !partition.last_eligible.contains(id)) {
@@ -27,10 +29,16 @@ impl History {
                 Durability::Durable if !self.is_lossy(tp) => view.durable,
                 Durability::Durable | Durability::Replicated => view.end,
             };
+            let (isr, eligible, durable) = (&partition.isr, &partition.eligible, view.durable);
             if has < end {
-                let (isr, eligible) = (&partition.isr, &partition.eligible);
                 let what = format!(
                     "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {has}, committed is {end}",
+                    tp.1
+                );
+                self.violate(env, what);
+            } else if durable < transactional_end && !self.may_have_lost_transactions(tp) {
+                let what = format!(
+                    "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {durable} on disk, transactions end at {transactional_end}",
                     tp.1
                 );
                 self.violate(env, what);

@@ -120,6 +120,10 @@ impl History {
         producer_batches: &ProducerBatches,
         knows_deleted: bool,
     ) {
+        // Offsets of transactions have no sequences to remember.
+        if self.is_internal(tp) {
+            return;
+        }
         let written = |batch: &BatchSummary| {
             (batch.producer, batch.producer_epoch, batch.sequence, batch.base, batch.next)
         };
@@ -159,7 +163,7 @@ impl ProducerBatches {
         for batch in batches.iter().filter(|batch| batch.producer != ProducerId::NONE) {
             let last = self.last.entry(batch.producer).or_default();
             last.retain(|known| known.producer_epoch == batch.producer_epoch);
-            last.push(*batch);
+            last.extend(Some(*batch).filter(BatchSummary::has_sequence));
             last.drain(..last.len().saturating_sub(IN_FLIGHT_MAX));
         }
     }

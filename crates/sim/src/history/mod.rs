@@ -2,16 +2,21 @@
 
 mod acknowledged;
 mod answered;
+mod atomicity;
 mod committed;
+mod coordinators;
 mod counted;
 mod damaged;
 mod deleted;
 mod groups;
+mod isolation;
 mod isr;
 mod leaders;
 mod moved;
 mod proposed;
 mod replicas;
+mod stable;
+mod transactions;
 mod unclean;
 mod watermark;
 
@@ -32,6 +37,8 @@ use crate::small_map::SmallMap;
 
 pub(crate) use committed::Committed;
 use leaders::ProducerBatches;
+pub(crate) use transactions::TransactionNumber;
+use transactions::{Entry, Ledger, Transaction};
 use unclean::UncleanElection;
 
 /// The properties of a batch that must be the same on every replica.
@@ -44,12 +51,18 @@ pub(crate) struct BatchSummary {
     pub producer: ProducerId,
     pub producer_epoch: i16,
     pub sequence: i32,
+    pub is_transactional: bool,
 }
 
 impl BatchSummary {
     /// Whether compaction can have turned this batch into the other one, or vice versa.
     fn became(&self, other: &Self) -> bool {
         (self.base, self.next, self.epoch) == (other.base, other.next, other.epoch)
+    }
+
+    /// Markers and the offsets of transactions have a producer, but no sequence.
+    fn has_sequence(&self) -> bool {
+        self.producer != ProducerId::NONE && self.sequence >= 0
     }
 
     fn last_sequence(&self) -> i32 {
@@ -67,6 +80,7 @@ impl From<&BatchHeader> for BatchSummary {
             producer: header.producer_id,
             producer_epoch: header.producer_epoch,
             sequence: header.base_sequence,
+            is_transactional: header.attributes.is_transactional(),
         }
     }
 }
@@ -118,6 +132,8 @@ pub(crate) struct History {
     image: MetadataImage,
     /// The members that got a partition, by generation of the group and partition.
     assigned: BTreeMap<(i32, i32), String>,
+    transactions: BTreeMap<TransactionNumber, Transaction>,
+    ledgers: SmallMap<Tp, Ledger>,
     /// Violated invariants.
     pub(crate) violations: Vec<String>,
 }
@@ -144,6 +160,8 @@ impl History {
             sent_damaged: SmallMap::default(),
             image: MetadataImage::default(),
             assigned: BTreeMap::new(),
+            transactions: BTreeMap::new(),
+            ledgers: SmallMap::default(),
             violations: Vec::new(),
         }
     }
@@ -184,14 +202,14 @@ impl History {
     }
 
     fn is_internal(&self, tp: Tp) -> bool {
-        self.image.topic_by_id(&tp.0).is_some_and(|topic| &*topic.name == crate::OFFSETS)
+        self.image.topic_by_id(&tp.0).is_some_and(|topic| &*topic.name != crate::TOPIC)
     }
 
     fn is_compacted(&self, tp: Tp) -> bool {
         self.compacts && self.is_internal(tp)
     }
 
-    /// Records of groups are always durable, whatever applies to other topics.
+    /// Internal topics are always durable, whatever applies to other topics.
     fn durability_of(&self, tp: Tp) -> Durability {
         if self.is_internal(tp) { Durability::Durable } else { self.durability }
     }
@@ -260,8 +278,14 @@ impl History {
             self.violate(env, format!("broker {broker} commits {high_watermark} of {end} in {}", tp.1));
         }
         if high_watermark > from && is_heard {
-            let batches = batches_of(partition, from, high_watermark);
+            let (committed, mut entries) = (self.end_of(tp), Vec::new());
+            let batches = batches_seen(partition, from, high_watermark, |batch| {
+                if batch.header().base_offset >= committed {
+                    entries.extend(Entry::of(batch));
+                }
+            });
             if self.commit(env, broker, tp, high_watermark, &batches) {
+                self.follow_transactions(env, tp, entries);
                 self.check_isr(env, tp);
             }
         }

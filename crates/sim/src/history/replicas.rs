@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_cluster::groups::GroupShard;
+use ottla_cluster::transactions::TransactionShard;
 use ottla_partition::Partition;
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 
 use super::{BatchSummary, History};
+use crate::broker::{Hosted, replayed};
 use crate::env::Env;
 use crate::message::{Address, Tp};
 
@@ -14,9 +17,13 @@ impl History {
     /// Compares the replicas of one partition, batch by batch.
     pub(crate) fn compare_replicas(&mut self, env: &mut Env, tp: Tp, replicas: &[(Address, Arc<Partition>)]) {
         let mut first: Option<(Address, Vec<BatchSummary>)> = None;
-        // Replicas are compacted at different times, but their state of groups is the same.
+        // Replicas are compacted at different times, but the state of their machines is the same.
         let cleaned_to = self.cleaned.get(&tp).copied().unwrap_or_default();
-        self.compare_group_logs(env, tp, replicas);
+        match self.image.topic_by_id(&tp.0).map(|topic| &*topic.name) {
+            Some(crate::OFFSETS) => self.compare_machines::<GroupShard>(env, tp, replicas),
+            Some(crate::TRANSACTIONS) => self.compare_machines::<TransactionShard>(env, tp, replicas),
+            _ => {}
+        }
         for (broker, partition) in replicas {
             let end = partition.with_open_log(|log| log.end_offset()).unwrap_or_default();
             let (mut batches, mut bytes) = (Vec::new(), Vec::new());
@@ -29,6 +36,7 @@ impl History {
                 self.violate(env, format!("replicas: broker {broker} has damaged batches in {}", tp.1));
             }
             self.check_producers(env, *broker, tp, partition, &batches);
+            self.check_stable(env, *broker, tp, partition);
             let committed = self.committed.get(&tp).map_or(Offset(0), super::Committed::end);
             if end < committed {
                 let what =
@@ -53,6 +61,16 @@ impl History {
                 }
                 Some(_) => {}
             }
+        }
+    }
+
+    /// Checks that all replicas of an internal topic yield the same machine, whether compacted or not.
+    fn compare_machines<M: Hosted>(&mut self, env: &mut Env, tp: Tp, replicas: &[(Address, Arc<Partition>)]) {
+        let committed = self.end_of(tp);
+        let load = |replica| replayed::<M>(replica, LeaderEpoch::NONE, committed)?.ok();
+        let machines: Vec<_> = replicas.iter().filter_map(|(_, replica)| load(replica)).collect();
+        for pair in machines.windows(2) {
+            pair[0].compare(&pair[1], env, self, tp);
         }
     }
 }

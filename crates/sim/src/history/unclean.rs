@@ -1,5 +1,7 @@
 //! Unclean elections, if the topic allows them: records that the new leader lacks are lost, once. After that all
 //! invariants hold again for replicas that know this leadership. Reports of others do not count.
+//!
+//! The same goes for a blackout of a topic with `ottla.durability=replicated`, except that it loses nothing of a transaction.
 
 use std::sync::Arc;
 
@@ -61,6 +63,21 @@ impl History {
         self.unclean_elections.get(&tp).is_some()
     }
 
+    /// Whether the partition may have lost parts of transactions. Nothing is promised for them there.
+    pub(super) fn may_have_lost_transactions(&self, tp: Tp) -> bool {
+        self.allows_unclean && self.is_lossy(tp)
+    }
+
+    /// Called when all brokers have lost what they had only in memory.
+    pub(crate) fn note_blackout(&mut self) {
+        let Some(topic) = self.image.topic_by_name(crate::TOPIC) else { return };
+        for (number, partition) in topic.partitions() {
+            let next =
+                UncleanElection { epoch: LeaderEpoch(partition.leader_epoch.0 + 1), is_settled: false };
+            self.unclean_elections.insert((topic.id, number), next);
+        }
+    }
+
     /// Whether it is not known yet what was lost.
     pub(super) fn is_unsettled(&self, tp: Tp) -> bool {
         self.unclean_elections.get(&tp).is_some_and(|unclean| !unclean.is_settled)
@@ -90,6 +107,13 @@ impl History {
         let found = batches_of(partition, Offset(0), end);
         let committed = self.committed.get_or_default(tp);
         let lost = committed.cut_to(&found);
+        let (kept, needed) = (committed.end(), committed.transactional_end);
+        if kept < needed && !self.may_have_lost_transactions(tp) {
+            self.violate(
+                env,
+                format!("atomicity: {} ends at {kept} after a blackout, transactions at {needed}", tp.1),
+            );
+        }
         env.trace.count(if lost > 0 { "unclean losses" } else { "unclean elections without loss" });
         env.trace.tell(|| format!("{lost} batches of {} are lost: broker {broker} leads in {known}", tp.1));
         self.views.retain(|(_, of)| *of != tp);
