@@ -13,5 +13,7 @@ pub mod machine;
 pub mod planted;
 pub mod replica;
 mod state_record;
+#[cfg(test)]
+mod testing;
 mod timers;
 pub mod transactions;

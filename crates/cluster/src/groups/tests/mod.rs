@@ -1,5 +1,4 @@
-//! Scripts for group shards: lines that begin with `>` are events, and the lines below each are the expected output, which `check`
-//! compares. `#n` is the n-th request. Writes are committed immediately unless the script says `hold`.
+//! Scripts for group shards. `#n` is the n-th request. Writes are committed immediately unless the script says `hold`.
 
 mod cleanup;
 mod expiry;
@@ -39,6 +38,7 @@ use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
 use super::*;
+use crate::testing::{Words, compare};
 use crate::transactions::{Marker, Producer, TransactionVersion};
 use log::Entry;
 use notation::{assignment, partition_name, subscription};
@@ -51,45 +51,7 @@ const WALL_MS: i64 = 1_000_000;
 #[track_caller]
 fn check(text: &str) {
     let mut script = Script::default();
-    let mut found = String::new();
-    let mut expected = String::new();
-    for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        expected.push_str(line);
-        expected.push('\n');
-        if let Some(event) = line.strip_prefix("> ") {
-            found.push_str(line);
-            found.push('\n');
-            for out in script.run(event) {
-                found.push_str(&out);
-                found.push('\n');
-            }
-        }
-    }
-    assert_eq!(found, expected, "\nfound:\n{found}\nexpected:\n{expected}");
-}
-
-/// An event: a verb, a group, and `key=value` pairs.
-struct Words<'a> {
-    group: &'a str,
-    all: BTreeMap<&'a str, &'a str>,
-}
-
-impl<'a> Words<'a> {
-    fn text(&self, key: &str) -> Option<&'a str> {
-        self.all.get(key).copied()
-    }
-
-    fn str(&self, key: &str) -> Str {
-        self.text(key).unwrap_or_default().into()
-    }
-
-    fn number<T: std::str::FromStr>(&self, key: &str, default: T) -> T {
-        self.text(key).map_or(default, |text| text.parse().ok().expect("a number"))
-    }
-
-    fn list(&self, key: &str, separator: char) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.text(key).into_iter().flat_map(move |text| text.split(separator)).filter(|part| !part.is_empty())
-    }
+    compare(text, |event| script.run(event));
 }
 
 struct Script {
@@ -125,15 +87,7 @@ impl Script {
     }
 
     fn run(&mut self, event: &str) -> Vec<String> {
-        let mut words = event.split_whitespace();
-        let verb = words.next().unwrap_or_default();
-        let mut arguments = Words { group: "", all: BTreeMap::new() };
-        for word in words {
-            match word.split_once('=') {
-                Some((key, value)) => drop(arguments.all.insert(key, value)),
-                None => arguments.group = word,
-            }
-        }
+        let (verb, arguments) = Words::parse(event);
         let mut out = Vec::new();
         match self.request(verb, &arguments) {
             Some(request) => {
@@ -155,9 +109,9 @@ impl Script {
             "set" => self.set(words),
             "hold" => self.holds = true,
             "tell" => self.tells = true,
-            "at" => self.advance(words.group.parse().expect("milliseconds"), out),
+            "at" => self.advance(words.subject.parse().expect("milliseconds"), out),
             "stored" => self.finish(Ok(()), out),
-            "fail" => self.finish(Err(error_named(words.group)), out),
+            "fail" => self.finish(Err(error_named(words.subject)), out),
             "restart" => self.restart(out),
             "compact" => self.log = log::compacted(&self.log),
             "held" => out.push(self.shard.held_bytes().to_string()),
@@ -170,7 +124,7 @@ impl Script {
                 self.tick(out);
             }
             "delete-topics" => {
-                let deleted = words.group.split(',').map(|name| (Str::from(name), topic_id(words)));
+                let deleted = words.subject.split(',').map(|name| (Str::from(name), topic_id(words)));
                 self.shard.delete_topics(deleted.collect());
                 self.tick(out);
             }
@@ -178,9 +132,9 @@ impl Script {
                 out.extend(show.fetched(&fetch(words), topic_id(words), words.text("stable").is_some()));
             }
             "commits" => out.push(self.shard.is_committing(&fetch(words)).to_string()),
-            "describe" => out.extend(show.described(words.group, words.number("v", 6))),
+            "describe" => out.extend(show.described(words.subject, words.number("v", 6))),
             "list" => out.extend(show.listed()),
-            "explain" => out.extend(show.explained(words.group)),
+            "explain" => out.extend(show.explained(words.subject)),
             other => panic!("no such event: {other}"),
         }
     }
@@ -196,7 +150,7 @@ impl Script {
     }
 
     fn request(&self, verb: &str, words: &Words<'_>) -> Option<Request> {
-        let (group_id, member_id) = (Str::from(words.group), words.str("id"));
+        let (group_id, member_id) = (Str::from(words.subject), words.str("id"));
         let group_instance_id = words.text("instance").map(Str::from);
         let version = words.number("v", 9);
         let generation_id = words.number("gen", -1);
@@ -226,7 +180,7 @@ impl Script {
             }
             "end" => Request::EndTransaction(Marker {
                 producer,
-                is_commit: words.group == "commit",
+                is_commit: words.subject == "commit",
                 coordinator_epoch: 0,
                 version: TransactionVersion::V1,
             }),
@@ -312,7 +266,7 @@ fn join(words: &Words<'_>) -> JoinGroupRequest {
     let protocol_type = words.text("type").unwrap_or("consumer");
     let protocols = words.text("protocols").unwrap_or("range:t").split('|').filter(|part| !part.is_empty());
     JoinGroupRequest {
-        group_id: words.group.into(),
+        group_id: words.subject.into(),
         member_id: words.str("id"),
         group_instance_id: words.text("instance").map(Str::from),
         session_timeout_ms: words.number("session", 10_000),
@@ -358,7 +312,7 @@ fn leave(words: &Words<'_>) -> LeaveGroupRequest {
         }
     });
     LeaveGroupRequest {
-        group_id: words.group.into(),
+        group_id: words.subject.into(),
         member_id: words.str("id"),
         members: members.collect(),
         ..LeaveGroupRequest::default()
@@ -385,7 +339,7 @@ fn commit(words: &Words<'_>) -> OffsetCommitRequest {
         }
     });
     OffsetCommitRequest {
-        group_id: words.group.into(),
+        group_id: words.subject.into(),
         member_id: words.str("id"),
         group_instance_id: words.text("instance").map(Str::from),
         generation_id_or_member_epoch: words.number("gen", -1),
@@ -422,5 +376,5 @@ fn fetch(words: &Words<'_>) -> OffsetFetchRequestGroup {
         });
         asked.collect()
     });
-    OffsetFetchRequestGroup { group_id: words.group.into(), topics, ..OffsetFetchRequestGroup::default() }
+    OffsetFetchRequestGroup { group_id: words.subject.into(), topics, ..OffsetFetchRequestGroup::default() }
 }

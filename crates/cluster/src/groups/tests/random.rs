@@ -7,28 +7,13 @@ use super::notation::{assignment, subscription};
 use super::*;
 use crate::groups::group::State;
 use crate::groups::record::{Key, read_key};
+use crate::testing::Rng;
 
 const SEEDS: u64 = 2000;
 const STEPS: usize = 120;
 const CLIENTS: usize = 5;
 const PARTITIONS: i32 = 4;
 const GROUP: &str = "g";
-
-/// xorshift64*: equal seeds give equal schedules.
-pub(super) struct Rng(u64);
-
-impl Rng {
-    pub(super) fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
-    }
-
-    pub(super) fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 33) % end
-    }
-}
 
 /// The state of a client.
 #[derive(Clone, Default)]

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use ottla_protocol::generated::records::group::OffsetCommitValue;
 
-use super::random::Rng;
 use super::*;
 use crate::groups::record::{Key, read_key};
 use crate::state_record::read_value;
+use crate::testing::Rng;
 
 const SEEDS: u64 = 300;
 const STEPS: usize = 60;

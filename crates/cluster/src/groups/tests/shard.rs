@@ -47,7 +47,7 @@ fn code_of(actions: &[Action]) -> ErrorCode {
 
 fn join_code(change: impl FnOnce(&mut JoinGroupRequest)) -> ErrorCode {
     let mut shard = GroupShard::new(GroupConfig::default());
-    let mut request = join(&Words { group: "g", all: BTreeMap::new() });
+    let mut request = join(&Words::parse("join g").1);
     change(&mut request);
     let request = Request::join(request, 9, "a".into());
     code_of(&shard.handle(NOW, RequestId(1), &Client::default(), request))
@@ -231,8 +231,7 @@ fn a_subscription_that_lacks_fields_of_its_version_is_read() {
     // The number of partitions that the member owns is missing.
     let metadata = whole.slice(..whole.len() - 4);
     let protocol = JoinGroupRequestProtocol { name: "range".into(), metadata, ..Default::default() };
-    let request =
-        JoinGroupRequest { protocols: vec![protocol], ..join(&Words { group: "g", all: [].into() }) };
+    let request = JoinGroupRequest { protocols: vec![protocol], ..join(&Words::parse("join g").1) };
     let (now, request) = (script.now(), Request::join(request, 3, "a".into()));
     let actions = script.shard.handle(now, RequestId(9), &Client::default(), request);
     assert!(!actions.is_empty(), "it is a member");
