@@ -19,3 +19,6 @@ pub use api::{
 pub use event::Event;
 pub use shard::{TransactionCounts, TransactionShard};
 pub use transaction::{State, TransactionView};
+
+#[cfg(test)]
+mod tests;
