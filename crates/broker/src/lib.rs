@@ -5,6 +5,8 @@ mod startup;
 
 mod api;
 
+mod transactions;
+
 mod shards;
 
 mod partitions;

@@ -157,6 +157,31 @@ pub(crate) const ID_PATTERN_COMPILED_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// How long one request may compare ids with it.
 pub(crate) const ID_PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
 
+/// How long the leader of a partition waits for the commit of a marker. Later requests of the coordinator's connection are handled
+/// meanwhile, but their responses wait.
+pub(crate) const MARKER_COMMIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long a marker or a verification waits for another broker, from the time that it is queued. Above [`MARKER_COMMIT_MAX`].
+pub(crate) const PEER_ANSWER_MAX: Duration = Duration::from_secs(8);
+
+/// Markers or verifications that wait for one connection to another broker. More fail at once, and are retried.
+pub(crate) const PEER_QUEUE_MAX: usize = 10_000;
+
+/// Nothing more is added to a request with markers or verifications once it has this size.
+pub(crate) const PEER_BATCH_BYTES: usize = REQUEST_BYTES_INLINE_MAX / 2;
+
+/// Such requests that are not answered yet, on one connection. What comes meanwhile goes out together.
+pub(crate) const PEER_REQUESTS_MAX: usize = 32;
+
+/// Connections for verifications to one broker. A coordinator may hold a verification while it writes markers, and the responses behind it
+/// on the connection wait, too.
+pub(crate) const VERIFICATION_CONNECTIONS: i64 = 4;
+
+/// How long a leader asks a coordinator again that is still completing the producer's last transaction, and the pause between the
+/// attempts. These are Kafka's defaults of `add.partitions.to.txn.retry.backoff.max.ms` and `add.partitions.to.txn.retry.backoff.ms`.
+pub(crate) const VERIFICATION_RETRY_MAX: Duration = Duration::from_millis(100);
+pub(crate) const VERIFICATION_RETRY_PAUSE: Duration = Duration::from_millis(20);
+
 /// Longest part of a client's id in a member id that the broker generates: member ids are stored, sent and logged many times. Kafka's
 /// clients allow no longer ids for static members.
 pub(crate) const MEMBER_ID_PREFIX_BYTES_MAX: usize = 249;

@@ -317,7 +317,7 @@ fn zeros(codec: CompressionType, count: usize) -> Vec<u8> {
 }
 
 #[test]
-fn transactions_are_refused_until_they_are_served() {
+fn a_transactional_batch_that_no_coordinator_confirms_is_refused() {
     let mut fixture = Fixture::new(&[]);
     let batch = spoilt(|b| {
         (b.attributes, b.producer_id, b.producer_epoch, b.base_sequence) = (0x10, 1, 0, 0);
@@ -325,9 +325,9 @@ fn transactions_are_refused_until_they_are_served() {
     let mut request = requests::produce_request(&fixture.topic, &batch, -1, 9);
     request.transactional_id = Some("t".into());
     let reply: ProduceResponse = fixture.connection.ask(&request, 9);
-    let refused = ErrorCode::InvalidRequest.code();
-    assert_eq!(reply.responses[0].partition_responses[0].error_code, refused);
-    // A transactional batch in a request without a transactional id is refused as well.
+    assert_eq!(reply.responses[0].partition_responses[0].error_code, ErrorCode::NotEnoughReplicas.code());
+    // Without a transactional id, no right to one is checked.
+    let refused = ErrorCode::TransactionalIdAuthorizationFailed.code();
     assert_eq!(fixture.connection.produce(&fixture.topic, &batch, 9).error_code, refused);
     fixture.end();
 }

@@ -20,6 +20,9 @@ use crate::security::authorization::Authorization;
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
 use crate::shards::transactions::Transactions;
+use crate::transactions::markers::LocalMarkers;
+use crate::transactions::peers::Peers;
+use crate::transactions::verification::Verifier;
 
 /// The broker's parts, as handlers use them.
 pub(crate) struct State {
@@ -40,6 +43,12 @@ pub(crate) struct State {
     pub groups: Arc<Groups>,
     /// Transactional ids that this broker coordinates.
     pub transactions: Arc<Transactions>,
+    /// Asks coordinators about the transactions of producers that write here.
+    pub verifier: Arc<Verifier>,
+    /// Ends transactions in the partitions that this broker leads.
+    pub markers: Arc<LocalMarkers>,
+    /// The tasks that ask other brokers about transactions.
+    pub peers: Arc<Peers>,
     /// Fetch sessions of followers.
     pub followers: Arc<Followers>,
     /// Incremental fetch sessions of consumers.

@@ -78,6 +78,8 @@ const TABLE: &[Api] = &[
         LARGE, |raw| raw.respond(|context, request| transactions::add_offsets_to_txn::handle(context, &request))),
     row(ApiKey::EndTxn, &[(TransactionalId, Write)],
         LARGE, |raw| raw.respond(|context, request| transactions::end_txn::handle(context, &request))),
+    row(ApiKey::WriteTxnMarkers, &[(Cluster, ClusterAction), (Cluster, Alter)],
+        LARGE, |raw| raw.respond(|context, request| transactions::write_txn_markers::handle(context, &request))),
     row(ApiKey::JoinGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::join_group::handle)),
     row(ApiKey::Heartbeat, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::heartbeat::handle)),
     row(ApiKey::LeaveGroup, &[(Group, Read)], LARGE, |raw| raw.via_group(groups::leave_group::handle)),

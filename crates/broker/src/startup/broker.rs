@@ -50,6 +50,9 @@ use crate::shell::Shell;
 use crate::startup::joining::{BoundListeners, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
+use crate::transactions::markers::{self, LocalMarkers};
+use crate::transactions::peers::Peers;
+use crate::transactions::verification::Verifier;
 use ottla_process::audit::{AUDIT_PERIOD, Audit};
 use ottla_process::shutdown::Reason;
 
@@ -280,6 +283,7 @@ impl Broker {
         self.state.groups.stop();
         self.state.transactions.stop();
         self.state.partitions.replication.stop();
+        self.state.peers.stop().await;
         self.state.partitions.replication.stopped().await;
         for task in self.tasks {
             // The panic itself has been logged already.
@@ -304,7 +308,7 @@ impl Broker {
     }
 }
 
-/// Puts the parts of a broker together. Of their tasks and threads, only the flusher runs yet.
+/// Puts the parts of a broker together. Of their tasks and threads, only the flusher and the writer of markers run yet.
 pub(crate) fn assemble(
     config: &Arc<BrokerConfig>,
     metrics: &Arc<Metrics>,
@@ -322,7 +326,7 @@ pub(crate) fn assemble(
     replication.set_broker_epoch(lifecycle.epoch());
     let groups =
         Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
-    let (transactions, _attempts) =
+    let (transactions, attempts) =
         Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
     let transactions = Arc::new(transactions);
     let topics = Arc::new(Topics::default());
@@ -345,7 +349,13 @@ pub(crate) fn assemble(
         replication,
         images: controller.images(),
     });
+    let peers = Peers::new(partitions.replication.clone());
+    let markers = Arc::new(LocalMarkers { partitions: partitions.clone(), groups: groups.clone() });
+    markers::start(me, markers.clone(), transactions.clone(), &peers, attempts);
     let state = State {
+        verifier: Verifier::new(me, transactions.clone(), peers.clone()),
+        markers,
+        peers,
         controller,
         groups,
         transactions,

@@ -5,5 +5,6 @@
 mod authorization;
 mod hardening;
 mod replicas;
+mod transactions;
 #[path = "../../../../integration-tests/src/verdict.rs"]
 mod verdict;

@@ -10,4 +10,5 @@ pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod produce_old;
+mod produce_transactional;
 pub(crate) mod report_durable;

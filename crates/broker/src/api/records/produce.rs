@@ -28,10 +28,12 @@ use crate::api::guard::ResponseCompletion;
 use crate::api::guard::{Guarded as _, Verdict};
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::produce_old;
+use crate::api::records::produce_transactional::{self, Verified};
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
 use crate::clock::now_ms;
+use crate::handler_response::HandlerResponse;
 use crate::limits::{
     COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT, INLINE_EXPANSION,
     RECORD_FAULTS_MAX, REQUEST_INLINE_BYTES_MAX,
@@ -49,8 +51,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 /// Partitions in a response that takes little memory while it waits.
 const SMALL_RESPONSE_PARTITIONS_MAX: usize = 16;
 
-/// Why transactional ids and transactional batches are refused.
-const NO_TRANSACTIONS: &str = "transactions are not supported by this version of Ottla";
 /// Error text for a producer with acks=all whose request timed out before the commit.
 const NOT_IN_TIME: &str =
     "the records were not on disk on every in-sync replica in time; they may still be committed";
@@ -89,6 +89,7 @@ struct ProduceProgress {
     request: ProduceRequest,
     version: i16,
     acks: Acks,
+    verified: Verified,
     /// Results of the topics that are done.
     response: ProduceResponse,
     /// Results so far of the next topic's partitions.
@@ -102,10 +103,11 @@ struct ProduceProgress {
     rest: Option<ResponseCompletion<ProduceResponse>>,
 }
 
-/// A request whose next batch takes more work than a connection's thread may do.
+/// A request that waits for its transaction's coordinator, or whose next batch takes more work than a connection's thread may do.
 pub(crate) struct DeferredProduce {
     state: Arc<State>,
     progress: ProduceProgress,
+    verifying: Option<HandlerResponse<Verified>>,
 }
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
@@ -147,39 +149,55 @@ pub(crate) fn handle(
     rest: Option<ResponseCompletion<ProduceResponse>>,
 ) -> Result<ProduceReply, Box<DeferredProduce>> {
     let acks = match request.acks {
-        0 | 1 => Acks::Leader,
-        -1 => Acks::All,
+        // A commit promises that all of the transaction's records are kept.
+        0 | 1 if request.transactional_id.is_none() => Acks::Leader,
+        -1..=1 => Acks::All,
         _ => {
             let response = refuse_all(&request, ErrorCode::InvalidRequiredAcks, "acks must be 0, 1 or -1");
             return Ok(ProduceReply::Now(response).completed(rest));
         }
     };
-    if request.transactional_id.is_some() {
-        let response = refuse_all(&request, ErrorCode::InvalidRequest, NO_TRANSACTIONS);
-        return Ok(ProduceReply::refused(&request, response).completed(rest));
-    }
     let mut progress = ProduceProgress {
         image,
         wait_max: Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
         request,
         version,
         acks,
+        verified: Verified::NoId,
         response: ProduceResponse::default(),
         answers: Vec::new(),
         commits: Vec::new(),
         faults_left: RECORD_FAULTS_MAX,
         rest,
     };
+    if let Some(id) = &progress.request.transactional_id {
+        match produce_transactional::verify(state, &progress.image, &progress.request, id, version) {
+            HandlerResponse::Now(verified) => progress.verified = verified,
+            later => {
+                return Err(Box::new(DeferredProduce {
+                    state: state.clone(),
+                    progress,
+                    verifying: Some(later),
+                }));
+            }
+        }
+    }
     if progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
         return Ok(progress.finish());
     }
-    Err(Box::new(DeferredProduce { state: state.clone(), progress }))
+    Err(Box::new(DeferredProduce { state: state.clone(), progress, verifying: None }))
 }
 
 impl DeferredProduce {
     /// Handles the remaining part. A batch that takes much work waits for its turn, which limits how many are decompressed simultaneously.
     pub(crate) async fn finish(self: Box<Self>, client: ClientKey) -> ProduceReply {
-        let Self { state, mut progress } = *self;
+        let Self { state, mut progress, verifying } = *self;
+        if let Some(verifying) = verifying {
+            progress.verified = verifying.ready().await;
+            if progress.advance(&state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
+                return progress.finish();
+            }
+        }
         loop {
             let permit = state.work_queues.decompressions.acquire(client.clone()).await;
             let is_done = tokio::task::block_in_place(|| progress.advance(&state, CheckMode::Queued));
@@ -207,7 +225,7 @@ impl ProduceProgress {
                         };
                         batch
                             .inspect_err(|answer| note_refused(partition, &data.records, answer, now_ms))
-                            .and_then(|batch| append(state, rules, partition, &batch, self.acks, now_ms))
+                            .and_then(|batch| self.append(state, rules, partition, &batch, now_ms))
                     }
                     Err(code) => Err(Box::new(failed(code, None))),
                 };
@@ -246,6 +264,41 @@ impl ProduceProgress {
         true
     }
 
+    /// Appends one partition's batch.
+    fn append(
+        &self,
+        state: &State,
+        rules: &ProduceRules,
+        partition: &Arc<Partition>,
+        validated: &Validated,
+        now_ms: i64,
+    ) -> Result<AppendedPartition, Box<PartitionProduceResponse>> {
+        let started = Instant::now();
+        let (header, payload) = (&validated.header, &validated.payload);
+        let appended = if header.attributes.is_transactional() {
+            let guard = self.verified.guard(partition, header, self.version, now_ms);
+            let guard = guard.map_err(|(code, text)| Box::new(failed(code, Some(text))))?;
+            partition.append_transactional(header, payload, guard, now_ms)
+        } else {
+            partition.append_as_leader(header, payload, self.acks, now_ms)
+        };
+        let appended = appended.map_err(|error| Box::new(refused(&error)))?;
+        if appended.duplicate_of.is_none() {
+            state.metrics.appended(header.size_bytes(), header.records_count, started.elapsed());
+        }
+        let appended_ms = appended.duplicate_of.unwrap_or(header.max_timestamp);
+        let log_append_time_ms = if rules.is_log_append_time() { appended_ms } else { -1 };
+        let answer = PartitionProduceResponse {
+            base_offset: appended.base_offset.0,
+            log_append_time_ms,
+            log_start_offset: appended.log_start_offset.0,
+            ..Default::default()
+        };
+        let commit = (self.acks == Acks::All && !appended.is_committed)
+            .then(|| (partition.committed(&appended).or_too_few_replicas(), header.producer_id));
+        Ok((answer, commit))
+    }
+
     fn finish(self) -> ProduceReply {
         let Self { request, response, commits, wait_max, rest, .. } = self;
         let produced = if request.acks == 0 {
@@ -260,7 +313,7 @@ impl ProduceProgress {
     }
 }
 
-fn find_topic(
+pub(super) fn find_topic(
     state: &State,
     image: &MetadataImage,
     topic: &TopicProduceData,
@@ -352,42 +405,6 @@ fn note_refused(partition: &Partition, records: &Records, answer: &PartitionProd
 
 /// Response for an appended batch. With acks=all also the commit to wait for, and the batch's producer.
 type AppendedPartition = (PartitionProduceResponse, Option<(PendingCommit, ProducerId)>);
-
-/// Appends one partition's batch.
-fn append(
-    state: &State,
-    rules: &ProduceRules,
-    partition: &Arc<Partition>,
-    validated: &Validated,
-    acks: Acks,
-    now_ms: i64,
-) -> Result<AppendedPartition, Box<PartitionProduceResponse>> {
-    if validated.header.attributes.is_transactional() {
-        return Err(Box::new(failed(ErrorCode::InvalidRequest, Some(NO_TRANSACTIONS))));
-    }
-    let started = Instant::now();
-    let appended = partition
-        .append_as_leader(&validated.header, &validated.payload, acks, now_ms)
-        .map_err(|error| Box::new(refused(&error)))?;
-    if appended.duplicate_of.is_none() {
-        state.metrics.appended(
-            validated.header.size_bytes(),
-            validated.header.records_count,
-            started.elapsed(),
-        );
-    }
-    let appended_ms = appended.duplicate_of.unwrap_or(validated.header.max_timestamp);
-    let log_append_time_ms = if rules.is_log_append_time() { appended_ms } else { -1 };
-    let answer = PartitionProduceResponse {
-        base_offset: appended.base_offset.0,
-        log_append_time_ms,
-        log_start_offset: appended.log_start_offset.0,
-        ..Default::default()
-    };
-    let commit = (acks == Acks::All && !appended.is_committed)
-        .then(|| (partition.committed(&appended).or_too_few_replicas(), validated.header.producer_id));
-    Ok((answer, commit))
-}
 
 fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
     PartitionProduceResponse {

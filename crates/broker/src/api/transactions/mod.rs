@@ -7,3 +7,4 @@ pub(crate) mod describe_transactions;
 pub(crate) mod end_txn;
 pub(crate) mod list_transactions;
 pub(crate) mod next_producer;
+pub(crate) mod write_txn_markers;

@@ -8,19 +8,17 @@ use std::time::Duration;
 use ottla_partition::sessions::follower::{FollowerSession, Notice};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::report_durable::{ReportDurableRequest, ReportedPartition, ReportedTopic};
-use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{BrokerId, Uuid};
-use ottla_protocol::wire::{Message, Reader, Writer};
-use ottla_transport::client::{Client, ClientError, ClientOptions, PendingResponse};
+use ottla_transport::client::{Client, ClientError, PendingResponse};
 use tokio::time::Instant;
 
+use super::connection::{decoded, encoded, renewal};
 use super::{FetcherCommand, Mailbox, Shared, clock};
 use crate::disks::outbox::Reports;
 
 /// Fetch version that followers use.
 const FETCH_VERSION: i16 = 17;
-/// How long one attempt to connect to a leader may take.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// Minimum pause after a connection could not be renewed.
 const RENEW_PAUSE: Duration = Duration::from_secs(5);
 /// How long it may take to notify a leader that this broker no longer follows it.
@@ -52,8 +50,6 @@ enum FetcherError {
     NoAddress,
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("cannot decode the response: {0}")]
-    Decode(ottla_protocol::wire::DecodeError),
     #[error("the leader rejected the fetch: {0:?}")]
     Refused(Option<ErrorCode>),
 }
@@ -159,14 +155,10 @@ impl Fetcher {
     }
 
     async fn connect(&mut self) -> Result<(), FetcherError> {
-        let address = self.shared.address_of(self.leader).ok_or(FetcherError::NoAddress)?;
-        let options = ClientOptions {
-            client_id: Some(format!("broker-{}-fetcher", self.shared.me)),
-            connect_max: self.shared.config.request_max.min(CONNECT_MAX),
-            request_max: self.shared.config.request_max + self.shared.config.fetch_wait_max,
-            ..ClientOptions::default()
-        };
-        let client = Client::connect_with(address, options.with(&self.shared.credentials)).await?;
+        let request_max = self.shared.config.request_max + self.shared.config.fetch_wait_max;
+        let way = self.shared.way_to(self.leader, "fetcher", request_max);
+        let (address, options) = way.ok_or(FetcherError::NoAddress)?;
+        let client = Client::connect_with(address, options).await?;
         self.shared.outbox.note_found(self.leader);
         let renew_at = renewal(&client);
         self.connection = Some(Connection { client, pending: VecDeque::new(), renew_at });
@@ -188,10 +180,7 @@ impl Fetcher {
     }
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
-        let mut reader = Reader::new(frame);
-        let _header = ResponseHeader::read(&mut reader, ApiKey::Fetch.response_header_version(FETCH_VERSION));
-        let response = FetchResponse::read(&mut reader, FETCH_VERSION);
-        reader.check().map_err(FetcherError::Decode)?;
+        let response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
         self.session.handle(number, &response, clock::now(), &mut tell).map_err(FetcherError::Refused)?;
         if self.failures > 0 {
             tracing::info!(leader = self.leader.0, "fetching from a leader again");
@@ -218,12 +207,6 @@ impl Fetcher {
         connection.client.send_one_way(ApiKey::ReportDurable, 0, &body).await?;
         Ok(())
     }
-}
-
-/// When to replace a connection: after half of its login's remaining lifetime, if that is limited.
-fn renewal(client: &Client) -> Option<Instant> {
-    let now = Instant::now();
-    client.login_ends().map(|end| now + end.saturating_duration_since(now) / 2)
 }
 
 fn tell(notice: Notice<'_>) {
@@ -257,13 +240,6 @@ fn reported(reports: Reports) -> Vec<ReportedTopic> {
         });
     }
     topics.into_values().collect()
-}
-
-fn encoded<T: Message>(message: &T, version: i16) -> Result<bytes::Bytes, FetcherError> {
-    let mut writer = Writer::new();
-    message.write(&mut writer, version);
-    let encoded = writer.finish_bytes();
-    Ok(encoded.map_err(|source| ClientError::Encode { message: T::NAME, version, source })?)
 }
 
 async fn sleep_until(due_ms: Option<i64>) {

@@ -2,6 +2,7 @@
 //! controller. This module does the I/O; the decisions are made by `ottla_cluster::replica` in `ottla_partition`.
 
 pub(crate) mod clock;
+pub(crate) mod connection;
 mod fetcher;
 pub(crate) mod isr;
 pub(crate) mod leader;
@@ -89,12 +90,6 @@ impl Mailbox {
 impl Shared {
     fn broker_epoch(&self) -> i64 {
         self.broker_epoch.load(Ordering::Relaxed)
-    }
-
-    /// The address at which a broker listens for other brokers.
-    fn address_of(&self, id: BrokerId) -> Option<String> {
-        let image = self.image.borrow();
-        Some(image.broker(id)?.endpoint(&self.listener)?.address())
     }
 }
 

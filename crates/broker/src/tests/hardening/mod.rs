@@ -18,4 +18,5 @@ mod rights;
 mod rights_matrix;
 mod static_keys;
 mod support;
+mod transaction_traffic;
 mod transport_keys;

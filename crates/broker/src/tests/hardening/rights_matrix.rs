@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use crate::api::guard::Guarded;
 use ottla_cluster::acl::CLUSTER_NAME;
 use ottla_cluster::acl::Operation::{
-    ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Write,
+    Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Write,
 };
 use ottla_cluster::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::generated::ErrorCode::{
@@ -46,6 +46,8 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::ListGroups, (Group, Describe)),
     (ApiKey::OffsetForLeaderEpoch, (Topic, Describe)),
     (ApiKey::OffsetForLeaderEpoch, (Cluster, ClusterAction)),
+    (ApiKey::WriteTxnMarkers, (Cluster, ClusterAction)),
+    (ApiKey::WriteTxnMarkers, (Cluster, Alter)),
     // It is for what is not asked here, such as followers and topics that are made, or for more in an answer.
     (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
     (ApiKey::ExplainGroups, (Topic, Describe)),

@@ -30,7 +30,9 @@ use ottla_protocol::generated::alter_partition_reassignments::{
 };
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
-use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::generated::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
@@ -166,6 +168,21 @@ impl Metadata {
             configs: configs.collect(),
             ..CreatableTopic::default()
         };
+        self.create_topic(topic);
+    }
+
+    /// A topic of one partition on these brokers, of which the first leads.
+    pub fn create_on(&self, name: &str, ids: &[i32]) {
+        self.create_topic(CreatableTopic {
+            name: name.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment { broker_ids: ids.to_vec(), ..Default::default() }],
+            ..CreatableTopic::default()
+        });
+    }
+
+    fn create_topic(&self, topic: CreatableTopic) {
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.decide(|controller, _, _, context| controller.create_topics(&request, context));
         assert_eq!(response.topics[0].error_code, 0);
@@ -375,6 +392,7 @@ impl Node {
         self.feeding.abort();
         self.state.groups.stop();
         self.state.partitions.replication.stop();
+        self.state.peers.stop().await;
         self.state.partitions.replication.stopped().await;
         if let Some(server) = Arc::into_inner(self.server) {
             server.join().await;

@@ -9,4 +9,4 @@ mod lifecycle;
 mod replication;
 mod settings;
 mod shards;
-mod support;
+pub mod support;

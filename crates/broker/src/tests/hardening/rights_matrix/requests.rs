@@ -18,6 +18,7 @@ const fn always(_version: i16) -> bool {
 pub(super) async fn ask(matrix: &mut Matrix<'_>) {
     records(matrix).await;
     transactions(matrix).await;
+    markers(matrix).await;
     topics(matrix).await;
     groups(matrix).await;
     offsets(matrix).await;
@@ -55,6 +56,22 @@ async fn transactions(matrix: &mut Matrix<'_>) {
     matrix
         .each(never, |_, target| init_producer_id::InitProducerIdRequest {
             transactional_id: Some(target.name.clone()),
+            ..Default::default()
+        })
+        .await;
+}
+
+async fn markers(matrix: &mut Matrix<'_>) {
+    matrix
+        .each(never, |_, target| write_txn_markers::WriteTxnMarkersRequest {
+            markers: vec![write_txn_markers::WritableTxnMarker {
+                topics: vec![write_txn_markers::WritableTxnMarkerTopic {
+                    name: target.name.clone(),
+                    partition_indexes: vec![0],
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
             ..Default::default()
         })
         .await;
