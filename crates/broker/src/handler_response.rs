@@ -33,4 +33,23 @@ impl<T> HandlerResponse<T> {
             Self::Held(answer) => HandlerResponse::Held(Box::pin(async move { change(answer.await) })),
         }
     }
+
+    /// Goes on with the answer. If that is held, the connection waits for `next`, too.
+    pub(crate) fn and_then<U: Send + 'static>(
+        self,
+        next: impl FnOnce(T) -> HandlerResponse<U> + Send + 'static,
+    ) -> HandlerResponse<U>
+    where
+        T: Send + 'static,
+    {
+        match self {
+            Self::Now(answer) => next(answer),
+            Self::Later(answer) => {
+                HandlerResponse::Later(Box::pin(async move { next(answer.await).ready().await }))
+            }
+            Self::Held(answer) => {
+                HandlerResponse::Held(Box::pin(async move { next(answer.await).ready().await }))
+            }
+        }
+    }
 }

@@ -97,6 +97,8 @@ const TABLE: &[Api] = &[
         LARGE, records::init_producer_id::serve),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
         LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
+    row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)],
+        LARGE, |raw| raw.via_group(groups::txn_offset_commit::handle)),
     row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::acls::describe)),
     row(ApiKey::CreateAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<CreateAclsRequest>)),
     row(ApiKey::DeleteAcls, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::acls::change::<DeleteAclsRequest>)),

@@ -12,6 +12,9 @@ use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchRespon
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
+use ottla_protocol::generated::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{Batches, Builder, Compression, DecompressLimit};
 use ottla_protocol::wire::{Records, Str};
@@ -69,6 +72,20 @@ impl TestProducer {
         };
         let response: AddPartitionsToTxnResponse = coordinator.call(&request, 3).await.unwrap();
         known(response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
+    }
+
+    /// A request that commits an offset of topic `t` for group `g`.
+    pub fn offset_request(&self, partition_index: i32, committed_offset: i64) -> TxnOffsetCommitRequest {
+        let partitions =
+            vec![TxnOffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }];
+        TxnOffsetCommitRequest {
+            transactional_id: self.id.clone(),
+            group_id: "g".into(),
+            producer_id: self.producer.id.0,
+            producer_epoch: self.producer.epoch,
+            topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }],
+            ..Default::default()
+        }
     }
 
     /// Sends EndTxn, once. Returns the producer of the next transaction.

@@ -17,18 +17,31 @@ use crate::shards::groups::unexpected_reply;
 /// First version that names topics by id (KIP-848).
 const TOPIC_IDS_SINCE: i16 = 10;
 
-/// Responds with errors for partitions that do not exist, and sends the others to the group. The response comes when they are on disk.
+/// The response comes when the offsets are on disk.
 pub(crate) fn handle(
     state: &Arc<State>,
     client: &Client,
-    mut request: OffsetCommitRequest,
+    request: OffsetCommitRequest,
     version: i16,
 ) -> HandlerResponse<OffsetCommitResponse> {
     let image = state.image();
+    commit_existing(&image, request, version >= TOPIC_IDS_SINCE, |request| {
+        let group_id = request.group_id.clone();
+        state.groups.ask_to_store(&image, &group_id, client, Request::Commit { request, version })
+    })
+}
+
+/// Responds with errors for partitions that do not exist, and has `ask` send the others to the group.
+pub(super) fn commit_existing(
+    image: &MetadataImage,
+    mut request: OffsetCommitRequest,
+    has_topic_ids: bool,
+    ask: impl FnOnce(OffsetCommitRequest) -> HandlerResponse<Result<Reply, ErrorCode>>,
+) -> HandlerResponse<OffsetCommitResponse> {
     let mut response = OffsetCommitResponse::default();
     let mut known = Vec::with_capacity(request.topics.len());
     for topic in std::mem::take(&mut request.topics) {
-        let (answer, topic) = check_partitions(&image, topic, version);
+        let (answer, topic) = check_partitions(image, topic, has_topic_ids);
         response.topics.push(answer);
         if !topic.partitions.is_empty() {
             known.push(topic);
@@ -38,10 +51,7 @@ pub(crate) fn handle(
         return HandlerResponse::Now(response);
     }
     request.topics = known;
-    let group_id = request.group_id.clone();
-    let reply =
-        state.groups.ask_to_store(&state.image(), &group_id, client, Request::Commit { request, version });
-    reply.map(move |reply| {
+    ask(request).map(move |reply| {
         match reply {
             Ok(Reply::Commit(stored)) => fill(&mut response, &stored),
             Ok(other) => unexpected_reply("OffsetCommit", &other),
@@ -55,14 +65,14 @@ pub(crate) fn handle(
 fn check_partitions(
     image: &MetadataImage,
     mut topic: OffsetCommitRequestTopic,
-    version: i16,
+    has_topic_ids: bool,
 ) -> (OffsetCommitResponseTopic, OffsetCommitRequestTopic) {
-    let found = if version >= TOPIC_IDS_SINCE {
+    let found = if has_topic_ids {
         image.topic_by_id(&topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
     } else {
         image.topic_by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     };
-    if let (true, Ok(found)) = (version >= TOPIC_IDS_SINCE, &found) {
+    if let (true, Ok(found)) = (has_topic_ids, &found) {
         topic.name = (&*found.name).into();
     }
     let code_of = |index| match &found {

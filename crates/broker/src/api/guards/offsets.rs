@@ -16,8 +16,13 @@ use ottla_protocol::generated::offset_fetch::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use ottla_protocol::generated::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
 use ottla_protocol::wire::Str;
 
+use crate::api::groups::txn_offset_commit;
 use crate::api::guard::{Guarded, Verdict, code, take_out};
 use crate::security::authorization::Access;
 
@@ -62,6 +67,41 @@ impl Guarded for OffsetCommitRequest {
             let (error_code, _) = access.topic_refusal(&topic.topic_id);
             refuse(topic, error_code.code())
         });
+        Verdict::without(refused, !self.topics.is_empty(), |response: &mut Self::Response| {
+            &mut response.topics
+        })
+    }
+}
+
+impl Guarded for TxnOffsetCommitRequest {
+    type Response = TxnOffsetCommitResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, version: i16) -> Verdict<TxnOffsetCommitResponse> {
+        let needed = [(ResourceType::TransactionalId, &self.transactional_id), (GROUP, &self.group_id)];
+        let lacking = needed.into_iter().find(|(kind, name)| !access.may(*kind, name)).map(|(kind, _)| kind);
+        let may_pass =
+            |topic: &TxnOffsetCommitRequestTopic| match version >= txn_offset_commit::TOPIC_IDS_SINCE {
+                _ if lacking.is_some() => false,
+                true => access.may_by_id(&topic.topic_id),
+                false => access.may(TOPIC, &topic.name),
+            };
+        let refused = take_out(&mut self.topics, may_pass, |topic| {
+            let error_code = lacking.map_or_else(|| access.topic_refusal(&topic.topic_id).0.code(), code);
+            let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code,
+                ..Default::default()
+            });
+            TxnOffsetCommitResponseTopic {
+                partitions: partitions.collect(),
+                name: topic.name,
+                topic_id: topic.topic_id,
+                ..Default::default()
+            }
+        });
+        if lacking.is_some() {
+            return Verdict::Refused(TxnOffsetCommitResponse { topics: refused, ..Default::default() });
+        }
         Verdict::without(refused, !self.topics.is_empty(), |response: &mut Self::Response| {
             &mut response.topics
         })

@@ -23,12 +23,19 @@ impl Guarded for DescribeProducersRequest {
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<DescribeProducersResponse> {
         let (code, text) = refusal(ResourceType::Topic);
         let refuse = |topic: TopicRequest| TopicResponse {
-            partitions: topic.partition_indexes.iter().map(|&index| failed(index, code, Some(text))).collect(),
+            partitions: topic
+                .partition_indexes
+                .iter()
+                .map(|&index| failed(index, code, Some(text)))
+                .collect(),
             name: topic.name,
             ..Default::default()
         };
-        let refused = take_out(&mut self.topics, |topic| access.may(ResourceType::Topic, &topic.name), refuse);
-        Verdict::without(refused, !self.topics.is_empty(), |response: &mut Self::Response| &mut response.topics)
+        let refused =
+            take_out(&mut self.topics, |topic| access.may(ResourceType::Topic, &topic.name), refuse);
+        Verdict::without(refused, !self.topics.is_empty(), |response: &mut Self::Response| {
+            &mut response.topics
+        })
     }
 }
 

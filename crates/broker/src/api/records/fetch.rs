@@ -15,8 +15,8 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
-    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
-    PartitionData,
+    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::wire::Records;

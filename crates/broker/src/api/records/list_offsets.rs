@@ -188,7 +188,9 @@ fn look_up(
         timestamp => {
             let by_time = (timestamp != MAX_TIMESTAMP).then_some(timestamp);
             match partition.find_by_time(by_time, source, now_ms) {
-                Ok(Some(record)) if is_visible(record.offset) => found(record.offset.0, record.timestamp, record.leader_epoch),
+                Ok(Some(record)) if is_visible(record.offset) => {
+                    found(record.offset.0, record.timestamp, record.leader_epoch)
+                }
                 Ok(_) if !is_settled => not_available(),
                 Ok(_) => found(-1, -1, LeaderEpoch::NONE),
                 Err(error) => failed(error.code()),

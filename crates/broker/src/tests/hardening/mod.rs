@@ -19,4 +19,5 @@ mod rights_matrix;
 mod static_keys;
 mod support;
 mod transaction_traffic;
+mod transactional_offsets;
 mod transport_keys;

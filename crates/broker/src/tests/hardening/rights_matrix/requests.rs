@@ -231,6 +231,19 @@ async fn groups(matrix: &mut Matrix<'_>) {
 
 async fn offsets(matrix: &mut Matrix<'_>) {
     matrix
+        .each(never, |version, target| txn_offset_commit::TxnOffsetCommitRequest {
+            transactional_id: target.name.clone(),
+            group_id: target.name.clone(),
+            topics: vec![txn_offset_commit::TxnOffsetCommitRequestTopic {
+                name: target.name_before(6, version),
+                topic_id: target.id_since(6, version),
+                partitions: vec![txn_offset_commit::TxnOffsetCommitRequestPartition::default()],
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+        .await;
+    matrix
         .each(never, |version, target| offset_commit::OffsetCommitRequest {
             group_id: target.name.clone(),
             generation_id_or_member_epoch: -1,
