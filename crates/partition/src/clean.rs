@@ -115,7 +115,10 @@ impl Partition {
             let Some(log) = inner.open_log() else { return Err(CleaningError::Stopped) };
             log.plan_cleaning(high_watermark, options.now_ms)?
         };
-        let Some(plan) = plan else { return Ok(None) };
+        let Some(mut plan) = plan else { return Ok(None) };
+        if self.is_under_replicated() {
+            plan.keep_markers();
+        }
         let mut throttle = |bytes| throttle(bytes) && !self.cleaning.is_closed();
         let stamp = plan.stamp();
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {

@@ -254,6 +254,11 @@ impl Partition {
             return Err(self.write_error(inner, error));
         }
         inner.unsynced_bytes += bytes as u64;
+        let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
+        if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
+            // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.
+            self.observer.wants_flush(self, SyncUrgency::Later);
+        }
         fault.map_or(Ok(bytes), Err)
     }
 

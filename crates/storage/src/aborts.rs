@@ -162,6 +162,11 @@ pub(crate) struct SealedIndex {
 }
 
 impl SealedIndex {
+    /// Without transactions, the seal only saves readers a look at the headers.
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.bytes[5] != 0
+    }
+
     /// Writes the files; with `is_synced` their contents are durable. A full disk is no error, nor is a lack of file descriptors:
     /// the log holds the same information.
     pub(crate) fn write(&self, files: &dyn Files, is_synced: bool) -> io::Result<()> {

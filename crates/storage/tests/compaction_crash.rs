@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
+mod committed;
 mod compaction_run;
 
 use std::collections::{BTreeMap, HashSet};
@@ -82,9 +83,11 @@ fn check_image(image: &FaultyFiles, config: &LogConfig, model: &Model, durable: 
     let is_left = |name: &String| name.ends_with(".swap") || name.ends_with(".cleaned");
     assert_eq!(leftovers.filter(is_left).collect::<Vec<_>>(), Vec::<String>::new());
     model.check(&log, now_ms);
+    committed::check(&mut log);
     if config.compact_enabled {
         clean(&mut log, &CleaningOptions { now_ms, ..options(1 << 20) }).unwrap();
         model.check(&log, now_ms);
+        committed::check(&mut log);
     }
     log.close().unwrap();
     model.check(&open(image, config).unwrap(), now_ms);

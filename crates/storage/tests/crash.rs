@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
+mod committed;
 mod crash_run;
 
 use std::collections::{BTreeMap, HashSet};
@@ -55,8 +56,8 @@ fn recover(image: &FaultyFiles, config: &LogConfig, survival: Survival, durable:
     }
 }
 
-/// Recovers one image and compares it with the states that the moment allows.
-fn check_image(run: &Run, at: usize, image: &FaultyFiles, survival: Survival) -> bool {
+/// Recovers one image and compares it with the states that the moment allows. Returns whether it was damaged, and its aborted batches.
+fn check_image(run: &Run, at: usize, image: &FaultyFiles, survival: Survival) -> (bool, usize) {
     let (before, after) = run.states_at(at);
     let durable = before.durable.min(after.durable);
     let (mut log, was_damaged) = recover(image, &run.config, survival, durable);
@@ -69,13 +70,14 @@ fn check_image(run: &Run, at: usize, image: &FaultyFiles, survival: Survival) ->
     {
         panic!("neither before ({not_before}) nor after ({not_after})");
     }
+    let aborted = committed::check(&mut log);
     // It goes on.
     let next = batch(log.end_offset(), 99, 3, 400, None);
     log.append(&next.header, &next.payload, now_ms()).unwrap();
     assert_eq!(log.sync().unwrap(), log.end_offset());
     let slice = log.read(next.header.base_offset, log.end_offset(), 1 << 20, true).unwrap();
     assert_eq!(slice.len_bytes(), HEADER_BYTES + next.payload.len());
-    was_damaged
+    (was_damaged, aborted)
 }
 
 fn has_unsynced_roll(image: &FaultyFiles) -> bool {
@@ -92,7 +94,7 @@ fn what_is_durable_survives_a_power_loss_at_any_moment() {
     let mut seen = HashSet::new();
     let mut by_survival: BTreeMap<Survival, usize> = BTreeMap::new();
     let mut by_operation: BTreeMap<String, usize> = BTreeMap::new();
-    let (mut damaged, mut with_unsynced_rolls) = (0, 0);
+    let (mut damaged, mut with_unsynced_rolls, mut with_aborts) = (0, 0, 0);
     let runs = SEEDS.map(|seed| (seed, Run::new(seed, STEPS)));
     let rolling = (0..6).map(|seed| (100 + seed, Run::with_unsynced_rolls(seed, STEPS)));
     for (seed, run) in runs.chain(rolling) {
@@ -107,10 +109,11 @@ fn what_is_durable_survives_a_power_loss_at_any_moment() {
                     with_unsynced_rolls += usize::from(has_unsynced_roll(&image));
                     let context = format!("seed {seed}, operation {at}, {survival:?}, image {image_seed}");
                     let checked = std::panic::catch_unwind(|| check_image(&run, at, &image, survival));
-                    let Ok(was_damaged) = checked else {
+                    let Ok((was_damaged, aborted)) = checked else {
                         panic!("{context}: {}", run.describe(at));
                     };
                     damaged += usize::from(was_damaged);
+                    with_aborts += usize::from(aborted > 0);
                     *by_survival.entry(survival).or_default() += 1;
                     let operation = history.get(at).map_or("end".to_owned(), |o| format!("{o:?}"));
                     *by_operation.entry(operation).or_default() += 1;
@@ -123,9 +126,11 @@ fn what_is_durable_survives_a_power_loss_at_any_moment() {
     writeln!(told, "{} distinct crash images", seen.len()).unwrap();
     writeln!(told, "{damaged} of them with whole batches behind a hole").unwrap();
     writeln!(told, "{with_unsynced_rolls} with a segment begun before the one before was synced").unwrap();
+    writeln!(told, "{with_aborts} with aborted batches").unwrap();
     writeln!(told, "by what survived: {by_survival:?}").unwrap();
     writeln!(told, "by the operation that was next: {by_operation:?}").unwrap();
     assert!(seen.len() >= IMAGES_MIN, "{} images", seen.len());
+    assert!(with_aborts >= IMAGES_MIN / 2, "{with_aborts} images with aborted batches");
     assert!(damaged > 0, "no image had a hole");
     assert!(with_unsynced_rolls >= UNSYNCED_ROLLS_MIN, "{with_unsynced_rolls} images with unsynced rolls");
     for kind in ["Write", "Sync", "Rename", "Remove", "SetLen", "Create", "SyncDir"] {

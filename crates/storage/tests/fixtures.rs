@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
+mod committed;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
@@ -298,6 +300,39 @@ fn recovery_finds_the_producers_that_the_snapshots_hold() {
         let (from_snapshot, _) = clean.open(name, true, None);
         let ids = |log: &Log| log.producers().iter().map(|p| p.producer_id).collect::<Vec<_>>();
         assert_eq!(ids(&replayed), ids(&from_snapshot), "{name}");
+    }
+}
+
+/// Kafka's index has no seal, and an earlier release has neither kept it nor made one on followers.
+#[test]
+fn aborted_records_of_kafka_are_hidden_and_get_the_same_index() {
+    let name = "transactions-0";
+    let (_, expected) = expected_of(name);
+    let expected: Vec<i64> = expected
+        .iter()
+        .filter(|record| record["committed"] == true)
+        .map(|record| record["offset"].as_i64().unwrap())
+        .collect();
+    for (archive, is_clean) in [("log-dir.tar.gz", true), ("log-dir-unclean.tar.gz", false)] {
+        for is_lost in [false, true] {
+            let directory = unpacked(archive);
+            let path = directory.root.path().join("data").join(name).join("00000000000000000010.txnindex");
+            let kafkas = fs::read(&path).unwrap();
+            if is_lost {
+                fs::remove_file(&path).unwrap();
+            }
+            for is_clean in [is_clean, true] {
+                let (mut log, _) = directory.open(name, is_clean, None);
+                let (start, end) = (log.start_offset(), log.end_offset());
+                let shown = committed::shown(&mut log, start, end, 1000).into_iter();
+                let shown: Vec<i64> =
+                    shown.flat_map(|header| header.base_offset.0..header.next_offset().0).collect();
+                assert_eq!(shown, expected, "{archive}");
+                assert!(committed::check(&mut log) > 0);
+                log.close().unwrap();
+                assert_eq!(fs::read(&path).unwrap(), kafkas, "{archive}");
+            }
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
+mod committed;
 mod crash_run;
 
 use std::path::Path;
@@ -57,7 +58,8 @@ fn check_second_life(run: &Run, killed_at: usize, first: FirstAction) {
     let operations = files.operation_count() - begun_at;
     for (quarters, survival) in POWER_LOSSES {
         let image = files.crash_image(begun_at + operations * quarters / 4, survival, 1);
-        let log = reopen(&image, &run.config);
+        let mut log = reopen(&image, &run.config);
+        committed::check(&mut log);
         assert!(log.start_offset() >= before.promised_start, "deleted records are back");
         let durable = if quarters == 4 { written.end } else { reopened_end };
         assert!(log.end_offset() >= durable, "durable up to {durable}, recovered up to {}", log.end_offset());

@@ -33,6 +33,18 @@ fn high_watermark_follows_what_the_durability_counts() {
 }
 
 #[test]
+fn transactional_batches_are_committed_from_disk_whatever_the_durability() {
+    let mut replica = Replica::new(BrokerId(1), Durability::Replicated, progress(0, 0), Offset(0));
+    replica.handle_lead(leadership(&[1], 1));
+    replica.handle_transactional_end(Offset(5));
+    assert!(!replica.handle_local_progress(progress(7, 0)) && replica.needs_disk());
+    replica.handle_local_progress(progress(7, 4));
+    assert_eq!(replica.high_watermark(), Offset(4));
+    replica.handle_local_progress(progress(7, 5));
+    assert_eq!((replica.high_watermark(), replica.needs_disk()), (Offset(7), false));
+}
+
+#[test]
 fn a_partition_asks_for_no_more_replicas_than_it_has() {
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
     let needed = |replicas: &[i32], adding: &[i32]| {

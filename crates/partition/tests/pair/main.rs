@@ -5,6 +5,7 @@ mod damage;
 mod deleted;
 mod node;
 mod sessions;
+mod transactions;
 
 use std::future::Future as _;
 use std::io::ErrorKind;

@@ -41,6 +41,7 @@ pub struct TestObserver {
     pub reports: Mutex<Vec<(Following, Offset)>>,
     pub proposals: Mutex<Vec<Proposal>>,
     pub failed: Mutex<Vec<String>>,
+    pub syncs: Mutex<Vec<SyncUrgency>>,
 }
 
 impl OpenLog for TestObserver {
@@ -72,7 +73,10 @@ impl OpenLog for TestObserver {
 }
 
 impl Observer for TestObserver {
-    fn wants_flush(&self, _: &Arc<Partition>, _: SyncUrgency) {}
+    fn wants_flush(&self, _: &Arc<Partition>, urgency: SyncUrgency) {
+        self.syncs.lock().unwrap().push(urgency);
+    }
+
     fn synced(&self, _: Duration) {}
     fn opened(&self, _: &PartitionKey, _: &RecoveryReport) {}
 
@@ -112,6 +116,7 @@ impl Node {
             reports: Mutex::default(),
             proposals: Mutex::default(),
             failed: Mutex::default(),
+            syncs: Mutex::default(),
         });
         let durability = Durability::Durable;
         let settings =

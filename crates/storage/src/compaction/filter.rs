@@ -31,6 +31,7 @@ pub(super) struct Filter {
     pub(super) delete_retention_ms: i64,
     /// Producers of whose current transaction a batch stays: its marker has to stay, too.
     pub(super) in_transaction: HashSet<ProducerId>,
+    pub(super) keeps_markers: bool,
 }
 
 impl Filter {
@@ -154,7 +155,7 @@ impl Filter {
             return Ok(BatchRetention::Unchanged);
         }
         if header.attributes.has_delete_horizon() {
-            return Ok(if self.is_past_horizon(header) {
+            return Ok(if self.is_past_horizon(header) && !self.keeps_markers {
                 BatchRetention::Dropped
             } else {
                 BatchRetention::Unchanged
@@ -189,6 +190,7 @@ mod tests {
             now_ms: 1 << 40,
             delete_retention_ms: 1000,
             in_transaction: HashSet::new(),
+            keeps_markers: false,
         };
         let mut builder = Builder::new(Compression::None);
         for (key, value) in [("a", Some("old")), ("deleted", None), ("a", Some("new"))] {

@@ -138,6 +138,7 @@ impl Cleaning {
                 now_ms: options.now_ms,
                 delete_retention_ms: plan.config.delete_retention_ms,
                 in_transaction: HashSet::new(),
+                keeps_markers: plan.keeps_markers,
             },
             groups: Vec::new(),
             released: Vec::new(),

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::rolled::{Rolled, Snapshot, UNSYNCED_MARK};
 use super::{Log, LogConfig, LogError, Unsynced, is_no_space};
-use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX};
+use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
 use crate::files::{File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::producers::EndMarker;
@@ -489,10 +489,11 @@ impl Log {
 
     fn seal_active(&mut self) -> Result<(), LogError> {
         let Some(active) = self.segments.back_mut() else { return Ok(()) };
-        let (sealed, has_transactions) = (active.seal(), active.has_transactions);
+        let sealed = active.seal();
         let aborts = self.close_abort_index(self.segments.len() - 1);
-        self.unsynced.dir |= aborts.is_some() && has_transactions;
-        let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), has_transactions));
+        let is_synced = aborts.as_ref().is_some_and(SealedIndex::has_transactions);
+        self.unsynced.dir |= is_synced;
+        let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), is_synced));
         sealed.and_then(write).map_err(|error| self.fence("cannot write an index", &error))
     }
 

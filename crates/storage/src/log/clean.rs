@@ -107,6 +107,8 @@ pub struct CleaningPlan {
     pub(crate) end: Offset,
     /// Each producer's epoch, and the last offset of its last batch.
     pub(crate) last_batches: HashMap<ProducerId, (i16, Option<Offset>)>,
+    /// See [`CleaningPlan::keep_markers`].
+    pub(crate) keeps_markers: bool,
     gaps_below: Offset,
     shared_files: Arc<SharedFiles>,
     truncations: u64,
@@ -125,6 +127,12 @@ impl CleaningPlan {
     pub fn stamp(&self) -> PlanStamp {
         let first = self.sources.first().map(|source| source.base_offset);
         PlanStamp { truncations: self.truncations, first }
+    }
+
+    /// Has the cleaning remove no marker. A replica that is behind may have batches of its transaction, and would never learn
+    /// how that has ended.
+    pub fn keep_markers(&mut self) {
+        self.keeps_markers = true;
     }
 
     /// The dirty segments, without those that retention has removed meanwhile.
@@ -249,6 +257,7 @@ impl Log {
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             last_batches: last_batches.collect(),
+            keeps_markers: false,
             gaps_below: self.gaps_below,
             shared_files: Arc::clone(&self.shared_files),
             truncations: self.truncations,
@@ -292,6 +301,13 @@ impl Log {
         };
         let (base_offset, end) = (cleaned.base_offset, self.segments[first + group.len()].base_offset);
         self.keep_producers(end, now_ms)?;
+        if cleaned.has_transactions {
+            // The snapshot of a clean stop may hold an open transaction whose marker a later cleaning removes. Those at the
+            // beginnings of segments go with them.
+            let bases: Vec<Offset> = group.iter().map(|source| source.base_offset).collect();
+            let removed = self.remove_snapshots(|at| base_offset < at && at < end && !bases.contains(&at));
+            removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
+        }
         let removed = remove_index(self.files(), &self.dir, base_offset);
         removed.map_err(|error| LogError::io("cannot remove an index of aborted transactions", error))?;
         for extension in SWAPPED_EXTENSIONS {

@@ -418,7 +418,7 @@ impl Log {
     }
 
     /// Removes the producer snapshots for whose offset `goes` is true.
-    fn remove_snapshots(&mut self, goes: impl Fn(Offset) -> bool) -> io::Result<()> {
+    pub(super) fn remove_snapshots(&mut self, goes: impl Fn(Offset) -> bool) -> io::Result<()> {
         for entry in self.descriptors.with_reclaim(|| self.files().list(&self.dir))? {
             if snapshot_offset(&entry.name).is_some_and(&goes) {
                 self.files().remove_file(&self.dir.join(&entry.name))?;
@@ -478,11 +478,11 @@ impl Log {
     }
 
     fn remove_all(&mut self, now_ms: i64) -> io::Result<()> {
+        self.cancel_snapshots_above(Offset(-1));
         // From the end, so that a crash leaves no gap.
         while let Some(segment) = self.segments.pop_back() {
             self.rename_deleted(&segment, now_ms)?;
         }
-        self.cancel_snapshots_above(Offset(-1));
         self.remove_snapshots(|_| true)?;
         self.sync_all_names()
     }

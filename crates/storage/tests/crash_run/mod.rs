@@ -14,7 +14,7 @@ use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::files::{Files, Open};
 use ottla_storage::log::{Log, LogConfig, LogError, OpenFrom};
 use ottla_storage::names::TopicPartition;
-use ottla_storage::producers::ProducerStates;
+use ottla_storage::producers::{EndMarker, ProducerStates};
 
 pub const DATA: &str = "/data";
 const RECOVERY_POINTS: &str = "/data/recovery-point-offset-checkpoint";
@@ -153,7 +153,7 @@ pub fn replayed(state: &State, start: Offset, end: Offset) -> (LeaderEpochs, Pro
     let (mut epochs, mut producers) = (LeaderEpochs::default(), ProducerStates::default());
     for batch in state.batches.iter().filter(|batch| batch.header.base_offset < end) {
         epochs.assign(batch.header.partition_leader_epoch, batch.header.base_offset);
-        producers.replay(&batch.header, now_ms());
+        producers.replay_with(&batch.header, EndMarker::of(&batch.header, &batch.payload).unwrap(), now_ms());
     }
     epochs.truncate_from_start(start);
     epochs.truncate_from_end(end);
@@ -296,7 +296,22 @@ impl Driver {
         let size_bits = 6 + self.random.below(5);
         let size = 20 + self.random.below(1 << size_bits) as usize;
         let id = self.sequences.get(producer).map(|&sequence| (1000 + producer as i64, sequence));
-        (batch(self.log.end_offset(), self.epoch, records, size, id), id.map(|_| producer))
+        let mut next = batch(self.log.end_offset(), self.epoch, records, size, id);
+        let Some((id, _)) = id.filter(|_| producer > 0) else { return (next, id.map(|_| producer)) };
+        // All producers but the first write in transactions, and abort most of them.
+        let known = self.log.producers().get(ProducerId(id));
+        if let Some(known) = known.filter(|known| known.transaction_first_offset.is_some() && records > 1) {
+            let marker = EndMarker { coordinator_epoch: 1, is_abort: records > 2 };
+            // A snapshot has one timestamp for a producer's last batch and the marker behind it.
+            let bytes = marker.to_batch(ProducerId(id), 0, known.last_timestamp);
+            let BatchHeader { base_offset, partition_leader_epoch, .. } = next.header;
+            let header =
+                BatchHeader { base_offset, partition_leader_epoch, ..BatchHeader::parse(&bytes).unwrap() };
+            return (Batch { header, payload: bytes[HEADER_BYTES..].to_vec() }, None);
+        }
+        next.header.attributes = next.header.attributes.with_transactional(true);
+        next.header.crc = next.header.crc_with(&next.payload);
+        (next, Some(producer))
     }
 
     fn append(&mut self) -> String {
@@ -366,7 +381,10 @@ impl Driver {
         }
         self.state.durable = self.log.durable_offset();
         for producer in 0..self.sequences.len() {
-            let mine = |batch: &&Batch| batch.header.producer_id == ProducerId(1000 + producer as i64);
+            let mine = |batch: &&Batch| {
+                batch.header.producer_id == ProducerId(1000 + producer as i64)
+                    && !batch.header.attributes.is_control()
+            };
             let last = self.state.batches.iter().rev().find(mine);
             self.sequences[producer] =
                 last.map_or(0, |last| last.header.base_sequence + last.header.records_count);
