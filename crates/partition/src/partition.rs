@@ -161,6 +161,8 @@ pub struct Partition {
     /// Held during a flush, taken before `inner`. Once [`Partition::retire`] has held it, nothing accesses the files any more.
     pub(crate) flushing: Mutex<()>,
     pub(crate) cleaning: Gate,
+    /// Held by the reader that rebuilds an index of aborted transactions. Nobody waits for it.
+    pub(crate) rebuilding: Mutex<()>,
 }
 
 /// What the lock guards.
@@ -308,6 +310,7 @@ impl Partition {
             inner: Mutex::new(inner),
             flushing: Mutex::new(()),
             cleaning: Gate::default(),
+            rebuilding: Mutex::new(()),
         })
     }
 

@@ -170,7 +170,7 @@ impl Partition {
     ) -> Result<Read, PartitionError> {
         let ReadLimits { max_bytes, at_least_one_batch } = limits;
         let mut committed = CommittedRead::new(from, max_bytes, at_least_one_batch);
-        let mut attempts_left = ATTEMPTS_MAX;
+        let (mut attempts_left, mut rebuilding) = (ATTEMPTS_MAX, None);
         loop {
             let mut inner = self.lock();
             Self::check_source(&inner, source)?;
@@ -191,11 +191,21 @@ impl Partition {
             };
             drop(inner);
             attempts_left -= 1;
-            if found.is_none() && attempts_left > 0 {
+            let mut has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
+            let mut goes_on = found.is_none() && attempts_left > 0;
+            // A rebuild takes long. A read makes at most one, and other readers wait meanwhile as if there were no records.
+            if goes_on && committed.needs_rebuild() {
+                if rebuilding.is_some() {
+                    goes_on = false;
+                } else {
+                    rebuilding = self.rebuilding.try_lock().ok();
+                    (goes_on, has_more) = (rebuilding.is_some(), false);
+                }
+            }
+            if goes_on {
                 committed.prepare()?;
                 continue;
             }
-            let has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
             let (slice, aborted) = found.filter(|(slice, _)| slice.len_bytes() > 0).unzip();
             let aborted = aborted.unwrap_or_default();
             return Ok(Read {

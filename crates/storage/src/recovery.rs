@@ -574,7 +574,8 @@ fn collect_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
     Ok(epochs)
 }
 
-/// Calls `take` with the header, and the marker if it has one, of every batch that ends at or above `from` and lies before `end`, which is a batch boundary.
+/// Calls `take` with the header, and the marker if it has one, of every batch that ends at or above `from` and lies before `end`,
+/// which is a batch boundary.
 fn each_header(
     log: &Log,
     from: Offset,

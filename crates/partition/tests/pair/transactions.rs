@@ -17,10 +17,13 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, Batches, Builder, Compression, HEADER_BYTES};
 use ottla_storage::compaction::{CleaningOptions, KeyHash};
+use ottla_storage::directory::CheckpointOffsets;
+use ottla_storage::files::Files as _;
 use ottla_storage::log::LogConfig;
+use ottla_storage::names::TopicPartition;
 use ottla_storage::producers::EndMarker;
 
-use super::node::{NOW, Node, pair};
+use super::node::{LIMITS, NOW, Node, pair};
 
 type Outcome = Result<Appended, PartitionError>;
 
@@ -206,6 +209,33 @@ fn a_marker_is_written_and_copied_although_the_disks_count_as_full() {
     leader.mark(one, false, V1).unwrap();
     leader.catch_up(&follower);
     assert_eq!(follower.bounds(), (0, 2));
+}
+
+#[test]
+fn a_read_rebuilds_one_lost_index_and_the_next_read_continues() {
+    let (node, one) = (alone(), producer(1, 0));
+    let roll = || node.partition.with_open_log(|log| log.roll().unwrap());
+    node.send(one, 0).unwrap();
+    roll();
+    node.mark(one, false, V1).unwrap();
+    roll();
+    node.append(1);
+    node.partition.flush_now();
+    // Recovery reads only the last segment.
+    let noted = CheckpointOffsets {
+        recovery_point: Offset(3),
+        log_start_offset: None,
+        cleaned_to: None,
+        high_watermark: None,
+    };
+    node.owner.directory.write_checkpoints([(TopicPartition::new("t", 0), noted)]).unwrap();
+    let node = node.crashed();
+    (0..2).for_each(|base| node.files.remove_file(format!("/data/t-0/{base:020}.txnseal").as_ref()).unwrap());
+    node.lead(1, 1, &[1], 1);
+    let read = || node.partition.read_committed(Offset(0), LIMITS, ReadFrom::AnyReplica, NOW).unwrap();
+    let (first, second) = (read(), read());
+    assert!(first.slice.is_none() && first.has_more);
+    assert!(second.slice.is_some() && second.aborted.len() == 1);
 }
 
 /// Cleans the leader's log twice, with a batch for each cleaning. Markers without batches expire in between.

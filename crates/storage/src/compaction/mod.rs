@@ -326,7 +326,8 @@ impl Cleaning {
         }
     }
 
-    /// Syncs the new names, closes the files of what was replaced, and finds the aborted transactions of the new segment. Called without the log's lock, since it may take long.
+    /// Syncs the new names, closes the files of what was replaced, and finds the aborted transactions of the new segment. Called
+    /// without the log's lock, since it may take long.
     ///
     /// # Errors
     /// `Log`.

@@ -30,7 +30,7 @@ pub(crate) enum IndexSource {
 pub(crate) struct Indexing {
     descriptors: Arc<Descriptors>,
     dir: PathBuf,
-    source: IndexSource,
+    pub(super) source: IndexSource,
     /// The segments that may have to be read. The index is that of the last one.
     segments: Vec<(Extent, Arc<DescriptorSlot>)>,
     truncations: u64,

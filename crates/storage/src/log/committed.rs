@@ -117,7 +117,13 @@ impl CommittedRead {
         Ok(None)
     }
 
-    /// Reads what the last attempt lacked. That is little, unless an index has to be rebuilt.
+    /// Whether [`CommittedRead::prepare`] has to rebuild an index, from the headers of a whole segment. Otherwise it reads little.
+    #[must_use]
+    pub fn needs_rebuild(&self) -> bool {
+        self.indexing.as_ref().is_some_and(|indexing| indexing.source == IndexSource::Batches)
+    }
+
+    /// Reads what the last attempt lacked.
     ///
     /// # Errors
     /// `Damaged`, `Io`.
