@@ -23,6 +23,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	scripts/beside optimized $(TIMED) "tests" 20 scripts/test-runner run $(ARGS)
 	$(TIMED) "doc tests" 5 cargo test --workspace --doc --quiet
 	$(TIMED) "planted bugs" 10 $(MAKE) --no-print-directory sim-bugs
+	$(TIMED) "upgrade" 10 scripts/released test
 	$(TIMED) "quick start" 8 scripts/quick-start
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
@@ -30,6 +31,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 # What `make test` does while its tests wait.
 optimized:
 	$(TIMED) "static programs" 20 scripts/static
+	$(TIMED) "last release" 20 scripts/released build
 	$(TIMED) "build of the simulation" 10 cargo build $(SIMULATION)
 	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
 

@@ -334,10 +334,21 @@ pub fn binary() -> PathBuf {
 /// A binary of the workspace, in the directory of the running test. `make test` or `cargo build --workspace --bins`
 /// builds it with the same profile.
 pub fn built(name: &str) -> PathBuf {
-    let own = std::env::current_exe().expect("own path");
-    let profile = own.ancestors().nth(2).expect("target/PROFILE/deps/NAME");
-    let path = profile.join(name);
+    let path = programs().join(name);
     assert!(path.exists(), "{} is missing: cargo build --workspace --bins", path.display());
+    path
+}
+
+/// The directory of the workspace's binaries.
+pub fn programs() -> PathBuf {
+    let own = std::env::current_exe().expect("own path");
+    own.ancestors().nth(2).expect("target/PROFILE/deps/NAME").to_owned()
+}
+
+/// The directory of the last release's servers.
+pub fn released() -> PathBuf {
+    let path = programs().with_file_name("released");
+    assert!(path.exists(), "{} is missing: scripts/released build", path.display());
     path
 }
 

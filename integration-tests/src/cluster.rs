@@ -31,6 +31,8 @@ pub struct Node {
     /// For example `broker-2`.
     pub name: String,
     kind: NodeKind,
+    /// Where its program is, unless it is the workspace's.
+    programs: Option<PathBuf>,
     settings: Vec<String>,
     environment: Vec<(String, String)>,
     directory: PathBuf,
@@ -48,7 +50,18 @@ impl Node {
         settings.push(format!("ottla.http.listener=127.0.0.1:{http_port}"));
         let log = home.join(format!("{name}.log"));
         let environment = Vec::new();
-        Self { name, kind, settings, environment, directory, port, http_port, log, child: None }
+        Self {
+            name,
+            kind,
+            programs: None,
+            settings,
+            environment,
+            directory,
+            port,
+            http_port,
+            log,
+            child: None,
+        }
     }
 
     /// Starts the process, in its old directory if it had one. Does not wait until it is ready.
@@ -59,7 +72,8 @@ impl Node {
             NodeKind::Coordinator => "ottla-coordinator",
             NodeKind::Broker => "ottla-broker",
         };
-        let mut command = Command::new(built(binary));
+        let mut command =
+            Command::new(self.programs.as_ref().map_or_else(|| built(binary), |all| all.join(binary)));
         for setting in &self.settings {
             command.args(["--override", setting]);
         }
@@ -88,6 +102,11 @@ impl Node {
     /// Adds a setting. The last value of a key takes effect.
     pub fn set(&mut self, setting: &str) {
         self.settings.push(setting.to_owned());
+    }
+
+    /// Takes the program for later starts from this directory.
+    pub fn use_programs(&mut self, directory: &Path) {
+        self.programs = Some(directory.to_owned());
     }
 
     /// Sets an environment variable for later starts.

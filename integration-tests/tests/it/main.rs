@@ -28,6 +28,7 @@ mod proxy;
 mod python_clients;
 mod rd;
 mod rdkafka_roundtrip;
+mod released;
 mod restart;
 mod rights;
 mod sdk;

@@ -1,12 +1,61 @@
-//! Data directories of earlier versions open as they are, and what is written next is still there after another start.
+//! Data directories of earlier versions open as they are, and what is written next is still there after another start. Once the level is
+//! finalized, they take transactions.
 
 use std::path::Path;
 use std::process::Command;
 
-use ottla_integration_tests::{BrokerOptions, reference_data, verdict};
+use ottla_integration_tests::broker::built;
+use ottla_integration_tests::{BrokerOptions, reference_data, verdict, wait_until};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaResult;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{Message, Offset, TopicPartitionList};
+
+use crate::rd::{TIMEOUT, config_at};
 
 /// The date of each version, which is in the archive's name, and whether it had groups.
-const VERSIONS: [(&str, bool); 2] = [("2026-11-22", false), ("2026-12-22", true)];
+const VERSIONS: [(&str, bool); 3] = [("2026-11-22", false), ("2026-12-22", true), ("2026-12-23", true)];
+
+/// Runs `ottla cluster upgrade`; `Err` is what it printed.
+pub fn finalize(bootstrap: &str) -> Result<(), String> {
+    let mut command = Command::new(built("ottla"));
+    command.args(["--bootstrap", bootstrap, "cluster", "upgrade", "--yes"]).env("OTTLA_CONFIG", "/dev/null");
+    let output = command.output().expect("it starts");
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
+pub fn transactional_producer(bootstrap: &str) -> KafkaResult<BaseProducer> {
+    let producer: BaseProducer = config_at(bootstrap, &[("transactional.id", "upgraded")]).create()?;
+    producer.init_transactions(TIMEOUT)?;
+    Ok(producer)
+}
+
+/// Aborts one transaction and commits another in partition 0 of an empty topic.
+pub fn assert_serves_transactions(bootstrap: &str, topic: &str) {
+    // Other brokers learn of the level a moment later.
+    let producer = wait_until(TIMEOUT, "transactions", || transactional_producer(bootstrap).ok());
+    for value in ["aborted", "committed"] {
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<str, _>::to(topic).partition(0).payload(value)).unwrap();
+        producer.flush(TIMEOUT).unwrap();
+        match value {
+            "aborted" => producer.abort_transaction(TIMEOUT).unwrap(),
+            _ => producer.commit_transaction(TIMEOUT).unwrap(),
+        }
+    }
+    assert_shows_the_committed(bootstrap, topic);
+}
+
+fn assert_shows_the_committed(bootstrap: &str, topic: &str) {
+    let settings =
+        [("group.id", "unused"), ("enable.auto.commit", "false"), ("isolation.level", "read_committed")];
+    let consumer: BaseConsumer = config_at(bootstrap, &settings).create().unwrap();
+    let mut assignment = TopicPartitionList::new();
+    assignment.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
+    consumer.assign(&assignment).unwrap();
+    let first = consumer.poll(TIMEOUT).expect("a record").unwrap();
+    assert_eq!((first.offset(), first.payload()), (2, Some(&b"committed"[..])));
+}
 
 fn opens(end: &str) {
     for (day, has_groups) in VERSIONS {
@@ -23,9 +72,13 @@ fn opens(end: &str) {
             reference_data::check(broker.address(), has_groups, 0);
             broker.restart();
             reference_data::check(broker.address(), has_groups, 1);
+            assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
+            finalize(&broker.bootstrap()).unwrap();
+            assert_serves_transactions(&broker.bootstrap(), "orders");
             broker.kill();
             broker.start();
             reference_data::check(broker.address(), has_groups, 2);
+            assert_shows_the_committed(&broker.bootstrap(), "orders");
         });
     }
 }
