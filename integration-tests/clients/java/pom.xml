@@ -1,4 +1,4 @@
-<!-- Apache Kafka's client and tools, which integration-tests/setup copies to .venv/java/lib. Maven builds nothing here. -->
+<!-- Apache Kafka's client, tools, Streams and Connect, which integration-tests/setup copies to .venv/java/lib. Maven builds nothing here. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
@@ -22,6 +22,16 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka_2.13</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-runtime</artifactId>
       <version>${kafka.version}</version>
     </dependency>
   </dependencies>

@@ -17,6 +17,9 @@ use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+use crate::rd::config_at;
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
@@ -90,8 +93,34 @@ fn kafkas_tools_work() {
     configs_on_coordinators(&mut tools, &cluster);
     rollback(&mut tools, &cluster);
     loggers(&mut tools, &cluster);
+    transactions(&mut tools, &cluster);
     // This tool never ends.
     replica_verification(&mut tools, &cluster);
+}
+
+fn transactions(tools: &mut Tools, cluster: &Cluster) {
+    let bootstrap = cluster.bootstrap();
+    let features = tools.run(&format!("FeatureCommand --bootstrap-server {bootstrap} describe"), 0, "");
+    let line = features.lines().find(|line| line.contains("transaction.version")).expect(&features);
+    assert!(line.contains("FinalizedVersionLevel: 2"), "{features}");
+
+    crate::cluster::history::create_topic_of(&bootstrap, "ledger", 1);
+    let producer: BaseProducer = config_at(&bootstrap, &[("transactional.id", "clerk")]).create().unwrap();
+    producer.init_transactions(WAIT_MAX).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<str, _>::to("ledger").payload("open")).unwrap();
+    producer.flush(WAIT_MAX).unwrap();
+    let tool = format!("TransactionsCommand --bootstrap-server {bootstrap}");
+    tools.run(&format!("{tool} list --transactional-id-pattern cl.*"), 0, "Ongoing");
+    tools.run(&format!("{tool} describe --transactional-id clerk"), 0, "ledger-0");
+    let producers = format!("{tool} describe-producers --topic ledger --partition 0");
+    assert!(!tools.run(&producers, 0, "CurrentTransactionStartOffset").contains("None"));
+    let said = tools.run(&format!("{tool} find-hanging --topic ledger --max-transaction-timeout 0"), 0, "");
+    assert!(!said.contains("ledger"), "its coordinator knows it:\n{said}");
+    tools.run(&format!("{tool} abort --topic ledger --partition 0 --start-offset 0"), 0, "");
+    tools.run(&producers, 0, "None");
+    tools.run(&format!("{tool} forceTerminateTransaction --transactionalId clerk"), 0, "");
+    assert!(producer.commit_transaction(WAIT_MAX).is_err(), "it is fenced");
 }
 
 fn configs_on_brokers(tools: &mut Tools, cluster: &Cluster) {

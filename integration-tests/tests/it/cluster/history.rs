@@ -209,8 +209,13 @@ pub fn wait_for_full_isrs(bootstrap: &str, topic: &str) -> Vec<i32> {
 
 /// Creates a topic of six partitions with three replicas, of which two have to be in sync.
 pub fn create_topic(bootstrap: &str, name: &str) {
+    create_topic_of(bootstrap, name, PARTITIONS);
+}
+
+/// Like [`create_topic`], with so many partitions.
+pub fn create_topic_of(bootstrap: &str, name: &str, partitions: i32) {
     let admin: AdminClient<DefaultClientContext> = config(bootstrap, &[]).create().expect("settings");
-    let topic = NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(3)).set("min.insync.replicas", "2");
+    let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(3)).set("min.insync.replicas", "2");
     let options = AdminOptions::new().request_timeout(Some(WAIT)).operation_timeout(Some(WAIT));
     // During an election of the controller, the answer is NOT_CONTROLLER or REQUEST_TIMED_OUT. Java's client retries by
     // itself, librdkafka does not. A request that timed out may have been executed.

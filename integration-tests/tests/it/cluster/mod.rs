@@ -2,6 +2,7 @@
 
 mod by_script;
 mod combined;
+mod exactly_once;
 pub mod history;
 mod lifecycle;
 pub mod members;
