@@ -3,6 +3,7 @@
 mod cluster;
 mod consume;
 mod security;
+mod transactions;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Output, Stdio};
