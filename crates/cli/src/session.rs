@@ -10,7 +10,6 @@ use ottla_client_sdk::{Acks, Admin, Client, ProducerOptions};
 use ottla_protocol::text::printable;
 use rustix::pipe::fcntl_setpipe_size;
 use serde_json::json;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::failure::Failures;
@@ -116,12 +115,10 @@ const INTERRUPTED: u8 = 130;
 /// Completes on SIGINT or SIGTERM, so that work in progress can be finished. Another signal ends the process
 /// immediately, whatever it is waiting for, even if this future has been dropped.
 pub fn stopped() -> impl Future<Output = ()> {
-    let (tell, told) = oneshot::channel();
-    let first = signalled();
+    // The caller listens itself: told by the task, it could learn of a signal later than of what followed it.
+    let (stop, first) = (signalled(), signalled());
     tokio::spawn(async move {
         first.await;
-        // If the process is about to end, nobody receives this.
-        let _heard = tell.send(());
         // A write that is blocked by a full pipe without a reader only continues when the pipe holds the rest. This has
         // no effect on other output. Some kernels wake the writer before there is more room, so a second call is
         // needed.
@@ -133,9 +130,7 @@ pub fn stopped() -> impl Future<Output = ()> {
         next.await;
         std::process::exit(INTERRUPTED.into());
     });
-    async move {
-        let _signal = told.await;
-    }
+    stop
 }
 
 /// The exit code of work that a signal has interrupted. Prints what is left of it.
