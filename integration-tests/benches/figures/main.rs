@@ -19,17 +19,19 @@ mod report;
 mod sdk;
 mod simulation;
 mod single_broker;
+mod transactions;
 
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use ottla_integration_tests::clients;
 
-const PARTS: [&str; 10] = [
+const PARTS: [&str; 11] = [
     "produce",
     "latency",
     "process",
     "groups",
+    "transactions",
     "hostile",
     "floods",
     "compaction",
@@ -87,6 +89,11 @@ impl Options {
     }
 }
 
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
 fn main() -> Result<()> {
     let options = Options::parse(std::env::args().skip(1))?;
     let mut report = report::Report::begin();
@@ -103,6 +110,9 @@ fn main() -> Result<()> {
     }
     if options.wants("groups") {
         groups::figures(&options, &mut report);
+    }
+    if options.wants("transactions") {
+        transactions::figures(&options, &mut report);
     }
     if options.wants("hostile") {
         hostile::figures(&options, &mut report);

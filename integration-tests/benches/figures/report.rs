@@ -148,6 +148,23 @@ impl Report {
         self.line(&format!("| {what} | {measured} |"));
     }
 
+    /// Begins the figures of transactions.
+    pub fn transactions_begin(&mut self) {
+        self.line("\n## Transactions beside Kafka\n");
+        self.line(
+            "A single broker each of Ottla and Kafka 4.4, and Java's client, all with their defaults: Ottla syncs every step of a\n\
+             transaction to disk, Kafka none. A transaction writes 1 KiB to each of two partitions out of ten, and a producer begins\n\
+             the next one at once. For the time to a consumer, the records are acknowledged before commit is called. After 20 s of\n\
+             warming each, the brokers take five turns of 2 s for each row; medians. Aim: a ratio of at least 1 with 50 producers.\n",
+        );
+        self.line("| what | Ottla | Kafka | ratio |\n| --- | ---: | ---: | ---: |");
+    }
+
+    /// Adds a row with a figure of Ottla and that of Kafka.
+    pub fn beside_kafka(&mut self, what: &str, [ottla, kafka]: [f64; 2], decimals: usize) {
+        self.line(&format!("| {what} | {ottla:.decimals$} | {kafka:.decimals$} | {:.2} |", ottla / kafka));
+    }
+
     /// Adds the figures of compaction.
     pub fn compaction(&mut self, rows: &[(&str, String)]) {
         self.line("\n## Compaction: records of 1 KiB, 1 % distinct keys, segments of 16 MiB\n");

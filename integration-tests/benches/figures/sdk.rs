@@ -12,8 +12,8 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::Options;
 use crate::report::Report;
+use crate::{Options, median};
 
 const MEGABYTES: u64 = 200;
 const ROUNDS: usize = 3;
@@ -126,12 +126,6 @@ fn rd_consume(broker: &Broker, topic: &str, load: Load) {
     assert_eq!(bytes, load.records * load.record_bytes);
 }
 
-fn median(costs: &mut [Cost], of: impl Fn(&Cost) -> f64) -> f64 {
-    let mut values: Vec<f64> = costs.iter().map(of).collect();
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
-}
-
 /// The costs in each round, the client crate first.
 type Rounds = [Vec<Cost>; 2];
 
@@ -146,11 +140,12 @@ pub fn figures(options: &Options, report: &mut Report) {
     report.sdk_begin();
     for (record_bytes, lz4) in [(100, false), (1024, false), (100, true), (1024, true)] {
         let load = Load { record_bytes, lz4, records: megabytes * 1_000_000 / record_bytes };
-        let (mut produced, mut consumed) = measure(&broker, &runtime, &client, load, &pool);
+        let (produced, consumed) = measure(&broker, &runtime, &client, load, &pool);
         let gigabytes = (load.records * record_bytes) as f64 / 1e9;
-        for (name, costs) in [("produce", &mut produced), ("consume", &mut consumed)] {
-            let rates = [0, 1].map(|who| gigabytes * 1e3 / median(&mut costs[who], |cost| cost.wall));
-            let cpu = [0, 1].map(|who| median(&mut costs[who], |cost| cost.cpu) / gigabytes);
+        for (name, costs) in [("produce", produced), ("consume", consumed)] {
+            let rates =
+                [0, 1].map(|who| gigabytes * 1e3 / median(costs[who].iter().map(|cost| cost.wall).collect()));
+            let cpu = [0, 1].map(|who| median(costs[who].iter().map(|cost| cost.cpu).collect()) / gigabytes);
             let codec = if lz4 { "lz4" } else { "none" };
             report.sdk(&format!("{name}, {record_bytes} B, {codec}"), rates, cpu);
         }

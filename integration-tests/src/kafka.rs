@@ -1,0 +1,124 @@
+//! Runs Apache Kafka from the jars that `make setup` fetches, on loopback, so that Ottla can be measured beside it.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::broker::{free_port, read_tail};
+use crate::clients;
+use crate::wait::wait_until;
+
+const READY_MAX: Duration = Duration::from_secs(120);
+const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
+/// Those of `kafka-server-start.sh`.
+const JVM_OPTIONS: [&str; 7] = [
+    "-Xms1g",
+    "-Xmx1g",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-XX:MaxInlineLevel=15",
+];
+
+/// A node of Kafka that is both broker and controller. Dropping it kills it and removes its directory; if the test is
+/// failing, its log is printed.
+pub struct Kafka {
+    address: SocketAddr,
+    child: Child,
+    log: PathBuf,
+    _home: TempDir,
+}
+
+impl Kafka {
+    /// Starts a single node, and waits until it is ready.
+    pub fn start(settings: &[(&str, &str)]) -> Kafka {
+        let [node] = Kafka::start_cluster(settings);
+        node
+    }
+
+    /// Starts nodes with ids from 1 on, and waits until all are ready. They have Kafka's defaults and these settings,
+    /// except that internal topics ask for no more replicas than there are nodes.
+    pub fn start_cluster<const NODES: usize>(settings: &[(&str, &str)]) -> [Kafka; NODES] {
+        let controllers: [SocketAddr; NODES] = std::array::from_fn(|_| free_address());
+        let voters: Vec<String> =
+            controllers.iter().zip(1..).map(|(address, id)| format!("{id}@{address}")).collect();
+        let (replicas, in_sync_min) = (NODES.min(3), NODES.min(2));
+        let mut common = vec![
+            "process.roles=broker,controller".to_owned(),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            format!("offsets.topic.replication.factor={replicas}"),
+        ];
+        for topic in ["transaction.state.log", "share.coordinator.state.topic"] {
+            common.push(format!("{topic}.replication.factor={replicas}"));
+            common.push(format!("{topic}.min.isr={in_sync_min}"));
+        }
+        common.extend(settings.iter().map(|(key, value)| format!("{key}={value}")));
+        // None is ready before a majority runs.
+        let mut nodes = std::array::from_fn(|index| Kafka::spawn(index + 1, controllers[index], &common));
+        nodes.iter_mut().for_each(Kafka::wait_ready);
+        nodes
+    }
+
+    fn spawn(id: usize, controller: SocketAddr, common: &[String]) -> Kafka {
+        let home = tempfile::Builder::new().prefix("kafka-").tempdir_in(crate::work_directory());
+        let home = home.expect("a temporary directory");
+        let (properties, log) = (home.path().join("server.properties"), home.path().join("kafka.log"));
+        let address = free_address();
+        let own = [
+            format!("node.id={id}"),
+            format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"),
+            format!("log.dirs={}", home.path().join("data").display()),
+        ];
+        fs::write(&properties, [&own, common].concat().join("\n")).expect("the settings are written");
+        let path = properties.to_str().expect("a path in UTF-8");
+        clients::run_java("kafka.tools.StorageTool", &["format", "-t", CLUSTER_ID, "-c", path], "");
+
+        let output = File::create(&log).expect("the log opens");
+        let mut command = Command::new("java");
+        command.args(JVM_OPTIONS).arg("-cp").arg(clients::root().join(".venv/java/lib/*"));
+        command.args(["kafka.Kafka", path]);
+        command.stdin(Stdio::null()).stdout(output.try_clone().expect("a second handle")).stderr(output);
+        Kafka { address, child: command.spawn().expect("Kafka starts"), log, _home: home }
+    }
+
+    /// Kafka opens its listener for clients only when the controller has unfenced the broker.
+    fn wait_ready(&mut self) {
+        wait_until(READY_MAX, "Kafka to listen", || {
+            if let Some(status) = self.child.try_wait().expect("own child") {
+                panic!("Kafka ended at start with {status}");
+            }
+            TcpStream::connect(self.address).ok()
+        });
+    }
+
+    /// The listener for clients.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The process's id.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+}
+
+impl Drop for Kafka {
+    fn drop(&mut self) {
+        // It may already have ended.
+        self.child.kill().ok();
+        self.child.wait().ok();
+        if std::thread::panicking() {
+            eprintln!("--- log of Kafka on {} ---\n{}\n---", self.address, read_tail(&self.log));
+        }
+    }
+}
+
+fn free_address() -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], free_port()))
+}
