@@ -3,6 +3,7 @@
 
 mod administration;
 mod groups;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -67,6 +68,11 @@ const SERVED: &[(i16, i16, i16)] = &[
     (21, 0, 2),
     (22, 0, 5),
     (23, 2, 4),
+    (24, 0, 5),
+    (25, 0, 4),
+    (26, 0, 5),
+    (27, 1, 2),
+    (28, 0, 6),
     (29, 1, 3),
     (30, 1, 3),
     (31, 1, 3),
@@ -88,7 +94,10 @@ const SERVED: &[(i16, i16, i16)] = &[
     (55, 0, 2),
     (57, 0, 2),
     (60, 0, 2),
+    (61, 0, 0),
     (64, 0, 0),
+    (65, 0, 0),
+    (66, 0, 2),
     (74, 0, 1),
     (75, 0, 0),
     (80, 0, 1),
@@ -147,6 +156,7 @@ fn every_advertised_version_is_served() {
     cluster(&mut fixture, &topic);
     groups::groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
+    transactions::transactions(&mut fixture);
     assert_eq!(fixture.tried, wanted, "each advertised API was tried in each version");
 }
 
