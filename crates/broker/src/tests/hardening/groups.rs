@@ -10,8 +10,7 @@ use crate::shards::placement::partition_of;
 use ottla_process::shutdown::Reason;
 use ottla_protocol::generated::ErrorCode::{
     CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, InvalidRequest,
-    InvalidTopicException, NotCoordinator, RebalanceInProgress, TransactionalIdAuthorizationFailed,
-    UnknownTopicOrPartition,
+    InvalidTopicException, NotCoordinator, RebalanceInProgress, UnknownTopicOrPartition,
 };
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::explain_groups::{ExplainGroupsRequest, ExplainGroupsResponse};
@@ -62,17 +61,7 @@ async fn the_first_group_makes_the_topic_and_clients_leave_it_alone() {
     assert_eq!(topics, [(Some(TOPIC), true, 50), (Some("t"), false, 1)]);
     assert_eq!(broker.produce(TOPIC, batch(1), -1).await.0, code(InvalidTopicException));
     assert_eq!(broker.delete(TOPIC).await, code(InvalidRequest));
-    // Coordinators that there are not: a code with which clients give up, and tell why.
-    let transaction = broker.find_coordinator("x", 1).await;
-    let request = FindCoordinatorRequest { key: "x".into(), key_type: 1, ..Default::default() };
-    let older: FindCoordinatorResponse = broker.client.call(&request, 2).await.unwrap();
-    for (found, text, expected) in [
-        (transaction.error_code, transaction.error_message, InvalidRequest),
-        (older.error_code, older.error_message, TransactionalIdAuthorizationFailed),
-    ] {
-        assert_eq!(found, code(expected));
-        assert!(text.unwrap().contains("transactions are not supported"));
-    }
+    // A coordinator that there is not: a code with which clients give up.
     assert_eq!(broker.find_coordinator("x", 2).await.error_code, code(InvalidRequest));
     broker.stop().await;
 }

@@ -18,6 +18,7 @@ mod rights;
 mod rights_matrix;
 mod static_keys;
 mod support;
+mod transaction_coordinator;
 mod transaction_traffic;
 mod transactional_offsets;
 mod transport_keys;

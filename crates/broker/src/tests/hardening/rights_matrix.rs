@@ -50,6 +50,7 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::WriteTxnMarkers, (Cluster, Alter)),
     // It is for what is not asked here, such as followers and topics that are made, or for more in an answer.
     (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
+    (ApiKey::DescribeTransactions, (Topic, Describe)),
     (ApiKey::ExplainGroups, (Topic, Describe)),
     (ApiKey::Fetch, (Cluster, ClusterAction)),
     (ApiKey::FindCoordinator, (TransactionalId, Describe)),
@@ -203,7 +204,11 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);
     assert_eq!(matrix.tried, unguarded::advertised(), "every version of every API was tried");
     for ((api, version, missing), codes) in matrix.missed {
-        let is_needed = !SPARE.contains(&(api, missing));
+        let is_needed = match api {
+            // Its later versions are for brokers.
+            ApiKey::AddPartitionsToTxn => (version >= 4) == (missing.0 == Cluster),
+            _ => !SPARE.contains(&(api, missing)),
+        };
         let expected: BTreeSet<i16> = is_needed.then_some(refusal(missing.0).code()).into_iter().collect();
         assert_eq!(codes, expected, "{} {version} without {missing:?}", api.name());
     }

@@ -20,6 +20,7 @@ use crate::partitions::replication::isr::{IsrAnswer, IsrController};
 use crate::startup::broker::assemble;
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::{Context, Controller, Outcome, Settings, SoftState};
+use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions};
 use ottla_partition::Partition;
@@ -34,6 +35,7 @@ use ottla_protocol::generated::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::generated::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
@@ -186,6 +188,16 @@ impl Metadata {
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.decide(|controller, _, _, context| controller.create_topics(&request, context));
         assert_eq!(response.topics[0].error_code, 0);
+    }
+
+    /// A level of `ottla.version`. The cluster begins without one.
+    pub fn finalize(&self, max_version_level: i16) {
+        let update =
+            FeatureUpdateKey { feature: OTTLA_FEATURE.into(), max_version_level, ..Default::default() };
+        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let response =
+            self.decide(|controller, _, _, _| controller.update_features(&request, &BTreeMap::new()));
+        assert_eq!(response.error_message, None);
     }
 
     pub fn delete(&self, name: &str) {
@@ -372,6 +384,7 @@ impl Node {
         let reached = metadata.index();
         state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
         state.groups.start();
+        state.transactions.start();
         state.partitions.replication.start(metadata.clone(), state.partitions.topics.clone());
         metadata.heartbeat(id, epoch);
         Self { id, epoch, lifecycle, state, address, files, server, feeding, stop }
@@ -391,6 +404,7 @@ impl Node {
         self.stop.cancel();
         self.feeding.abort();
         self.state.groups.stop();
+        self.state.transactions.stop();
         self.state.partitions.replication.stop();
         self.state.peers.stop().await;
         self.state.partitions.replication.stopped().await;
@@ -398,6 +412,7 @@ impl Node {
             server.join().await;
         }
         self.state.groups.stopped().await;
+        self.state.transactions.stopped().await;
         let (state, epoch) = (self.state, self.epoch);
         tokio::task::spawn_blocking(move || state.partitions.close(epoch)).await.unwrap();
     }

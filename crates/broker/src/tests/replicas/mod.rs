@@ -10,3 +10,4 @@ mod replication;
 mod settings;
 mod shards;
 pub mod support;
+mod transaction_coordinator;

@@ -19,6 +19,7 @@ pub(super) async fn ask(matrix: &mut Matrix<'_>) {
     records(matrix).await;
     transactions(matrix).await;
     markers(matrix).await;
+    transaction_coordinator(matrix).await;
     topics(matrix).await;
     groups(matrix).await;
     offsets(matrix).await;
@@ -45,7 +46,6 @@ fn one_record(version: i16, target: &Target) -> produce::ProduceRequest {
     }
 }
 
-/// They are not served, but whoever has no right to one is told so first.
 async fn transactions(matrix: &mut Matrix<'_>) {
     matrix
         .each(never, |version, target| produce::ProduceRequest {
@@ -75,6 +75,50 @@ async fn markers(matrix: &mut Matrix<'_>) {
             ..Default::default()
         })
         .await;
+}
+
+async fn transaction_coordinator(matrix: &mut Matrix<'_>) {
+    matrix
+        .each(never, |version, target| {
+            use add_partitions_to_txn::*;
+            let topic = AddPartitionsToTxnTopic {
+                name: target.name.clone(),
+                partitions: vec![0],
+                ..Default::default()
+            };
+            let (transactional_id, topics) = (target.name.clone(), vec![topic]);
+            if version < 4 {
+                return AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_topics: topics,
+                    ..Default::default()
+                };
+            }
+            let transaction =
+                AddPartitionsToTxnTransaction { transactional_id, topics, ..Default::default() };
+            AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
+        })
+        .await;
+    matrix
+        .each(never, |_, target| add_offsets_to_txn::AddOffsetsToTxnRequest {
+            transactional_id: target.name.clone(),
+            group_id: target.name.clone(),
+            ..Default::default()
+        })
+        .await;
+    matrix
+        .each(never, |_, target| end_txn::EndTxnRequest {
+            transactional_id: target.name.clone(),
+            ..Default::default()
+        })
+        .await;
+    matrix
+        .each(never, |_, target| describe_transactions::DescribeTransactionsRequest {
+            transactional_ids: vec![target.name.clone()],
+            ..Default::default()
+        })
+        .await;
+    matrix.each(always, |_, _| list_transactions::ListTransactionsRequest::default()).await;
 }
 
 async fn records(matrix: &mut Matrix<'_>) {

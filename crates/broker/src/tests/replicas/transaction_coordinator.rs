@@ -1,0 +1,101 @@
+//! Transactional ids are served from their level on, and move with the leader of their partition.
+
+use ottla_cluster::controller::TRANSACTIONS_TOPIC;
+use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::machine::Client;
+use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, State, TransactionVersion};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ottla_protocol::ids::ProducerId;
+
+use crate::tests::replicas::cluster::{Cluster, Node};
+use crate::tests::replicas::support::until;
+use crate::tests::verdict;
+
+const PRODUCER: Producer = Producer { id: ProducerId(7), epoch: 0 };
+
+async fn ask(node: &Node, request: Request) -> Reply {
+    node.state.transactions.ask(&node.state.image(), &Client::default(), request).ready().await
+}
+
+fn init() -> Request {
+    Request::Init {
+        transactional_id: "x".into(),
+        timeout_ms: 600_000,
+        current: None,
+        spare_id: Some(PRODUCER.id),
+    }
+}
+
+fn add(topic: &str) -> Request {
+    let partitions = Partitions::from([(topic.into(), [0].into())]);
+    Request::AddPartitions {
+        transactional_id: "x".into(),
+        producer: PRODUCER,
+        partitions,
+        version: TransactionVersion::V1,
+    }
+}
+
+/// The state of the id, once the node has loaded it.
+async fn loaded(node: &Node) -> Option<State> {
+    let state = || {
+        let shard = node.state.transactions.shard_of(&node.state.image(), "x")?;
+        shard.read(|machine| machine.describe("x").map(|view| view.state))
+    };
+    until("the ids to be loaded", || state().is_ok()).await;
+    state().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_their_level_transactions_have_no_coordinator_and_clients_are_told_what_to_do() {
+    let cluster = Cluster::start(1).await;
+    cluster.metadata.finalize(TRANSACTIONS_LEVEL - 1);
+    // As a client of an earlier release could.
+    cluster.create(TRANSACTIONS_TOPIC, &[]).await;
+    let node = cluster.leader(TRANSACTIONS_TOPIC);
+    let client = node.client().await;
+    let one = FindCoordinatorRequest { key: "x".into(), key_type: 1, ..Default::default() };
+    let older: FindCoordinatorResponse = client.call(&one, 2).await.unwrap();
+    let several =
+        FindCoordinatorRequest { coordinator_keys: vec!["x".into()], key_type: 1, ..Default::default() };
+    let mut newer: FindCoordinatorResponse = client.call(&several, 4).await.unwrap();
+    let newer = newer.coordinators.remove(0);
+    // Codes with which clients give up, and tell why.
+    for (code, text, expected) in [
+        (newer.error_code, newer.error_message, ErrorCode::InvalidRequest),
+        (older.error_code, older.error_message, ErrorCode::TransactionalIdAuthorizationFailed),
+    ] {
+        assert_eq!(code, expected.code());
+        assert!(text.unwrap().contains("ottla cluster upgrade"));
+    }
+    assert_eq!(ask(node, init()).await, Reply::Refused(ErrorCode::CoordinatorNotAvailable));
+
+    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
+    node.catch_up(&cluster.metadata).await;
+    let found: FindCoordinatorResponse = client.call(&one, 2).await.unwrap();
+    assert_eq!((found.error_code, found.node_id), (0, node.id));
+    assert_eq!(loaded(node).await, None);
+    assert_eq!(ask(node, init()).await, Reply::Producer(PRODUCER));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_transaction_is_there_on_the_next_leader() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(TRANSACTIONS_TOPIC, &[]).await;
+    let leader = cluster.leader(TRANSACTIONS_TOPIC);
+    let (dying, next) = (leader.id, 3 - leader.id);
+    assert_eq!(loaded(leader).await, None);
+    assert_eq!(ask(leader, init()).await, Reply::Producer(PRODUCER));
+    assert_eq!(ask(leader, add("absent")).await, Reply::Refused(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(ask(leader, add("t")).await, Reply::Done);
+    assert_eq!(ask(&cluster.nodes[&next], add("t")).await, Reply::Refused(ErrorCode::NotCoordinator));
+    cluster.kill(dying).await;
+    cluster.metadata.pass(20_000, &[&cluster.nodes[&next]]);
+    let state = loaded(&cluster.nodes[&next]).await;
+    verdict::remembered(|| assert_eq!(state, Some(State::Ongoing)));
+    cluster.stop().await;
+}
