@@ -99,6 +99,10 @@ pub(crate) struct LogsView {
     pub led: Vec<LedPartition>,
     /// Most records that a follower lacks in any led partition, by broker.
     pub follower_lag: BTreeMap<i32, u64>,
+    /// Age of the oldest open transaction in any led partition.
+    pub oldest_transaction_ms: u64,
+    /// Offsets between the last stable offsets of led partitions and their high watermarks.
+    pub unstable_records: u64,
 }
 
 /// State of the connections at a scrape.

@@ -183,6 +183,10 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
         let labels = [("topic", partition.topic.as_str()), ("partition", &index)];
         family.encode_family(&labels)?.encode_gauge(&partition.high_watermark)?;
     }
+    let help = "Age of the oldest open transaction in any led partition";
+    gauge(e, "partition_transaction_oldest_open_seconds", help, now.oldest_transaction_ms / 1000)?;
+    let help = "Records of led partitions that read_committed consumers do not see yet";
+    gauge(e, "unstable_records", help, now.unstable_records)?;
     let help = "Records that a follower lacks in the led partition in which it lacks most";
     let lags = now.follower_lag.iter().map(|(broker, records)| (broker.to_string(), signed(*records)));
     gauges(e, "follower_lag_records", help, "broker", lags)
@@ -267,6 +271,8 @@ mod tests {
             strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30 })],
             led: vec![LedPartition { topic: "t".into(), index: 7, high_watermark: 50 }],
             follower_lag: [(2, 8)].into(),
+            oldest_transaction_ms: 7500,
+            unstable_records: 4,
         });
         metrics.set_groups(|| GroupsView {
             members: vec![("g".into(), 2)],
@@ -299,6 +305,8 @@ mod tests {
             "ottla_follower_lag_records{broker=\"2\"} 8",
             "ottla_group_committed_offset{group=\"g\",topic=\"t\",partition=\"7\"} 40",
             "ottla_group_members{group=\"g\"} 2",
+            "ottla_partition_transaction_oldest_open_seconds 7",
+            "ottla_unstable_records 4",
             "ottla_isr_shrinks_total 1",
             "ottla_quorum_has_leader 0",
             "ottla_quorum_voters 3",

@@ -9,6 +9,7 @@ use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_transport::server::Server;
 
 use crate::api::state::State;
+use crate::clock::now_ms;
 use crate::config::effective;
 use crate::limits::METRICS_SERIES_MAX;
 use crate::metrics::cluster::replicas_behind;
@@ -46,6 +47,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_logs(move || {
         let mut view = LogsView::default();
         let Some(state) = state.upgrade() else { return view };
+        let now_ms = now_ms();
         for topic in state.partitions.topics.all() {
             let mut size = LogSize { topic: topic.name.to_string(), partitions: 0, size_bytes: 0 };
             for (_, partition) in topic.partitions() {
@@ -54,6 +56,11 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
                 size.size_bytes +=
                     open.unwrap_or_else(|| state.partitions.logs.closed_size_bytes(partition.key()));
                 view.partitions_offline += u64::from(partition.has_failed());
+                if let Some(open) = partition.open_transactions(now_ms) {
+                    let unsigned = |count: i64| u64::try_from(count).unwrap_or(0);
+                    view.oldest_transaction_ms = view.oldest_transaction_ms.max(unsigned(open.oldest_ms));
+                    view.unstable_records += unsigned(open.unstable_records);
+                }
                 if let Some((end, lags)) = partition.lead_view() {
                     // The log has not been used since the start.
                     let end = if end.0 > 0 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_cluster::acl::Operation::{Describe, Write};
 use ottla_cluster::acl::ResourceType::{Topic, TransactionalId};
+use ottla_cluster::transactions::{self, TransactionVersion};
 use ottla_protocol::generated::ErrorCode::{
     self, CoordinatorLoadInProgress, CoordinatorNotAvailable, InvalidProducerEpoch, InvalidRegularExpression,
     InvalidRequest, InvalidTransactionTimeout, InvalidTxnState, OperationNotAttempted, ProducerFenced,
@@ -21,6 +22,7 @@ use ottla_protocol::generated::describe_transactions::{
 use ottla_protocol::generated::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::generated::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
+use ottla_protocol::ids::ProducerId;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
 
@@ -29,6 +31,7 @@ use crate::metrics::exposition;
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, remembered, until};
+use crate::tests::transactions::{TestProducer, known};
 
 const OK: ErrorCode = ErrorCode::None;
 const ONE_SHARD: &str = "transaction.state.log.num.partitions=1";
@@ -36,10 +39,6 @@ const TIMEOUT_MS: i32 = 60_000;
 
 /// Transactional id, producer id and epoch.
 type Producer<'a> = (&'a str, i64, i16);
-
-fn known(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap()
-}
 
 /// With topic `t` of two partitions, and the topic of the coordinator.
 async fn prepared(broker: TestBroker) -> TestBroker {
@@ -335,7 +334,7 @@ async fn an_idle_id_expires_and_gives_its_memory_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_ids_leave_memory_to_other_clients_and_to_open_transactions() {
+async fn who_makes_many_ids_leaves_memory_to_others_and_can_still_use_them() {
     const BYTES_MAX: u64 = 400_000;
     let limit = format!("ottla.transactions.bytes.max={BYTES_MAX}");
     let broker = prepared(rights::started(&["authorizer.class.name=", &limit]).await).await;
@@ -356,13 +355,25 @@ async fn new_ids_leave_memory_to_other_clients_and_to_open_transactions() {
     assert!(matches!(percents[..], [50..=51, 56..=58]), "{percents:?}");
     assert_eq!(add(&users[0], first, &[("t", 0)], 3).await, [OK]);
     broker.stop().await;
+}
 
-    let broker = started(&FaultyFiles::new(), &["ottla.transactions.bytes.max=10000"]).await;
-    assert_eq!(
-        try_init(&broker.client, &"x".repeat(8000), TIMEOUT_MS).await.err(),
-        Some(CoordinatorNotAvailable)
-    );
+#[tokio::test(flavor = "multi_thread")]
+async fn new_ids_leave_a_quarter_of_the_memory_to_open_transactions() {
+    let id = "x".repeat(20_000);
+    let broker = started(&FaultyFiles::new(), &[]).await;
+    init(&broker.client, &id).await;
+    let id_bytes = metric(&broker, "transaction_memory_bytes");
     broker.stop().await;
+    for (percent, expected) in [(130, Some(CoordinatorNotAvailable)), (135, None)] {
+        let limit = format!("ottla.transactions.bytes.max={}", id_bytes * percent / 100);
+        let broker = started(&FaultyFiles::new(), &[&limit]).await;
+        let producer = try_init(&broker.client, &id, TIMEOUT_MS).await;
+        assert_eq!(producer.err(), expected, "{percent}");
+        if let Ok(producer) = producer {
+            assert_eq!(add(&broker.client, producer, &[("t", 0)], 3).await, [OK]);
+        }
+        broker.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -450,21 +461,27 @@ async fn users_add_and_see_only_what_they_have_rights_to() {
 async fn metrics_count_ids_and_how_transactions_end() {
     let broker = started(&FaultyFiles::new(), &[]).await;
     let client = &broker.client;
-    begin(client, "open", TIMEOUT_MS).await;
     begin(client, "late", 1).await;
     for id in ["a", "b"] {
         assert_eq!(commit(client, begin(client, id, TIMEOUT_MS).await, 5).await.0, OK);
     }
-    until("one is left", || async { metric(&broker, "transactions_open") == 1 }).await;
+    until("all have ended", || async { metric(&broker, "transactions_open") == 0 }).await;
+    let (id, producer_id, epoch) = init(client, "open").await;
+    let producer = transactions::Producer { id: ProducerId(producer_id), epoch };
+    let open = TestProducer { id: id.into(), producer, version: TransactionVersion::V2 };
+    open.send(client, client, "t", 0, "unstable").await;
     for (name, expected) in [
         ("transactional_ids", 4),
+        ("transactions_open", 1),
         ("transactions_ended_total{outcome=\"commit\"}", 2),
         ("transactions_ended_total{outcome=\"abort\"}", 1),
         ("transactions_timed_out_total", 1),
+        ("unstable_records", 1),
     ] {
         assert_eq!(metric(&broker, name), expected, "{name}");
     }
-    until("a second", || async { metric(&broker, "transaction_oldest_open_seconds") > 0 }).await;
-    assert!(metric(&broker, "transaction_oldest_open_seconds") < 60);
+    for name in ["transaction_oldest_open_seconds", "partition_transaction_oldest_open_seconds"] {
+        until(name, || async { (1..60).contains(&metric(&broker, name)) }).await;
+    }
     broker.stop().await;
 }
