@@ -139,7 +139,7 @@ impl MarkerDriver {
 }
 
 /// The attempt's partitions by their leaders, and the results of those that have none.
-fn route(
+pub(crate) fn route(
     image: &MetadataImage,
     attempt: &MarkerAttempt,
 ) -> (BTreeMap<BrokerId, Partitions>, Vec<MarkerResult>) {

@@ -282,6 +282,17 @@ impl Cluster {
         self.nodes.insert(id, node);
     }
 
+    /// Adds a broker that serves, by the metadata, but only accepts connections for as long as the listener is kept.
+    pub fn start_silent(&self, id: i32) -> std::net::TcpListener {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let listening = [("PLAINTEXT".to_owned(), listener.local_addr().unwrap())];
+        let (config, directories) = (config(id, self.settings), [ottla_process::random::id()]);
+        let epoch =
+            self.metadata.admit(&registration::request(&config, CLUSTER, &directories, None, &listening));
+        self.metadata.heartbeat(id, epoch);
+        listener
+    }
+
     /// Ends a broker at once. What it leaves on its disk is what was synced.
     pub async fn kill(&mut self, id: i32) -> FaultyFiles {
         let node = self.nodes.remove(&id).unwrap();

@@ -11,3 +11,4 @@ mod settings;
 mod shards;
 pub mod support;
 mod transaction_coordinator;
+mod transactions;
