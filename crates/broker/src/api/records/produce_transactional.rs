@@ -1,4 +1,4 @@
-//! The part of Produce that is about transactions: before the first batch of a request is appended, the coordinator vouches for all of them.
+//! The part of Produce that is about transactions: before any batch of a request is appended, the coordinator vouches for all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
