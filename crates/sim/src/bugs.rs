@@ -72,6 +72,12 @@ impl Planted {
     }
 }
 
+/// Plants the bug with this name; false if there is none.
+#[must_use]
+pub fn plant(name: &str) -> bool {
+    ALL.iter().find(|bug| bug.name() == name).map(|bug| bug.plant()).is_some()
+}
+
 /// Plants one bug after the other; returns true if all were caught. Passes a line for each to `say`.
 pub fn catch_all(mut say: impl FnMut(&str)) -> bool {
     let mut caught = 0;

@@ -77,7 +77,7 @@ pub(crate) const CLIENTS_FROM: Address = 1001;
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
 const LATE_US: u64 = 8_000_000;
-/// One in this many requests about transactions arrives again later, and one in as many of those only then.
+/// One in this many messages about transactions arrives again later, and one in as many of those only then.
 const STRAGGLER_ODDS: u64 = 8;
 
 impl Env {
@@ -202,10 +202,10 @@ impl Env {
         self.push(at_us, to, EventKind::Message { from, message, stream });
     }
 
-    /// Delivers a request on a connection that its sender has given up, often during one of the next transactions.
+    /// Delivers a message long after its sender may have given up on it, often during one of the next transactions.
     fn straggle(&mut self, from: Address, to: Address, message: Message) {
         self.trace.count("stragglers");
-        let late_us_max = LATE_US >> self.random.below(10);
+        let late_us_max = LATE_US >> self.random.below(8);
         let at_us = self.now_us + self.delay_us() + self.random.below(late_us_max);
         self.push(at_us, to, EventKind::Message { from, message, stream: u64::MAX });
     }

@@ -25,7 +25,7 @@ mod trace;
 mod world;
 
 #[cfg(feature = "planted-bugs")]
-pub use bugs::catch_all;
+pub use bugs::{catch_all, plant};
 pub use world::{Report, run};
 
 /// The topic that clients write and read.

@@ -29,6 +29,10 @@ struct Arguments {
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
     bugs: bool,
+    /// Run the seeds with this bug planted, to see which of them catch it.
+    #[cfg(feature = "planted-bugs")]
+    #[arg(long, value_name = "NAME")]
+    bug: Option<String>,
     /// Print how often each kind of event occurred.
     #[arg(long)]
     counts: bool,
@@ -48,6 +52,11 @@ fn main() -> ExitCode {
     if arguments.bugs {
         let all = ottla_sim::catch_all(|line| println!("{line}"));
         return if all { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
+    #[cfg(feature = "planted-bugs")]
+    if let Some(name) = arguments.bug.as_deref().filter(|name| !ottla_sim::plant(name)) {
+        println!("there is no bug {name:?}; --bugs names them");
+        return ExitCode::FAILURE;
     }
     let seeds = match arguments.seed {
         Some(seed) => seed..seed + 1,

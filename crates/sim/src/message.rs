@@ -97,10 +97,11 @@ impl Message {
         }
     }
 
-    /// Whether it is a request that may change a transaction.
+    /// Whether it is a request that may change a transaction, or the answer to one.
     pub(crate) fn is_transactional(&self) -> bool {
         use ClientRequest::{Marker, Transaction, Write};
         matches!(self, Self::Ask(_, Transaction { .. } | Write(_) | Marker { .. }))
+            || matches!(self, Self::Answer(_, ClientAnswer::Transaction(_) | ClientAnswer::Written(_)))
     }
 }
 

@@ -244,7 +244,7 @@ impl World {
             workloads.push(Box::new(Reader::new(*tp)));
             for _ in 0..2 {
                 let id = ProducerId(i64::try_from(workloads.len()).unwrap_or(0));
-                let pace_us = self.env.random.between(20_000, 300_000);
+                let pace_us = self.env.random.between(30_000, 380_000);
                 workloads.push(Box::new(Producer::new(*tp, Some(id), pace_us)));
             }
             workloads.push(Box::new(Producer::new(*tp, None, 400_000)));

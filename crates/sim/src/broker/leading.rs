@@ -222,7 +222,8 @@ impl Process {
         }
         let host = self.host(env);
         self.groups.tick(env, host);
-        self.transactions.tick(env, host);
+        self.groups.tell_waiting(env, host);
+        self.transactions.tell_waiting(env, host);
         self.follow_all(env);
         self.place_all(env);
         let is_offline = self.partitions.values().any(|partition| partition.failure().is_some())

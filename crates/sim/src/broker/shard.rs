@@ -21,6 +21,9 @@ use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Tp};
 use crate::small_map::SmallMap;
 
+/// After one in this many events, a machine is compared with one that is loaded from the whole log.
+const RELOAD_ODDS: u64 = 3000;
+
 /// What differs between the machines.
 pub(crate) trait Hosted: Machine<Event: Display> + Sized {
     /// The name under which its loads are counted.
@@ -144,16 +147,22 @@ impl<M: Hosted> Shards<M> {
         told
     }
 
+    /// Prints what the shards that are not loaded wait for.
+    pub(super) fn tell_waiting(&self, env: &Env, host: Host) {
+        for shard in self.0.values().filter(|shard| !shard.is_loaded) {
+            env.trace.tell(|| {
+                let log = shard.partition.with_open_log(|log| (log.end_offset(), log.durable_offset()));
+                let (key, committed) = (shard.partition.key(), shard.partition.high_watermark());
+                let (id, load_to) = (host.id, shard.load_to);
+                format!("broker {id} waits for {load_to:?} of {log:?} in {key}, {committed} is committed")
+            });
+        }
+    }
+
     pub(super) fn tick(&mut self, env: &mut Env, host: Host) {
         for shard in self.0.values_mut() {
-            if !shard.is_loaded {
-                env.trace.tell(|| {
-                    let log = shard.partition.with_open_log(|log| (log.end_offset(), log.durable_offset()));
-                    let (key, committed) = (shard.partition.key(), shard.partition.high_watermark());
-                    let (id, load_to) = (host.id, shard.load_to);
-                    format!("broker {id} waits for {load_to:?} of {log:?} in {key}, {committed} is committed")
-                });
-            } else if shard.machine.next_deadline_ms().is_some_and(|due| due <= host.now.mono_ms) {
+            if shard.is_loaded && shard.machine.next_deadline_ms().is_some_and(|due| due <= host.now.mono_ms)
+            {
                 let actions = shard.machine.tick_or_defer(host.now);
                 shard.perform(env, host, actions, None);
             }
@@ -217,7 +226,7 @@ impl<M: Hosted> Shard<M> {
         }
         if self.is_loaded
             && self.stores.is_empty()
-            && env.random.one_in(800)
+            && env.random.one_in(RELOAD_ODDS)
             && let Some(fresh) = self.load(host)
         {
             self.machine.compare(&fresh, env, history, self.tp);

@@ -79,6 +79,7 @@ impl Process {
 
     pub(super) fn settle_transactions(&mut self, env: &mut Env, history: &mut History) {
         let host = self.host(env);
+        self.transactions.tick(env, host);
         for event in self.transactions.settle(env, host, history) {
             match event {
                 Event::WriteMarkers(attempt) => self.send_markers(env, attempt),

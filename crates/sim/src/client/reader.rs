@@ -37,10 +37,11 @@ impl Workload for Reader {
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         match answer {
             ClientAnswer::FetchedCommitted(Ok(read)) => {
-                if let Some(next) = history.check_isolation(env, self.tp, &read) {
-                    self.furthest = self.furthest.max(next);
+                let next = history.check_isolation(env, self.tp, &read).unwrap_or(self.position);
+                if next > self.position || next >= read.last_stable_offset {
+                    self.served_us = env.now_us;
                 }
-                self.served_us = env.now_us;
+                self.furthest = self.furthest.max(next);
                 NextAction::after(env.random.below(500_000))
             }
             // Whether a log may begin or end there is the business of the other consumer.

@@ -11,6 +11,9 @@ use crate::broker::read_committed;
 use crate::env::Env;
 use crate::message::{Address, Tp};
 
+/// More than any log needs. A read may return nothing while it rebuilds an index.
+const READS_MAX: usize = 2000;
+
 impl History {
     pub(super) fn check_stable(&mut self, env: &mut Env, broker: Address, tp: Tp, replica: &Arc<Partition>) {
         // If a marker was lost, an operator has to abort its transaction.
@@ -19,18 +22,21 @@ impl History {
         }
         let bounds = replica.observe(|log, high_watermark| (log.start_offset(), high_watermark));
         let Some((mut at, end)) = bounds else { return };
-        // The time does not matter if the log is open.
-        while let Ok(read) = read_committed(replica, at, ReadFrom::AnyReplica, 0) {
-            let next = if self.is_internal(tp) { None } else { self.check_isolation(env, tp, &read) };
-            match next {
-                Some(next) => at = next,
-                None if read.last_stable_offset == end && (at == end || self.is_internal(tp)) => return,
-                None => break,
+        for _ in 0..READS_MAX {
+            // The time does not matter if the log is open.
+            let Ok(read) = read_committed(replica, at, ReadFrom::AnyReplica, 0) else { break };
+            if read.last_stable_offset != end {
+                break;
             }
+            // What is left of a compacted log is compared by loading it.
+            if at == end || self.is_internal(tp) {
+                return;
+            }
+            at = self.check_isolation(env, tp, &read).unwrap_or(at);
         }
         let key = replica.key();
         let open = replica.with_open_log(|log| log.producers().first_open_offset()).flatten();
-        let what = format!("stable: {key} of broker {broker} cannot be read up to {end}, open is {open:?}");
+        let what = format!("stable: {key} of broker {broker} is stuck at {at} of {end}, open is {open:?}");
         self.violate(env, what);
     }
 }
