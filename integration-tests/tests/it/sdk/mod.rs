@@ -6,6 +6,7 @@ mod cluster;
 mod members;
 mod mock;
 mod rebalances;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
