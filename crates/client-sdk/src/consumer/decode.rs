@@ -84,7 +84,7 @@ impl FetchedBatches {
     /// batch and its leader epoch, or `None` when no complete batch is left.
     ///
     /// # Errors
-    /// `Corrupt`.
+    /// `Corrupt`, also in the next call.
     pub fn next_batch(
         &mut self,
         position: i64,
@@ -100,10 +100,12 @@ impl FetchedBatches {
         let next = header.next_offset().0;
         let epoch = header.partition_leader_epoch.0;
         let size = header.size_bytes();
-        self.at += size;
         let payload = rest.slice(HEADER_BYTES..size);
         match self.open(header, payload, position, out) {
-            Ok(()) => Ok(Some((next, epoch))),
+            Ok(()) => {
+                self.at += size;
+                Ok(Some((next, epoch)))
+            }
             // From any lower offset this batch would be fetched again.
             Err(error) => Err(self.corrupt(base, format!("{error}; the next one begins at offset {next}"))),
         }

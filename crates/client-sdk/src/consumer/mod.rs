@@ -72,6 +72,18 @@ struct CurrentBatches {
     batch_end: i64,
 }
 
+impl CurrentBatches {
+    /// Fills the empty `records` from the next batch; false when there is none left.
+    fn decode(&mut self, position: i64, records: &mut VecDeque<ConsumerRecord>) -> Result<bool, Error> {
+        let decoded = self.batches.next_batch(position, records).inspect_err(|_| records.clear())?;
+        let Some((next, epoch)) = decoded else { return Ok(false) };
+        // Written before the offsets, as `Progress` requires.
+        self.progress.leader_epoch.store(epoch, Ordering::Relaxed);
+        self.batch_end = next.max(position);
+        Ok(true)
+    }
+}
+
 /// State shared by the consumer's tasks.
 pub(crate) struct Shared {
     options: ConsumerOptions,
@@ -329,10 +341,16 @@ impl Consumer {
             return Ok(0);
         }
         records.push(self.recv().await?);
-        let more = self.records.len().min(limit - 1);
-        records.extend(self.records.drain(..more));
-        self.note_shown(records.last().expect("just put there"));
-        Ok(more + 1)
+        let mut count = 1;
+        loop {
+            let more = self.records.len().min(limit - count);
+            records.extend(self.records.drain(..more));
+            count += more;
+            self.note_shown(records.last().expect("just put there"));
+            if count == limit || !self.open_further_batch() {
+                return Ok(count);
+            }
+        }
     }
 
     /// Stops the consumer and waits for its tasks.
@@ -423,22 +441,27 @@ impl Consumer {
         }
     }
 
+    /// Like `open_batch`, while the program has yet to process earlier records: nothing counts as done, and an error is
+    /// left to the next call. Returns whether there was a batch.
+    fn open_further_batch(&mut self) -> bool {
+        let Some(current) = &mut self.current else { return false };
+        let position = current.progress.position.load(Ordering::Relaxed);
+        current.decode(position, &mut self.records).unwrap_or(false)
+    }
+
     /// Decodes the next batch of the current data; `None` when there is none left.
     fn open_batch(&mut self) -> Option<Result<(), Error>> {
         let current = self.current.as_mut()?;
         let position = current.progress.position.load(Ordering::Relaxed);
-        match current.batches.next_batch(position, &mut self.records) {
-            Ok(Some((next, epoch))) => {
-                // Written before the offsets, as `Progress` requires.
-                current.progress.leader_epoch.store(epoch, Ordering::Relaxed);
-                current.batch_end = next.max(position);
+        match current.decode(position, &mut self.records) {
+            Ok(true) => {
                 if self.records.is_empty() {
                     current.progress.position.store(current.batch_end, Ordering::Release);
                     current.progress.done.store(current.batch_end, Ordering::Release);
                 }
                 Some(Ok(()))
             }
-            Ok(None) => {
+            Ok(false) => {
                 self.current = None;
                 None
             }
@@ -447,7 +470,6 @@ impl Consumer {
                     topic: current.batches.topic.clone(),
                     partition: current.batches.partition,
                 };
-                self.records.clear();
                 self.current = None;
                 self.shared.assignment().fail(&place);
                 Some(Err(error))

@@ -449,3 +449,20 @@ async fn after_a_commit_without_an_answer_the_group_says_where_to_continue() {
     until("the commit to be repeated unasked", || scene.coordinator(is_committed)).await;
     commit(&mut producer, 1).await.unwrap();
 }
+
+#[tokio::test]
+async fn one_transaction_can_take_many_small_batches_up_to_a_damaged_one() {
+    let scene = Scene::new(NEW).await;
+    *scene.broker.state().batches.last_mut().unwrap() ^= 1;
+    let (mut consumer, mut producer) = scene.copier().await;
+    let mut records = Vec::new();
+    assert_eq!(in_time(consumer.recv_many(&mut records, 4)).await.unwrap(), 4);
+    assert_eq!(in_time(consumer.recv_many(&mut records, 100)).await.unwrap(), 5);
+    assert!(records.iter().map(|record| record.offset()).eq(0..9));
+    commit(&mut producer, 0).await.unwrap();
+    scene.check(&[
+        "TxnOffsetCommit v5 7/0 offset 9 by member in generation 1 as first",
+        "EndTxn v5 7/0 commit",
+    ]);
+    assert!(matches!(next(&mut consumer).await, Err(Error::Corrupt { offset: 9, .. })));
+}
