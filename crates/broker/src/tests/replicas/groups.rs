@@ -5,6 +5,9 @@ use std::time::Instant;
 
 use crate::partitions::reconciler::{InternalPartition, InternalTopic as _};
 use crate::shards::placement::partition_of;
+use ottla_cluster::controller::TRANSACTIONS_TOPIC;
+use ottla_cluster::features::TRANSACTIONS_LEVEL;
+use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -12,11 +15,14 @@ use ottla_protocol::generated::offset_commit::{
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
 };
-use ottla_protocol::ids::BrokerId;
+use ottla_protocol::generated::txn_offset_commit::TxnOffsetCommitResponse;
+use ottla_protocol::ids::{BrokerId, ProducerId};
 use ottla_transport::client::Client;
 
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{DEADLINE, pause, until};
+use crate::tests::replicas::transactions::{fence_the_dead, init, started};
+use crate::tests::transactions::{TestProducer, known, retried};
 use crate::tests::verdict;
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -85,6 +91,49 @@ async fn committed_offsets_are_there_on_the_next_leader() {
         cluster.start_node(leader, disk).await;
         cluster.until_in_sync(OFFSETS, 2).await;
     }
+    cluster.stop().await;
+}
+
+async fn commit_in_transaction(client: &Client, producer: &TestProducer, offset: i64) -> ErrorCode {
+    let response: TxnOffsetCommitResponse =
+        client.call(&producer.offset_request(0, offset), 5).await.unwrap();
+    known(response.topics[0].partitions[0].error_code)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pending_offsets_wait_on_the_next_leader_for_the_marker_of_another_broker() {
+    let mut cluster = started(&[3], &[("t", &[3]), (OFFSETS, &[1, 2])]).await;
+    let coordinator = cluster.leader(TRANSACTIONS_TOPIC).client().await;
+    let producer = init(&cluster, 7, TransactionVersion::V2).await;
+    let client = cluster.leader(OFFSETS).client().await;
+    retried(|| commit_in_transaction(&client, &producer, 40)).await;
+    let producer = producer.end(&coordinator, true).await;
+    assert_committed(&client, 40).await;
+    retried(|| commit_in_transaction(&client, &producer, 41)).await;
+
+    cluster.kill(1).await;
+    fence_the_dead(&cluster).await;
+    let client = cluster.leader(OFFSETS).client().await;
+    retried(|| async { committed(&client).await.0 }).await;
+    assert_eq!(committed(&client).await, (ErrorCode::None, 40));
+    assert_eq!(fetched(&client, true).await.0, ErrorCode::UnstableOffsetCommit);
+    producer.end(&coordinator, true).await;
+    assert_committed(&client, 41).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_offsets_are_committed_in_transactions_below_their_level() {
+    let cluster = Cluster::start(1).await;
+    cluster.metadata.finalize(TRANSACTIONS_LEVEL - 1);
+    cluster.metadata.create("t", 1, &[]);
+    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
+    let client = cluster.leader(OFFSETS).client().await;
+    commit_in_time(&client, 40).await;
+    let producer = Producer { id: ProducerId(7), epoch: 0 };
+    let early = TestProducer { id: "x".into(), producer, version: TransactionVersion::V2 };
+    assert_eq!(commit_in_transaction(&client, &early, 41).await, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(fetched(&client, true).await, (ErrorCode::None, 40));
     cluster.stop().await;
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_cluster::machine::*;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::ProducerId;
+use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 use ottla_protocol::records::Compression;
 
 use super::cluster::Cluster;
@@ -41,7 +41,7 @@ impl Host for Keys {
     type Machine = Self;
     const TOPIC: &'static str = "keys";
 
-    fn machine(&self, _epoch: ottla_protocol::ids::LeaderEpoch) -> Self {
+    fn machine(&self, _epoch: LeaderEpoch) -> Self {
         Self(Vec::new())
     }
     fn tell(&self, (): &()) {}

@@ -27,7 +27,7 @@ use crate::transactions::markers;
 const OK: ErrorCode = ErrorCode::None;
 
 /// Three brokers. Each topic has one partition on these brokers, of which the first leads.
-async fn started(coordinators: &[i32], topics: &[(&str, &[i32])]) -> Cluster {
+pub async fn started(coordinators: &[i32], topics: &[(&str, &[i32])]) -> Cluster {
     let cluster = Cluster::start(3).await;
     cluster.metadata.finalize(TRANSACTIONS_LEVEL);
     for (topic, replicas) in [(TRANSACTIONS_TOPIC, coordinators)].iter().chain(topics) {
@@ -44,13 +44,13 @@ async fn catch_up(cluster: &Cluster) {
 }
 
 /// The controller notices which brokers are dead.
-async fn fence_the_dead(cluster: &Cluster) {
+pub async fn fence_the_dead(cluster: &Cluster) {
     cluster.metadata.pass(20_000, &cluster.nodes.values().collect::<Vec<_>>());
     catch_up(cluster).await;
 }
 
 /// Starts a producer, or its successor. This cluster's controller gives no producer ids, so the shard gets `number`.
-async fn init(cluster: &Cluster, number: i64, version: TransactionVersion) -> TestProducer {
+pub async fn init(cluster: &Cluster, number: i64, version: TransactionVersion) -> TestProducer {
     let (state, id) = (&cluster.leader(TRANSACTIONS_TOPIC).state, format!("id-{number}"));
     let producer = until_ok(|| async {
         let (transactional_id, spare_id) = (id.as_str().into(), Some(ProducerId(number)));
