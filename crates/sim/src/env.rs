@@ -190,6 +190,10 @@ impl Env {
             self.push(at_us, to, EventKind::Message { from, message, stream });
         }
         let mut at_us = self.now_us + self.delay_us();
+        if !is_client && message.is_transactional() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
+            // Long enough for a transaction to end while a leader waits for its coordinator.
+            at_us += self.random.below(200_000);
+        }
         if let Some(connection) = connection {
             if odds > 0 && !is_client && self.random.one_in(odds) {
                 // It arrives after the follower has long sent its request again on another connection.

@@ -39,6 +39,10 @@ pub(crate) trait Workload {
     }
     /// Handles an answer. Returns how long to pause after the last one, and whether to look up the leader again.
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction;
+    /// How long it waits for the answers to the requests that it has just made.
+    fn timeout_us(&self, _env: &mut Env) -> u64 {
+        ANSWER_TIMEOUT_US
+    }
     /// Called when a request was not answered in time.
     fn timed_out(&mut self, _env: &mut Env) {}
     /// When a request last succeeded.
@@ -115,11 +119,12 @@ impl Client {
                 (u32::try_from(any).unwrap_or(1), ClientRequest::Metadata, Vec::new())
             }
         };
+        let timeout_us = if known.is_some() { self.workload.timeout_us(env) } else { ANSWER_TIMEOUT_US };
         for request in std::iter::once(request).chain(behind) {
             let correlation = env.correlation();
             self.outstanding.push(correlation);
             env.send(self.address, to, Message::Ask(correlation, request));
-            env.timer(self.address, 0, ANSWER_TIMEOUT_US, Timer::Client(correlation));
+            env.timer(self.address, 0, timeout_us, Timer::Client(correlation));
         }
     }
 

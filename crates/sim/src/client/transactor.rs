@@ -13,7 +13,7 @@ use ottla_protocol::records::{Builder, Compression};
 
 use super::committer::{commit, error_of};
 use super::{NextAction, Workload};
-use crate::env::Env;
+use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::{History, TransactionNumber};
 use crate::message::{ClientAnswer, ClientRequest, Content, Tp, TransactionalWrite};
 
@@ -28,6 +28,8 @@ const PACE_US: u64 = 300_000;
 const MISHAP_ODDS: u64 = 60;
 /// One in this many times, a producer aborts instead of sending a write again.
 const GIVE_UP_ODDS: u64 = 6;
+/// One in this many writes is hardly waited for, so that it races with its repetition or with the abort.
+const IMPATIENCE_ODDS: u64 = 8;
 
 /// The partitions that a transactor uses.
 #[derive(Clone)]
@@ -57,8 +59,6 @@ struct Incarnation {
     number: TransactionNumber,
     /// What it has left to do. The first step is repeated until it has an outcome.
     steps: VecDeque<Step>,
-    /// Whether the first step has been sent.
-    is_sent: bool,
     /// Whether the coordinator needs a producer id for the first step.
     needs_id: bool,
 }
@@ -83,13 +83,16 @@ impl Incarnation {
             sequences: BTreeMap::new(),
             number: 0,
             steps: [Step::Init, Step::FetchOffset].into(),
-            is_sent: false,
             needs_id: false,
         }
     }
 
     fn producer(&self) -> Producer {
         self.producer.expect("the first step makes it")
+    }
+
+    fn is_writing(&self) -> bool {
+        matches!(self.steps[0], Step::Produce(..) | Step::CommitOffset)
     }
 
     fn plan(&mut self, env: &mut Env, history: &mut History, index: usize, places: &Places) {
@@ -131,12 +134,12 @@ impl Incarnation {
 
     fn next_step(&mut self) {
         self.steps.pop_front();
-        (self.is_sent, self.needs_id) = (false, false);
+        self.needs_id = false;
     }
 
     fn change_plan(&mut self, steps: impl IntoIterator<Item = Step>) {
         self.steps = steps.into_iter().collect();
-        (self.is_sent, self.needs_id) = (false, false);
+        self.needs_id = false;
     }
 
     /// Aborts with a write of unknown outcome. Then sequences have to begin anew, in a new epoch, which a producer of
@@ -275,7 +278,6 @@ impl Workload for Transactor {
     }
 
     fn request(&mut self, env: &mut Env, _: LeaderEpoch) -> ClientRequest {
-        self.actor_mut().is_sent = true;
         let (actor, id, tp) = (self.actor(), TRANSACTIONAL_IDS[self.index], self.tp());
         let (transactional_id, version) = (id.into(), actor.version);
         // The broker chooses it.
@@ -314,11 +316,14 @@ impl Workload for Transactor {
         ClientRequest::Transaction { request: Box::new(request), sent_us: env.now_us }
     }
 
+    fn timeout_us(&self, env: &mut Env) -> u64 {
+        let is_impatient = !env.is_healed && self.actor().is_writing() && env.random.one_in(IMPATIENCE_ODDS);
+        if is_impatient { env.random.below(10_000) } else { ANSWER_TIMEOUT_US }
+    }
+
     fn timed_out(&mut self, env: &mut Env) {
-        let actor = self.actor_mut();
-        let is_writing = actor.is_sent && matches!(actor.steps[0], Step::Produce(..) | Step::CommitOffset);
-        if is_writing && env.random.one_in(2) {
-            actor.give_up();
+        if self.actor().is_writing() && env.random.one_in(2) {
+            self.actor_mut().give_up();
         }
     }
 
@@ -331,8 +336,7 @@ impl Workload for Transactor {
                 NextAction::after(env.random.below(pace_us))
             }
             Err(code) => {
-                let is_writing = matches!(self.actor().steps[0], Step::Produce(..) | Step::CommitOffset);
-                if is_writing && !env.is_healed && env.random.one_in(GIVE_UP_ODDS) {
+                if self.actor().is_writing() && !env.is_healed && env.random.one_in(GIVE_UP_ODDS) {
                     self.actor_mut().give_up();
                 } else {
                     self.recover(env, history, code);
