@@ -49,6 +49,10 @@ pub enum Bug {
     TransactionsUnsynced,
     /// A batch opens a transaction although a marker of its producer has come since it was verified.
     GuardIgnoresMarker,
+    /// A group keeps the offsets of an aborted transaction.
+    AbortedOffsetsKept,
+    /// A coordinator that loads its log skips the records of ongoing transactions.
+    OngoingForgotten,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -52,6 +52,8 @@ const ALL: &[Planted] = &[
     Planted::Cluster(cluster::Bug::FailedMarkerIgnored),
     Planted::Cluster(cluster::Bug::TimeoutNeverAborts),
     Planted::Cluster(cluster::Bug::EpochNotRaised),
+    Planted::Cluster(cluster::Bug::AbortedOffsetsKept),
+    Planted::Cluster(cluster::Bug::OngoingForgotten),
 ];
 
 impl Planted {

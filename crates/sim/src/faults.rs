@@ -220,10 +220,10 @@ impl World {
             broker.damaged = registered;
             self.history.damage(victim, true);
         }
-        if loses_power && self.env.random.one_in(4) {
+        if loses_power && self.env.random.one_in(3) {
             // Files that can be rebuilt from the log may be damaged.
-            let suffix =
-                *self.env.random.pick(&[".index", ".timeindex", ".snapshot"]).expect("there are some");
+            let suffixes = [".index", ".timeindex", ".snapshot", ".txnindex", ".txnseal"];
+            let suffix = *self.env.random.pick(&suffixes).expect("there are some");
             if let Some(path) = broker.disk.flip(suffix, &mut self.env.random) {
                 self.env.trace.count("flips");
                 self.history.may_lack_snapshots |= suffix == ".snapshot";

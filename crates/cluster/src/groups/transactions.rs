@@ -10,6 +10,7 @@ use super::group::Group;
 use super::limits::{OFFSET_BYTES, TRANSACTION_BYTES};
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::{Client, GroupShard};
+use crate::planted::{Bug, planted};
 
 /// Where the producers of a shard have pending offsets, so that a marker need not look through all groups.
 #[derive(Debug, Default)]
@@ -77,6 +78,7 @@ impl Group {
 impl GroupShard {
     /// A marker of the producer is in the log.
     pub(super) fn apply_marker(&mut self, producer: ProducerId, is_commit: bool) {
+        let is_commit = is_commit || planted(Bug::AbortedOffsetsKept);
         for (group_id, key) in self.transactions.take(producer) {
             self.change_group(&group_id, |group, _| group.offsets.end_pending(key, producer, is_commit));
         }

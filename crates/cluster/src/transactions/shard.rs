@@ -10,8 +10,9 @@ use ottla_protocol::wire::Str;
 use super::entry::{Cause, Context, Entry, Write};
 use super::limits::{DUE_AT_ONCE_MAX, ID_BYTES_MAX};
 use super::record::{read_key, read_transaction};
-use super::{Action, Event, ReplayError, Reply, Request, TransactionConfig, TransactionView};
+use super::{Action, Event, ReplayError, Reply, Request, State, TransactionConfig, TransactionView};
 use crate::machine::{Client, Machine, Now, Replayed, RequestId, StoreError, StoreId};
+use crate::planted::{Bug, planted};
 use crate::timers::Timers;
 
 /// The transactional ids of one partition of `__transaction_state` while this broker leads it.
@@ -167,6 +168,9 @@ impl Machine for TransactionShard {
     ) -> Result<Replayed, ReplayError> {
         let Some(id) = read_key(key)? else { return Ok(Replayed::Skipped) };
         match value.map(read_transaction).transpose()? {
+            Some(transaction) if planted(Bug::OngoingForgotten) && transaction.state == State::Ongoing => {
+                None
+            }
             Some(transaction) => {
                 let entry = Entry::new(&id, Some(transaction));
                 self.entries.insert(entry.id.clone(), entry)

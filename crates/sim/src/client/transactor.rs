@@ -28,8 +28,8 @@ const PACE_US: u64 = 300_000;
 const MISHAP_ODDS: u64 = 60;
 /// One in this many times, a producer aborts instead of sending a write again.
 const GIVE_UP_ODDS: u64 = 6;
-/// One in this many writes is hardly waited for, so that it races with its repetition or with the abort.
-const IMPATIENCE_ODDS: u64 = 8;
+/// One in this many writes is hardly waited for, so that a slow one races with its repetition or with the abort.
+const IMPATIENCE_ODDS: u64 = 2;
 
 /// The partitions that a transactor uses.
 #[derive(Clone)]
@@ -78,7 +78,7 @@ enum Step {
 impl Incarnation {
     fn new(env: &mut Env) -> Self {
         Self {
-            version: if env.random.one_in(3) { TransactionVersion::V1 } else { TransactionVersion::V2 },
+            version: if env.random.one_in(2) { TransactionVersion::V1 } else { TransactionVersion::V2 },
             producer: None,
             sequences: BTreeMap::new(),
             number: 0,
@@ -318,7 +318,7 @@ impl Workload for Transactor {
 
     fn timeout_us(&self, env: &mut Env) -> u64 {
         let is_impatient = !env.is_healed && self.actor().is_writing() && env.random.one_in(IMPATIENCE_ODDS);
-        if is_impatient { env.random.below(10_000) } else { ANSWER_TIMEOUT_US }
+        if is_impatient { env.random.between(3000, 30_000) } else { ANSWER_TIMEOUT_US }
     }
 
     fn timed_out(&mut self, env: &mut Env) {
