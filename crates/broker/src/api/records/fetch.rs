@@ -317,10 +317,11 @@ impl FetchWait {
             failed: false,
             is_leader_uncertain: false,
         };
-        let mut unreadable = 0;
+        let (mut unreadable, mut aborted_bytes) = (0, 0);
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
             let is_full = round.slices >= self.limits.slices_max;
-            let left = if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes) };
+            let left =
+                if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes + aborted_bytes) };
             let limits =
                 ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch: round.bytes == 0 };
             let source = if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() };
@@ -340,6 +341,8 @@ impl FetchWait {
             match &part {
                 Ok(read) => {
                     round.bytes += read.slice.as_ref().map_or(0, LogSlice::len_bytes);
+                    // They may take more room than the records that they are listed for.
+                    aborted_bytes += read.aborted.len() * size_of::<AbortedTransaction>();
                     round.slices += usize::from(read.slice.is_some());
                     round.has_more |= read.has_more;
                 }
