@@ -4,8 +4,8 @@
 use super::names;
 use super::spec::{Field, Kind, Message, Struct, Type};
 
-/// The field that holds an error code in Kafka's messages.
-const FIELD: &str = "ErrorCode";
+/// The fields that hold an error code in Kafka's messages.
+const FIELDS: [&str; 2] = ["ErrorCode", "PartitionErrorCode"];
 
 /// Whether messages of this kind have error codes to visit.
 pub fn apply_to(message: &Message) -> bool {
@@ -30,7 +30,7 @@ pub fn method(message: &Message, s: &Struct) -> Option<String> {
 fn visit(message: &Message, field: &Field) -> Option<String> {
     let place = format!("self.{}", names::field(&field.name));
     match &field.ty {
-        Type::Int16 if field.name == FIELD && !field.array => Some(format!("f({place});")),
+        Type::Int16 if FIELDS.contains(&field.name.as_str()) && !field.array => Some(format!("f({place});")),
         Type::Struct(name) => {
             let nested = message.structs.iter().find(|nested| nested.name == *name)?;
             method(message, nested)?;

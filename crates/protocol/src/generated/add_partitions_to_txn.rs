@@ -246,6 +246,8 @@ impl AddPartitionsToTxnResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
+        self.results_by_transaction.iter().for_each(|x| x.error_codes(f));
+        self.results_by_topic_v3_and_below.iter().for_each(|x| x.error_codes(f));
     }
 }
 
@@ -299,6 +301,11 @@ impl AddPartitionsToTxnResult {
         }
         w.unknown_tags(&self.unknown_tags);
     }
+
+    /// Calls `f` with each error code, including 0.
+    pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
+        self.topic_results.iter().for_each(|x| x.error_codes(f));
+    }
 }
 
 /// Part of `AddPartitionsToTxnResponse`.
@@ -328,6 +335,11 @@ impl AddPartitionsToTxnTopicResult {
         w.array(&self.results_by_partition, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
+
+    /// Calls `f` with each error code, including 0.
+    pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
+        self.results_by_partition.iter().for_each(|x| x.error_codes(f));
+    }
 }
 
 /// Part of `AddPartitionsToTxnResponse`.
@@ -356,5 +368,10 @@ impl AddPartitionsToTxnPartitionResult {
         w.i32(self.partition_index);
         w.i16(self.partition_error_code);
         w.unknown_tags(&self.unknown_tags);
+    }
+
+    /// Calls `f` with each error code, including 0.
+    pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
+        f(self.partition_error_code);
     }
 }

@@ -206,7 +206,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     for ((api, version, missing), codes) in matrix.missed {
         let is_needed = match api {
             // Its later versions are for brokers.
-            ApiKey::AddPartitionsToTxn => version >= 4 && missing.0 == Cluster,
+            ApiKey::AddPartitionsToTxn => (version >= 4) == (missing.0 == Cluster),
             _ => !SPARE.contains(&(api, missing)),
         };
         let expected: BTreeSet<i16> = is_needed.then_some(refusal(missing.0).code()).into_iter().collect();

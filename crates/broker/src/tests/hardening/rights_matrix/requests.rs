@@ -78,30 +78,26 @@ async fn markers(matrix: &mut Matrix<'_>) {
 }
 
 async fn transaction_coordinator(matrix: &mut Matrix<'_>) {
-    // `Message::error_codes` does not visit `PartitionErrorCode`, the only code that clients get.
     matrix
-        .each(
-            |version| version < 4,
-            |version, target| {
-                use add_partitions_to_txn::*;
-                let topic = AddPartitionsToTxnTopic {
-                    name: target.name.clone(),
-                    partitions: vec![0],
+        .each(never, |version, target| {
+            use add_partitions_to_txn::*;
+            let topic = AddPartitionsToTxnTopic {
+                name: target.name.clone(),
+                partitions: vec![0],
+                ..Default::default()
+            };
+            let (transactional_id, topics) = (target.name.clone(), vec![topic]);
+            if version < 4 {
+                return AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_topics: topics,
                     ..Default::default()
                 };
-                let (transactional_id, topics) = (target.name.clone(), vec![topic]);
-                if version < 4 {
-                    return AddPartitionsToTxnRequest {
-                        v3_and_below_transactional_id: transactional_id,
-                        v3_and_below_topics: topics,
-                        ..Default::default()
-                    };
-                }
-                let transaction =
-                    AddPartitionsToTxnTransaction { transactional_id, topics, ..Default::default() };
-                AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
-            },
-        )
+            }
+            let transaction =
+                AddPartitionsToTxnTransaction { transactional_id, topics, ..Default::default() };
+            AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
+        })
         .await;
     matrix
         .each(never, |_, target| add_offsets_to_txn::AddOffsetsToTxnRequest {
