@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::Durability;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::log::LogError;
@@ -250,14 +249,13 @@ impl Partition {
         }
     }
 
-    /// On a durable topic, has what is only in memory synced immediately, and returns a future that is ready when everything that
+    /// Where records count only on disk, has what is only in memory synced immediately, and returns a future that is ready when everything that
     /// the log held at the call is visible; `None` if it is visible already. With this, a client that asks where the log ends, or
     /// deletes up to its end, sees what was acknowledged to it with acks=1.
     #[must_use]
     pub fn commit_log_end(self: &Arc<Self>) -> Option<PendingCommit> {
         let mut inner = self.lock_syncing();
-        let durable = inner.replica.durability() == Durability::Durable;
-        let epoch = inner.replica.leadership().filter(|_| durable)?.epoch;
+        let epoch = inner.replica.leadership().filter(|_| inner.replica.needs_disk())?.epoch;
         let upto = inner.open_log()?.end_offset();
         if inner.replica.high_watermark() >= upto {
             return None;

@@ -116,7 +116,7 @@ impl Partition {
             log.plan_cleaning(high_watermark, options.now_ms)?
         };
         let Some(mut plan) = plan else { return Ok(None) };
-        if self.is_under_replicated() {
+        if self.lock().lacks_replicas {
             plan.keep_markers();
         }
         let mut throttle = |bytes| throttle(bytes) && !self.cleaning.is_closed();
@@ -138,6 +138,12 @@ impl Partition {
         }
     }
 
+    /// Says whether a replica is outside of the ISR. Meanwhile compaction removes no marker, on followers either, since they may lead when
+    /// it returns: without the marker it would take the producer's next one for the end of a transaction of which it has a part.
+    pub fn set_lacks_replicas(&self, lacks_replicas: bool) {
+        self.lock().lacks_replicas = lacks_replicas;
+    }
+
     fn clean_groups(
         &self,
         cleaning: &mut Cleaning,
@@ -155,6 +161,8 @@ impl Partition {
                 }
             }
             cleaning.sync_names()?;
+            // Now, or a reader would build the same index while the next group is copied.
+            self.with_open_log(|log| cleaning.end_indexing(log));
         }
         Ok(())
     }

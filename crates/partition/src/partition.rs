@@ -188,6 +188,8 @@ pub(crate) struct Inner {
     pub(crate) cut_damage_in_epoch: Option<LeaderEpoch>,
     /// See [`Partition::set_eligible`].
     pub(crate) is_eligible: bool,
+    /// See [`Partition::set_lacks_replicas`].
+    pub(crate) lacks_replicas: bool,
     /// The offset from which each follower was last sent records.
     pub(crate) given: BTreeMap<BrokerId, Offset>,
 }
@@ -291,6 +293,7 @@ impl Partition {
             damaged_from: None,
             cut_damage_in_epoch: None,
             is_eligible: false,
+            lacks_replicas: false,
             given: BTreeMap::new(),
         };
         let flush_state = FlushState::default();

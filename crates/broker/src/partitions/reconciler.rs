@@ -194,6 +194,7 @@ impl Reconciler {
         me: BrokerId,
     ) {
         let key = replica.key();
+        replica.set_lacks_replicas(partition.isr.len() < partition.replicas.len());
         replica.set_eligible(partition.eligible.contains(&me));
         if partition.leader == me {
             self.replication.leave(key.topic_id, key.index);

@@ -246,6 +246,7 @@ impl Process {
                 partition
             }
         };
+        partition.set_lacks_replicas(image.isr.len() < image.replicas.len());
         partition.set_eligible(image.eligible.contains(&self.id));
         if image.leader == self.id {
             self.leave(tp);

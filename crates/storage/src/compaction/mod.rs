@@ -319,7 +319,8 @@ impl Cleaning {
         }
     }
 
-    fn end_indexing(&mut self, log: &mut Log) {
+    /// Gives the log the index that [`Cleaning::sync_names`] has built. The next swap and the end do that, too.
+    pub fn end_indexing(&mut self, log: &mut Log) {
         if let Some(indexing) = self.indexing.take() {
             // The first reader that needs the index tries again.
             drop(log.indexing_end(indexing));

@@ -96,7 +96,8 @@ impl Rolled {
         self.indexes.flush_and_sync()?;
         let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
         let (aborts, snapshot) = std::mem::take(&mut *unwritten);
-        aborts.map_or(Ok(()), |aborts| aborts.write(files, true))?;
+        // Without transactions a seal only saves readers a look at the headers, which is not worth a sync.
+        aborts.map_or(Ok(()), |aborts| aborts.write(files, aborts.has_transactions()))?;
         snapshot.map_or(Ok(()), |snapshot| snapshot.write(files).map(drop))
     }
 

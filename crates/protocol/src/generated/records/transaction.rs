@@ -135,13 +135,13 @@ impl crate::wire::Message for TransactionLogKey {
 pub struct TransactionLogValue {
     /// (versions 0+)
     pub producer_id: i64,
-    /// (versions 0+, tag 0)
+    /// (versions 1+, tag 0)
     pub previous_producer_id: i64,
-    /// (versions 0+, tag 1)
+    /// (versions 1+, tag 1)
     pub next_producer_id: i64,
     /// Epoch of the producer id; producers with a lower epoch are fenced. (versions 0+)
     pub producer_epoch: i16,
-    /// (versions 0+, tag 3)
+    /// (versions 1+, tag 3)
     pub next_producer_epoch: i16,
     /// Time after which an open transaction is aborted, in milliseconds. (versions 0+)
     pub transaction_timeout_ms: i32,
@@ -153,7 +153,7 @@ pub struct TransactionLogValue {
     pub transaction_last_update_timestamp_ms: i64,
     /// (versions 0+)
     pub transaction_start_timestamp_ms: i64,
-    /// (versions 0+, tag 2)
+    /// (versions 1+, tag 2)
     pub client_transaction_version: i16,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
@@ -184,22 +184,12 @@ impl TransactionLogValue {
         r.set_flexible(version >= 1);
         let mut out = Self::default();
         out.producer_id = r.i64();
-        if version < 1 {
-            out.previous_producer_id = r.i64();
-            out.next_producer_id = r.i64();
-        }
         out.producer_epoch = r.i16();
-        if version < 1 {
-            out.next_producer_epoch = r.i16();
-        }
         out.transaction_timeout_ms = r.i32();
         out.transaction_status = r.i8();
         out.transaction_partitions = r.nullable_array(3, |r| PartitionsSchema::read(r, version));
         out.transaction_last_update_timestamp_ms = r.i64();
         out.transaction_start_timestamp_ms = r.i64();
-        if version < 1 {
-            out.client_transaction_version = r.i16();
-        }
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.previous_producer_id = r.i64(),
@@ -218,21 +208,23 @@ impl TransactionLogValue {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 1);
         w.i64(self.producer_id);
-        if version < 1 {
-            w.i64(self.previous_producer_id);
-            w.i64(self.next_producer_id);
+        if version < 1 && self.previous_producer_id != -1 {
+            w.refuse("TransactionLogValue.PreviousProducerId", version);
+        }
+        if version < 1 && self.next_producer_id != -1 {
+            w.refuse("TransactionLogValue.NextProducerId", version);
         }
         w.i16(self.producer_epoch);
-        if version < 1 {
-            w.i16(self.next_producer_epoch);
+        if version < 1 && self.next_producer_epoch != -1 {
+            w.refuse("TransactionLogValue.NextProducerEpoch", version);
         }
         w.i32(self.transaction_timeout_ms);
         w.i8(self.transaction_status);
         w.nullable_array(&self.transaction_partitions, |w, x| x.write(w, version));
         w.i64(self.transaction_last_update_timestamp_ms);
         w.i64(self.transaction_start_timestamp_ms);
-        if version < 1 {
-            w.i16(self.client_transaction_version);
+        if version < 1 && self.client_transaction_version != 0 {
+            w.refuse("TransactionLogValue.ClientTransactionVersion", version);
         }
         w.tags(&self.unknown_tags, |w| {
             if self.previous_producer_id != -1 {
