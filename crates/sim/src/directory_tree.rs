@@ -38,10 +38,15 @@ pub(crate) enum NameChange {
 }
 
 impl NameChange {
+    /// The changed name.
+    pub(crate) fn key(&self) -> &[u8] {
+        let (Self::Create(key, _) | Self::CreateDir(key) | Self::Remove(key) | Self::Rename(_, key)) = self;
+        key
+    }
+
     /// Whether the changed name is in this directory.
     pub(crate) fn is_in(&self, dir: &[u8]) -> bool {
-        let (Self::Create(key, _) | Self::CreateDir(key) | Self::Remove(key) | Self::Rename(_, key)) = self;
-        split(key).is_some_and(|(parent, _)| parent == dir)
+        split(self.key()).is_some_and(|(parent, _)| parent == dir)
     }
 
     pub(crate) fn apply(&self, tree: &mut Tree) {
@@ -69,8 +74,12 @@ impl NameChange {
 /// A path and everything below it.
 fn below(tree: &Tree, key: &[u8]) -> Vec<Key> {
     let from = tree.range::<[u8], _>((Bound::Included(key), Bound::Unbounded)).map(|(name, _)| name);
-    let is_below = |name: &&Key| name.strip_prefix(key).is_some_and(|rest| matches!(rest, [] | [0, ..]));
-    from.take_while(is_below).cloned().collect()
+    from.take_while(|name| is_below(name, key)).cloned().collect()
+}
+
+/// Whether `name` is `dir` or lies below it.
+pub(crate) fn is_below(name: &[u8], dir: &[u8]) -> bool {
+    name.strip_prefix(dir).is_some_and(|rest| matches!(rest, [] | [0, ..]))
 }
 
 fn rename(tree: &mut Tree, from: &[u8], to: &[u8]) {

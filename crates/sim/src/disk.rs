@@ -13,7 +13,7 @@ use ottla_protocol::records::{Batches, HEADER_BYTES};
 use ottla_storage::files::faulty::Survival;
 use ottla_storage::files::{Entry, File, Files, Open};
 
-use crate::directory_tree::{NameChange, Tree, key, path, split};
+use crate::directory_tree::{NameChange, Tree, is_below, key, path, split};
 use crate::file_contents::{DataChange, FileContents};
 use crate::random::Random;
 
@@ -75,6 +75,14 @@ struct Inode {
     now: FileContents,
     disk: FileContents,
     unsynced: Vec<UnsyncedWrite>,
+}
+
+impl Inode {
+    fn sync(&mut self) {
+        for UnsyncedWrite { change, .. } in self.unsynced.drain(..) {
+            change.apply(&mut self.disk);
+        }
+    }
 }
 
 struct UnsyncedWrite {
@@ -283,6 +291,16 @@ impl State {
         self.names.push_back((name, false));
     }
 
+    fn sync_names(&mut self, is_synced: impl Fn(&NameChange) -> bool) {
+        for (name, is_durable) in &mut self.names {
+            *is_durable |= is_synced(name);
+        }
+        // Changes that are on disk, with no pending one before them, are permanent.
+        while let Some((name, _)) = self.names.pop_front_if(|(_, is_durable)| *is_durable) {
+            name.apply(&mut self.disk_tree);
+        }
+    }
+
     fn change(&mut self, inode: usize, change: DataChange) {
         self.writes += 1;
         let order = self.writes;
@@ -335,10 +353,7 @@ impl File for OpenFile {
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.check(&self.path)?;
-        let file = &mut state.inodes[self.inode];
-        for UnsyncedWrite { change, .. } in file.unsynced.drain(..) {
-            change.apply(&mut file.disk);
-        }
+        state.inodes[self.inode].sync();
         Ok(())
     }
 
@@ -449,13 +464,19 @@ impl Files for Disk {
         if !state.has_dir(&dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        for (name, is_durable) in &mut state.names {
-            *is_durable |= name.is_in(&dir);
+        state.sync_names(|name| name.is_in(&dir));
+        Ok(())
+    }
+
+    fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
+        let state = &mut *self.lock();
+        state.check(dir)?;
+        // Other directories count as other devices.
+        let dir = key(dir);
+        for (_, inode) in state.tree.iter().filter(|(key, _)| is_below(key, &dir)) {
+            inode.iter().for_each(|inode| state.inodes[*inode].sync());
         }
-        // Changes that are on disk, with no pending one before them, are permanent.
-        while let Some((name, _)) = state.names.pop_front_if(|(_, is_durable)| *is_durable) {
-            name.apply(&mut state.disk_tree);
-        }
+        state.sync_names(|name| is_below(name.key(), &dir));
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 
 mod crash;
 pub mod faulty;
+mod locks;
 pub mod real;
 
 use std::fmt::Debug;
@@ -77,6 +78,11 @@ pub trait Files: Send + Sync + Debug {
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// syncfs: makes all contents and names in and below `dir` durable. It also waits for what others have written to that file
+    /// system, so it pays only for many files. The caller holds a [`Files::lock`] on a file in `dir`; any write that has failed
+    /// since that was taken fails this call and all later ones. `Unsupported` if the system would not report that: then nothing
+    /// was done, and the files have to be synced one by one.
+    fn sync_file_system(&self, dir: &Path) -> io::Result<()>;
     /// Whether a file or directory of that name exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Bytes that can still be written to the file system that holds `dir`.

@@ -35,6 +35,7 @@ pub(super) enum Change {
     Rename { from: PathBuf, to: PathBuf },
     Remove { path: PathBuf },
     SyncDir { path: PathBuf },
+    SyncFileSystem,
 }
 
 impl Change {
@@ -48,6 +49,7 @@ impl Change {
             Self::Rename { .. } => Operation::Rename,
             Self::Remove { .. } => Operation::Remove,
             Self::SyncDir { .. } => Operation::SyncDir,
+            Self::SyncFileSystem => Operation::SyncFileSystem,
         }
     }
 }
@@ -73,6 +75,7 @@ fn durable(past: &[Change], inode_count: usize) -> Vec<bool> {
                 }
                 continue;
             }
+            Change::SyncFileSystem => break,
             Change::Create { path, .. } | Change::CreateDir { path } | Change::Remove { path } => path,
             Change::Rename { to, .. } => to,
         };
@@ -140,7 +143,7 @@ impl Image {
         match change {
             Change::Write { inode, position, data } => write(&mut self.inodes[*inode], *position, data),
             Change::SetLen { inode, size_bytes } => self.inodes[*inode].resize(*size_bytes as usize, 0),
-            Change::Sync { .. } | Change::SyncDir { .. } => {}
+            Change::Sync { .. } | Change::SyncDir { .. } | Change::SyncFileSystem => {}
             Change::Create { path, inode } => self.add(path, Some(*inode)),
             Change::CreateDir { path } => self.add(path, None),
             Change::Rename { from, to } => rename(&mut self.tree, from, to),

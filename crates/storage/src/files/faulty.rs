@@ -36,6 +36,8 @@ pub enum Operation {
     Remove,
     /// A directory was synced.
     SyncDir,
+    /// The file system was synced. A [`Fault`] for the sync of a file or directory in it fails this, too.
+    SyncFileSystem,
     /// Data was read, or a directory listed. Only for [`Fault`]s: reads are not in the history.
     Read,
 }
@@ -425,6 +427,18 @@ impl Files for FaultyFiles {
         Ok(())
     }
 
+    fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
+        let mut state = self.lock();
+        state.check(Operation::SyncFileSystem, dir)?;
+        let below = state.tree.iter().filter(|(path, _)| !state.faults.is_empty() && path.starts_with(dir));
+        let below: Vec<_> = below.map(|(path, inode)| (path.clone(), inode.is_some())).collect();
+        for (path, is_file) in below {
+            state.check(if is_file { Operation::Sync } else { Operation::SyncDir }, &path)?;
+        }
+        state.history.push(Change::SyncFileSystem);
+        Ok(())
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         Ok(is_root(path) || self.lock().tree.contains_key(path))
     }
@@ -483,6 +497,9 @@ mod tests {
         files.rename(Path::new("/d/f"), Path::new("/d/g")).unwrap();
         assert_eq!(image_of(&files, Survival::SyncedOnly), ["/d=", "/d/f=abc"]);
         assert_eq!(image_of(&files, Survival::All), ["/d=", "/d/g=abcdef"]);
+        files.sync_file_system(Path::new("/d")).unwrap();
+        file.write_all_at(&mut [IoSlice::new(b"ghi")], 6).unwrap();
+        assert_eq!(image_of(&files, Survival::SyncedOnly), ["/d=", "/d/g=abcdef"]);
     }
 
     #[test]

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, ReadWriteFlags};
 
+use super::locks::FileLock;
 use super::{Entry, File, Files, Open};
 
 /// Mode of a private file.
@@ -157,6 +158,10 @@ impl Files for RealFiles {
         fs::File::open(dir)?.sync_all()
     }
 
+    fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
+        FileLock::held_in(dir).ok_or(io::ErrorKind::Unsupported)?.sync_file_system()
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         fs::exists(path)
     }
@@ -167,9 +172,7 @@ impl Files for RealFiles {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync + std::fmt::Debug>> {
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        Ok(Box::new(file))
+        Ok(Box::new(FileLock::take(path)?))
     }
 }
 

@@ -152,6 +152,11 @@ impl Files for GatedFiles {
         self.files.sync_dir(dir)
     }
 
+    fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
+        self.closed.pass(Gate::Sync, dir);
+        self.files.sync_file_system(dir)
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         self.files.exists(path)
     }
