@@ -399,6 +399,7 @@ impl Partition {
             lowered.map_err(|error| LogError::io("cannot write the recovery point", error))?;
         }
         let log = &mut opened.log;
+        log.set_journal(Arc::clone(opened.directory.journal()));
         opened.high_watermark = opened.high_watermark.min(log.end_offset()).max(log.start_offset());
         log.recall_uncommitted(opened.high_watermark, now_ms)?;
         Ok(opened)

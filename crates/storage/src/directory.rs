@@ -3,7 +3,7 @@
 //!
 //! Files: `.lock`, `meta.properties`, `.kafka_cleanshutdown` (only between a clean shutdown and the next time a log is opened),
 //! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `cleaner-offset-checkpoint`, `replication-offset-checkpoint`,
-//! `.ottla-reserve`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
+//! `.ottla-reserve`, `.ottla-journal-N`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
 
 mod checkpoints;
 mod locked;
@@ -15,13 +15,14 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 
 use crate::checkpoint::{self, CheckpointError};
-use crate::files::{Files, remove_if_there};
-use crate::log::{OpenFrom, is_passing};
+use crate::files::{Entry, Files, remove_if_there};
+use crate::journal::{self, Journal};
+use crate::log::{OpenFrom, is_no_space, is_passing};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties, PartitionMetadata};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 
@@ -150,7 +151,8 @@ pub struct LogDirectory {
     /// Directories that were set aside. This lock is taken last.
     strays: Mutex<StraySizes>,
     is_full: AtomicBool,
-    fenced: OnceLock<String>,
+    /// It also knows whether the directory is fenced.
+    journal: Arc<Journal>,
     /// Held until the directory is dropped.
     _lock: Box<dyn Send + Sync + std::fmt::Debug>,
 }
@@ -173,7 +175,8 @@ impl LogDirectory {
         lock: Box<dyn Send + Sync + std::fmt::Debug>,
         identity: &Identity,
     ) -> Result<(Self, DirContents), DirectoryError> {
-        let (mut found, strays) = list_contents(&*files, &path)?;
+        let entries = files.list(&path).map_err(|source| failed("list", &path, source))?;
+        let (mut found, strays) = contents_of(&path, &entries);
         let meta = match MetaProperties::read(&*files, &path)? {
             Some(meta) => {
                 let meta = check_identity(meta, identity, &path)?;
@@ -185,6 +188,13 @@ impl LogDirectory {
                 make_identity(&*files, &path, identity, &found)?
             }
         };
+        if journal::exists(&entries) {
+            let warnings = replay_journal(&*files, &path)
+                .map_err(|source| failed("replay the journal of", &path, source))?;
+            // It may have made directories.
+            let entries = files.list(&path).map_err(|source| failed("list", &path, source))?;
+            found = DirContents { warnings, is_new: found.is_new, ..contents_of(&path, &entries).0 };
+        }
         let clean_mark = read_clean_mark(&*files, &path)?;
         if !found.is_new {
             // A killed process may have replaced checkpoints only in the page cache. After a power loss, those that are read now
@@ -198,6 +208,7 @@ impl LogDirectory {
             remove_clean_mark(&*files, &path).map_err(|source| failed("unmark", &path, source))?;
         }
         let directory = Self {
+            journal: Arc::new(Journal::new(Arc::clone(&files), path.clone(), meta.directory_id)),
             files,
             path,
             meta,
@@ -208,7 +219,6 @@ impl LogDirectory {
             renames: AtomicU64::new(0),
             strays: Mutex::new(strays),
             is_full: AtomicBool::new(false),
-            fenced: OnceLock::new(),
             _lock: lock,
         };
         if let Err(error) = directory.restore_reserve() {
@@ -229,6 +239,12 @@ impl LogDirectory {
     #[must_use]
     pub fn files(&self) -> &Arc<dyn Files> {
         &self.files
+    }
+
+    /// The directory's journal.
+    #[must_use]
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.journal
     }
 
     /// The directory's identity.
@@ -282,7 +298,9 @@ impl LogDirectory {
     /// To be called before a partition's log is opened. Removes the marker of a clean shutdown: from now on the directory is clean
     /// only after another one. Also writes the checkpoints if those on disk may hold offsets of an earlier partition of that name,
     /// for whose deletion there was no room: after a crash the new log would lack what lies below the old one's start.
+    /// If the log was open before, its entries in the journal are cancelled, since recovery may cut it.
     pub fn prepare_open(&self, partition: &TopicPartition) -> io::Result<()> {
+        self.journal.void([&*partition.dir_name()], Offset(i64::MAX))?;
         let mut checkpoints = lock(&self.checkpoints);
         if self.is_marked.load(Ordering::Relaxed) {
             remove_clean_mark(&*self.files, &self.path)?;
@@ -388,11 +406,13 @@ impl LogDirectory {
         partitions: &[TopicPartition],
         new_name: fn(&TopicPartition, u128) -> String,
     ) -> io::Result<Vec<PathBuf>> {
+        let names: Vec<String> = partitions.iter().map(TopicPartition::dir_name).collect();
+        self.journal.void(names.iter().map(String::as_str), Offset(i64::MAX))?;
         partitions.iter().for_each(|partition| checkpoints.forget(partition));
         // Before the renames: a recovery point without a directory means a loss.
         let forgotten = checkpoints.write(&*self.files, &self.path);
         let mut renamed = Vec::new();
-        for partition in partitions {
+        let all_renamed = partitions.iter().try_for_each(|partition| {
             let from = self.partition_dir(partition);
             if self.files.exists(&from)? {
                 let to = self.unused_path(partition, new_name)?;
@@ -400,8 +420,14 @@ impl LogDirectory {
                 self.note_if_stray(&to);
                 renamed.push(to);
             }
-        }
+            io::Result::Ok(())
+        });
         let synced = if renamed.is_empty() { Ok(()) } else { self.files.sync_dir(&self.path) };
+        if synced.is_err() {
+            // An old directory may be back after a power loss, and replay would take it for the new one of that name.
+            self.journal.suspend();
+        }
+        all_renamed?;
         // What cannot be written now is written with the next checkpoints, and before a log of that name is opened. If a new name
         // is not on disk when the power fails, the next start finds a partition that is unknown to the cluster.
         let failed =
@@ -445,6 +471,7 @@ impl LogDirectory {
         if let Some(why) = self.fenced() {
             return Err(io::Error::other(format!("not marked as clean, because it is fenced: {why}")));
         }
+        self.journal.drain()?;
         lock(&self.checkpoints).write(&*self.files, &self.path)?;
         let mark = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
         checkpoint::write_atomically(&*self.files, &self.path.join(CLEAN_SHUTDOWN_FILE), mark.as_bytes())
@@ -453,13 +480,13 @@ impl LogDirectory {
     /// Fences the directory after a write or sync that leaves unknown what is on disk: nothing is written here any more. The first
     /// reason is kept. True if it was not fenced before.
     pub fn fence(&self, why: &str) -> bool {
-        self.fenced.set(why.to_owned()).is_ok()
+        self.journal.fence(why)
     }
 
     /// Why nothing may be written here any more.
     #[must_use]
     pub fn fenced(&self) -> Option<&str> {
-        self.fenced.get().map(String::as_str)
+        self.journal.fenced()
     }
 }
 
@@ -495,19 +522,28 @@ fn take_lock(
     })
 }
 
-fn list_contents(files: &dyn Files, dir: &Path) -> Result<(DirContents, StraySizes), DirectoryError> {
+/// Replays the journal, with the reserve if there is no other room.
+fn replay_journal(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
+    match journal::replay(files, dir) {
+        Err(error) if is_no_space(&error) && remove_if_there(files, &dir.join(RESERVE_FILE))? => {
+            journal::replay(files, dir)
+        }
+        replayed => replayed,
+    }
+}
+
+fn contents_of(dir: &Path, entries: &[Entry]) -> (DirContents, StraySizes) {
     let (mut found, mut strays) = (DirContents::default(), StraySizes::new());
-    let entries = files.list(dir).map_err(|source| failed("list", dir, source))?;
-    for entry in entries.into_iter().filter(|entry| entry.is_dir) {
+    for entry in entries.iter().filter(|entry| entry.is_dir) {
         match dir_kind(&entry.name) {
             DirKind::Partition(partition) => found.partitions.push(partition),
-            DirKind::Deleted => found.deleted.push(dir.join(entry.name)),
-            DirKind::Stray => _ = strays.insert(entry.name, None),
+            DirKind::Deleted => found.deleted.push(dir.join(&entry.name)),
+            DirKind::Stray => _ = strays.insert(entry.name.clone(), None),
             DirKind::Metadata | DirKind::Other => {}
         }
     }
     found.partitions.sort_unstable();
-    Ok((found, strays))
+    (found, strays)
 }
 
 fn check_identity(

@@ -10,6 +10,7 @@ pub mod epochs;
 pub mod files;
 pub mod flusher;
 mod index;
+pub mod journal;
 pub mod log;
 pub mod mending;
 pub mod meta;

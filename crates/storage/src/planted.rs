@@ -25,6 +25,14 @@ pub enum Bug {
     StablePassesMarker,
     /// Aborted transactions are missing from the index after a truncation or a recovery.
     AbortForgotten,
+    /// An entry of the journal begins behind the end of what is durable.
+    JournalLeavesGap,
+    /// Replay writes entries that a void entry has cancelled.
+    ReplayIgnoresVoid,
+    /// A file of the journal is removed before its segments are synced.
+    JournalDroppedEarly,
+    /// Offsets count as durable before the journal is synced.
+    AckBeforeJournalSync,
 }
 
 #[cfg(feature = "planted-bugs")]

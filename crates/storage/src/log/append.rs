@@ -9,6 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchHeader, HEADER_BYTES};
 use rustix::io::Errno;
 
+use super::journaled::watched;
 use super::rolled::{Rolled, Snapshot, UNSYNCED_MARK};
 use super::{Log, LogConfig, LogError, Unsynced, is_no_space};
 use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
@@ -229,6 +230,7 @@ impl Log {
         };
         let file = active.log.pin().map_err(|error| LogError::io("cannot open the active segment", error))?;
         self.unsynced.data = Some((Arc::clone(&file), Arc::clone(&active.log)));
+        self.unsynced.tail_from = Some(active.size_bytes);
         Ok(file)
     }
 
@@ -259,6 +261,7 @@ impl Log {
         let file = self.unsynced_file()?;
         let Some(active) = self.segments.back_mut() else { return Ok(()) };
         (active.reserved_bytes, active.filled_to) = (0, 0);
+        self.unsynced.tail_from = None;
         let cut = file.set_len(active.size_bytes);
         cut.map_err(|error| self.fence("cannot truncate the segment after the last batch", &error))
     }
@@ -356,7 +359,8 @@ impl Log {
 
     /// Makes the log's directory, which names the topic before there is any record. Otherwise records of a deleted topic would be
     /// taken for those of a new topic of the same name.
-    fn make_dir(&self) -> Result<(), LogError> {
+    fn make_dir(&mut self) -> Result<(), LogError> {
+        self.journaled.has_made_dir |= matches!(self.files().exists(&self.dir), Ok(false));
         let made = self.descriptors.with_reclaim(|| {
             self.files().create_dir_all(&self.dir)?;
             self.metadata.map_or(Ok(()), |metadata| metadata.begin(self.files(), &self.dir))
@@ -473,7 +477,7 @@ impl Log {
             active.cloned().try_for_each(|file| file.sync_data())?;
             rolled.iter().try_for_each(|rolled| rolled.remove_mark(self.files()))
         };
-        if let Err(error) = sync() {
+        if let Err(error) = watched(self.journaled.journal(), sync) {
             return Err(self.fence("sync failed", &error));
         }
         if let Some((_, slot)) = self.unsynced.data.take() {

@@ -300,6 +300,7 @@ impl Log {
             return Ok(Swapped::Stale);
         };
         let (base_offset, end) = (cleaned.base_offset, self.segments[first + group.len()].base_offset);
+        self.leave_journal(end)?;
         self.keep_producers(end, now_ms)?;
         if cleaned.has_transactions {
             // The snapshot of a clean stop may hold an open transaction whose marker a later cleaning removes. Those at the

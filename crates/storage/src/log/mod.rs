@@ -9,6 +9,7 @@ mod append;
 mod clean;
 mod committed;
 mod config;
+mod journaled;
 mod read;
 mod rolled;
 mod shared_files;
@@ -34,6 +35,7 @@ use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
 use crate::segment::{Segment, SegmentError, segment_path};
 
+use journaled::Journaled;
 use rolled::{Pinned, Rolled};
 use shared_files::SharedFiles;
 use stable::Unstable;
@@ -89,6 +91,7 @@ pub struct Log {
     truncations: u64,
     /// Data of the outstanding ticket. How much of it is on disk is unknown.
     in_flight: InFlight,
+    journaled: Journaled,
     /// When the active segment got its first batch since it was created, or since the log was opened. Its age counts from here if
     /// its batches have no timestamps.
     begun_ms: Option<i64>,
@@ -109,6 +112,8 @@ pub(crate) struct Unsynced {
     rolled: Vec<Arc<Rolled>>,
     /// The active segment's file, pinned, when it has unsynced data.
     data: Option<Pinned>,
+    /// Where that data begins, if the file was only appended to since.
+    tail_from: Option<u64>,
     pub(crate) epochs: bool,
     /// The log's directory may hold names that are not on disk.
     pub(crate) dir: bool,
@@ -121,6 +126,8 @@ pub(crate) struct Unsynced {
 struct InFlight {
     rolled: Vec<Arc<Rolled>>,
     data: Option<Arc<dyn File>>,
+    /// While it lives, the journal may take the ticket.
+    offer: Option<Arc<()>>,
 }
 
 impl InFlight {
@@ -189,6 +196,7 @@ impl Log {
             is_cut_unsynced: false,
             truncations: 0,
             in_flight: InFlight::default(),
+            journaled: Journaled::default(),
             begun_ms: None,
             is_changed: false,
             snapshot_at: None,
@@ -248,7 +256,7 @@ impl Log {
     /// Whether something waits for a sync.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
-        let Unsynced { rolled, data, epochs, dir, parent } = &self.unsynced;
+        let Unsynced { rolled, data, epochs, dir, parent, .. } = &self.unsynced;
         !rolled.is_empty() || data.is_some() || *epochs || *dir || *parent
     }
 

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use rustix::io::Errno;
 
+use super::journaled::watched;
 use super::rolled::{Pinned, Rolled};
 use super::shared_files::SharedFiles;
 use super::{InFlight, Log, LogError, Unsynced, is_out_of_files, is_passing};
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::index::Indexes;
+use crate::journal::{Journal, Tail};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
 
@@ -36,6 +38,11 @@ pub struct SyncTicket {
     sync_parent: bool,
     /// The active segment's indexes, if they have enough unwritten entries.
     indexes: Option<Indexes>,
+    journal: Option<Arc<Journal>>,
+    /// What the journal may take in place of this sync.
+    tail: Option<Tail>,
+    /// The journal has taken it, with this result.
+    journaled: Option<Result<(), String>>,
     /// What the sync has left undone, or why it failed.
     done: Result<Missed, String>,
 }
@@ -73,16 +80,17 @@ impl SyncTicket {
         if let Some(indexes) = &self.indexes {
             indexes.flush()?;
         }
+        if let Some(journaled) = &self.journaled {
+            return journaled.clone().map(|()| missed).map_err(io::Error::other);
+        }
         if self.sync_parent {
             // Before any record counts as durable: otherwise its topic could not be determined.
             missed.names |= self.misses(|| PartitionMetadata::sync(files, &self.dir))?;
         }
-        for rolled in &self.rolled {
-            rolled.sync_data()?;
-        }
-        if let Some((file, _)) = &self.data {
-            file.sync_data()?;
-        }
+        watched(self.journal.as_ref(), || {
+            self.rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
+            self.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+        })?;
         for rolled in &self.rolled {
             rolled.write_side_files(files)?;
             rolled.remove_mark(files)?;
@@ -116,10 +124,24 @@ impl SyncTicket {
     /// Runs `sync`, which has to open a file first. True if no file descriptor was left for that: nothing is lost, and it can be
     /// retried.
     fn misses(&self, sync: impl Fn() -> io::Result<()>) -> io::Result<bool> {
-        match self.descriptors.with_reclaim(sync) {
+        match watched(self.journal.as_ref(), || self.descriptors.with_reclaim(sync)) {
             Err(error) if is_out_of_files(&error) => Ok(true),
             synced => synced.map(|()| false),
         }
+    }
+
+    pub(crate) fn tail(&self) -> Option<&Tail> {
+        self.tail.as_ref().filter(|_| self.journaled.is_none())
+    }
+
+    pub(crate) fn set_journaled(&mut self, outcome: Result<(), String>) {
+        self.journaled = Some(outcome);
+    }
+
+    /// Whether [`Journal::write`] has taken it, so that [`SyncTicket::sync`] does not wait for the disk.
+    #[must_use]
+    pub fn is_journaled(&self) -> bool {
+        self.journaled.is_some()
     }
 
     /// The log is durable up to here (exclusive) once the sync succeeds.
@@ -132,11 +154,14 @@ impl SyncTicket {
 impl Log {
     /// Begins a sync of everything that is not on disk. There may be only one ticket: hand it back before the next.
     pub fn sync_begin(&mut self) -> SyncTicket {
-        let Unsynced { rolled, data, epochs, dir, parent } = std::mem::take(&mut self.unsynced);
+        let offer = Arc::new(());
+        let tail = self.tail(&offer);
+        let Unsynced { rolled, data, epochs, dir, parent, .. } = std::mem::take(&mut self.unsynced);
+        let has_lazy_names = std::mem::take(&mut self.journaled.has_lazy_names);
         let active = self.segments.back();
         let indexes = active.map(|active| &active.indexes).filter(|indexes| indexes.offsets.wants_flush());
         let file = data.as_ref().map(|(file, _)| Arc::clone(file));
-        self.in_flight = InFlight { rolled: rolled.clone(), data: file };
+        self.in_flight = InFlight { rolled: rolled.clone(), data: file, offer: Some(offer) };
         SyncTicket {
             descriptors: Arc::clone(&self.descriptors),
             dir: self.dir.clone(),
@@ -149,10 +174,13 @@ impl Log {
             epochs: epochs.then(|| self.epochs.clone()),
             shared_files: Arc::clone(&self.shared_files),
             // Closed segments get side files, and their markers are removed.
-            sync_dir: dir || !rolled.is_empty(),
+            sync_dir: dir || has_lazy_names || !rolled.is_empty(),
             rolled,
-            sync_parent: parent,
+            sync_parent: parent || has_lazy_names,
             indexes: indexes.cloned(),
+            journal: self.journaled.journal().cloned(),
+            tail,
+            journaled: None,
             done: Err("it was not run".into()),
         }
     }
@@ -170,6 +198,7 @@ impl Log {
             slot.unpin();
         }
         let missed = ticket.done.map_err(|why| self.fence("sync failed", &io::Error::other(why)))?;
+        self.journaled.has_lazy_names |= ticket.journaled.is_some() && ticket.sync_parent;
         self.is_cut_unsynced &= ticket.data.is_none();
         let is_truncated = ticket.truncations != self.truncations && !planted(Bug::SyncCoversCut);
         // After a truncation these epochs are out of date, and the truncation has written its own.

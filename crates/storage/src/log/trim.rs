@@ -175,6 +175,7 @@ impl Log {
         if count == 0 {
             return Ok(removed);
         }
+        self.leave_journal(self.segments[count].base_offset)?;
         // The names of what follows must be on disk before these are removed.
         self.sync_names()?;
         self.write_snapshots_below(count, now_ms)?;
@@ -273,6 +274,7 @@ impl Log {
         }
         self.unsynced.dir = false;
         self.unsynced.parent = false;
+        self.journaled.has_lazy_names = false;
         Ok(())
     }
 
@@ -355,6 +357,7 @@ impl Log {
         // what it has.
         let (producers, snapshot_at) = crate::recovery::producers_before(self, end, now_ms)?;
         let unstable = self.unstable_before(end, now_ms)?;
+        self.leave_journal(Offset(i64::MAX))?;
         self.truncations += 1;
         self.is_changed = true;
         self.sync_all_data()?;
@@ -436,6 +439,7 @@ impl Log {
     pub fn truncate_all_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         if !self.segments.is_empty() {
+            self.leave_journal(Offset(i64::MAX))?;
             // If no file descriptor is left for this, it fails here, before anything is renamed.
             let synced = self.sync_all_names();
             synced.map_err(|error| LogError::io(format!("cannot sync {}", self.dir.display()), error))?;

@@ -1,0 +1,70 @@
+//! The segments that have entries in the journal, and their sync.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
+
+use crate::files::{Files, Open};
+use crate::meta::PartitionMetadata;
+use crate::segment::segment_path;
+
+/// By the name of a log's directory: base offsets, each with whether that directory is new.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Segments(BTreeMap<Arc<str>, Vec<(Offset, bool)>>);
+
+impl Segments {
+    pub(super) fn add(&mut self, log: &Arc<str>, base_offset: Offset, is_new: bool) {
+        let segments = self.0.entry(Arc::clone(log)).or_insert_with(|| Vec::with_capacity(1));
+        match segments.last_mut() {
+            Some(last) if last.0 == base_offset => last.1 |= is_new,
+            Some(_) | None => segments.push((base_offset, is_new)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, log: &str) {
+        self.0.remove(log);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn of(&self, log: &str) -> impl Iterator<Item = (&Arc<str>, Offset, bool)> {
+        let found = self.0.get_key_value(log).into_iter();
+        found.flat_map(|(log, segments)| segments.iter().map(move |&(base, is_new)| (log, base, is_new)))
+    }
+
+    /// Syncs the segments in the log directory `dir`, and the names and topic ids of new logs.
+    pub(super) fn sync(&self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<()> {
+        if self.0.len() > few {
+            match files.sync_file_system(dir) {
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+                synced => return synced,
+            }
+        }
+        let mut has_new = false;
+        for (log, segments) in &self.0 {
+            for &(base_offset, is_new) in segments {
+                has_new |= is_new;
+                match sync_one(files, &dir.join(&**log), base_offset, is_new) {
+                    // It was removed meanwhile, after a sync and a void entry.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    synced => synced?,
+                }
+            }
+        }
+        if has_new { files.sync_dir(dir) } else { Ok(()) }
+    }
+}
+
+fn sync_one(files: &dyn Files, log_dir: &Path, base_offset: Offset, is_new: bool) -> io::Result<()> {
+    files.open(&segment_path(log_dir, base_offset, "log"), Open::ReadWrite)?.sync_data()?;
+    if is_new {
+        PartitionMetadata::sync(files, log_dir)?;
+        files.sync_dir(log_dir)?;
+    }
+    Ok(())
+}
