@@ -1,11 +1,13 @@
 //! The partition as an item of the flusher: syncs what is in memory, then raises the high watermark.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use ottla_cluster::replica::Durability;
 use ottla_storage::flusher::{FlushState, Flushable};
+use ottla_storage::journal::Journal;
 use ottla_storage::log::{LogError, SyncTicket};
 
 use crate::append::is_disk_error;
@@ -46,12 +48,71 @@ impl Partition {
 
     fn flush_and_tell(&self) {
         let _flushing = self.flush_lock();
-        let Some(mut ticket) = self.begin_flush() else { return };
+        if self.begin_flush().is_some_and(|ticket| !self.complete_flush(ticket)) {
+            self.flush_state.want_again();
+        }
+    }
+
+    /// Whether the last append has left only what the journal can take. A hint; never blocks.
+    #[must_use]
+    pub fn fits_journal(&self) -> bool {
+        self.fits_journal.load(Ordering::Relaxed)
+    }
+
+    /// Marks this partition as listed for [`Partition::flush_together`], which clears the mark. False if it was already.
+    #[must_use]
+    pub fn note_for_journal(&self) -> bool {
+        !self.noted_for_journal.swap(true, Ordering::AcqRel)
+    }
+
+    /// Flushes partitions of one log directory by one sync of its journal. Returns those that need a flush of their own.
+    #[must_use]
+    pub fn flush_together<'a>(partitions: &'a [Arc<Self>], journal: &Journal) -> Vec<&'a Arc<Self>> {
+        let Some(first) = partitions.first() else { return Vec::new() };
+        first.observer.flush_begins(first.key());
+        let (mut left, mut begun, mut tickets) = (Vec::new(), Vec::new(), Vec::new());
+        for partition in partitions {
+            partition.noted_for_journal.swap(false, Ordering::AcqRel);
+            let Some(fits) =
+                partition.with_open_log(|log| log.wants_sync().then(|| log.fits_journal())).flatten()
+            else {
+                continue;
+            };
+            // Nobody waits for a flush lock while holding others.
+            let Some(flushing) = fits.then(|| partition.flushing.try_lock().ok()).flatten() else {
+                left.push(partition);
+                continue;
+            };
+            if let Some(ticket) = partition.begin_flush() {
+                begun.push((partition, flushing));
+                tickets.push(ticket);
+            }
+        }
+        let started = Instant::now();
+        // For one log the journal saves no sync.
+        if tickets.len() > 1 && journal.write(&mut tickets) > 0 {
+            first.observer.synced(started.elapsed());
+        }
+        let (journaled, direct): (Vec<_>, Vec<_>) =
+            begun.into_iter().zip(tickets).partition(|(_, ticket)| ticket.is_journaled());
+        for ((partition, _flushing), ticket) in journaled.into_iter().chain(direct) {
+            if !partition.complete_flush(ticket) {
+                left.push(partition);
+            }
+        }
+        first.observer.flush_ends(first.key());
+        left
+    }
+
+    /// Runs a ticket and takes it back. False if another flush has to do the rest.
+    fn complete_flush(&self, mut ticket: SyncTicket) -> bool {
         let started = Instant::now();
         // The ticket holds the result.
         drop(ticket.sync());
-        self.observer.synced(started.elapsed());
-        self.end_flush(ticket);
+        if !ticket.is_journaled() {
+            self.observer.synced(started.elapsed());
+        }
+        self.take_back(ticket)
     }
 
     /// The first half of [`Partition::flush_now`], for owners that sync the ticket themselves. There may be one ticket at a time,
@@ -89,8 +150,15 @@ impl Partition {
 
     /// Takes back the ticket of [`Partition::begin_flush`], whether its sync succeeded or not.
     pub fn end_flush(&self, ticket: SyncTicket) {
+        if !self.take_back(ticket) {
+            self.flush_state.want_again();
+        }
+    }
+
+    /// False if another flush has to do the rest.
+    fn take_back(&self, ticket: SyncTicket) -> bool {
         let mut inner = self.lock();
-        let Some(log) = inner.open_log() else { return };
+        let Some(log) = inner.open_log() else { return true };
         // If the sync failed, this fences the log, which then accepts no more appends.
         match log.sync_end(ticket) {
             Ok(_) => {
@@ -99,9 +167,10 @@ impl Partition {
                 self.report(&inner);
             }
             // All data are on disk. Only a file descriptor was missing for the rest.
-            Err(error) if error.is_out_of_files() => self.flush_state.want_again(),
+            Err(error) if error.is_out_of_files() => return false,
             Err(error) => self.fail(&mut inner, Fault::Write, &error.to_string()),
         }
+        true
     }
 
     /// Checkpoints where a follower's log begins, before its leader is told. If that is inside a segment, no file name shows it to

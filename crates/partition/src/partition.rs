@@ -145,6 +145,10 @@ pub struct Partition {
     pub(crate) has_topic_id: AtomicBool,
     /// Whether the owner has listed this partition for a later sync.
     pub(crate) noted_for_flush: AtomicBool,
+    /// See [`Partition::note_for_journal`].
+    pub(crate) noted_for_journal: AtomicBool,
+    /// See [`Partition::fits_journal`].
+    pub(crate) fits_journal: AtomicBool,
     /// Whether the owner was asked to call [`Partition::tick`].
     pub(crate) ticks: AtomicBool,
     pub(crate) writes: Writes,
@@ -304,6 +308,8 @@ impl Partition {
             flush_state,
             has_topic_id: AtomicBool::new(false),
             noted_for_flush: AtomicBool::new(false),
+            noted_for_journal: AtomicBool::new(false),
+            fits_journal: AtomicBool::new(false),
             ticks: AtomicBool::new(false),
             writes: Writes::default(),
             has_failed: AtomicBool::new(false),
@@ -510,6 +516,7 @@ impl Partition {
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         inner.unsynced_since_ms.get_or_insert(now_ms);
+        self.fits_journal.store(inner.open_log().is_some_and(|log| log.fits_journal()), Ordering::Relaxed);
         let durable = inner.replica.needs_disk();
         let awaited = !inner.waiters.commits.is_empty() || inner.unsynced_bytes >= UNSYNCED_BYTES_MAX;
         let is_crowded = inner.open_log().is_some_and(|log| log.is_crowded());
