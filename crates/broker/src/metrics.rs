@@ -91,6 +91,10 @@ pub(crate) struct LogsView {
     pub partitions_offline: u64,
     /// Log directories that are offline.
     pub log_dirs_offline: u64,
+    /// Bytes in the journals of all log directories.
+    pub journal_bytes: u64,
+    /// Syncs of those journals.
+    pub journal_syncs: u64,
     /// Space in all log directories.
     pub log_dirs: Vec<DirectorySpace>,
     /// What was set aside in each online directory, with the directory's path.

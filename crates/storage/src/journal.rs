@@ -182,7 +182,9 @@ impl Journal {
         self.fenced.set(why.to_owned()).is_ok()
     }
 
-    pub(crate) fn fenced(&self) -> Option<&str> {
+    /// Why nothing may be written in the log directory any more.
+    #[must_use]
+    pub fn fenced(&self) -> Option<&str> {
         self.fenced.get().map(String::as_str)
     }
 
@@ -317,7 +319,22 @@ impl Journal {
     /// # Errors
     /// No file descriptor was left, and it can be called again; or the directory is fenced.
     pub fn retire(&self) -> io::Result<()> {
-        let _retiring = lock(&self.retiring);
+        self.retire_oldest(&lock(&self.retiring))
+    }
+
+    /// Waits until the journal is not full, and retires a file for that unless another thread does.
+    ///
+    /// # Errors
+    /// As [`Journal::retire`].
+    pub fn make_room(&self) -> io::Result<()> {
+        if !self.is_full() {
+            return Ok(());
+        }
+        let retiring = lock(&self.retiring);
+        if self.is_full() { self.retire_oldest(&retiring) } else { Ok(()) }
+    }
+
+    fn retire_oldest(&self, _retiring: &MutexGuard<'_, ()>) -> io::Result<()> {
         self.turn(&mut lock(&self.writer));
         let Some((segments, number)) = lock(&self.live).older.clone() else { return Ok(()) };
         if !planted(Bug::JournalDroppedEarly) {

@@ -17,6 +17,7 @@ use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Uuid;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_storage::journal::Journal;
 use ottla_storage::log::{is_no_space, is_passing};
 use ottla_storage::names::TopicPartition;
 use tokio::sync::Notify;
@@ -132,6 +133,16 @@ impl Logs {
     #[must_use]
     pub(crate) fn files_of_reply_max(&self) -> usize {
         self.descriptors.lent_max() / REPLY_FILES_SHARE
+    }
+
+    /// Whether many files are open only because they wait for a sync.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.descriptors.is_crowded()
+    }
+
+    /// The journal of each directory.
+    pub(crate) fn journals(&self) -> impl Iterator<Item = &Arc<Journal>> {
+        self.directories.iter().map(|place| place.directory.journal())
     }
 
     /// Names of partitions that have a directory.

@@ -30,7 +30,7 @@ pub(crate) struct LogObserver {
 impl LogObserver {
     /// Fails when the flusher's threads cannot be started.
     pub(crate) fn start(logs: Arc<Logs>, metrics: Arc<Metrics>) -> std::io::Result<Arc<Self>> {
-        let (syncs, outbox, hangs) = (Syncs::start()?, Arc::default(), HangWatch::default());
+        let (syncs, outbox, hangs) = (Syncs::start(&logs)?, Arc::default(), HangWatch::default());
         Ok(Arc::new(Self { logs, syncs, outbox, hangs, metrics }))
     }
 
@@ -56,7 +56,11 @@ impl Observer for LogObserver {
     }
 
     fn flush_ends(&self, key: &PartitionKey) {
-        lock(&self.hangs.flushes).retain(|flush| flush.key != *key);
+        // A flush of many partitions goes by the name of its first, which may have one of its own, too.
+        let mut flushes = lock(&self.hangs.flushes);
+        if let Some(at) = flushes.iter().position(|flush| flush.key == *key) {
+            flushes.remove(at);
+        }
     }
 
     fn watch_writes(&self, partition: &Arc<Partition>) {

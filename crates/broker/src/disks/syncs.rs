@@ -1,38 +1,121 @@
-//! Has partitions synced: at once, together with others, or later if nobody waits.
+//! Has partitions synced: at once, together with others, or later if nobody waits. Each log directory has threads of its own, so that a
+//! slow disk holds up no other. Small writes share a sync of the directory's journal.
 
+use std::cell::RefCell;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_partition::Partition;
 use ottla_partition::partition::SyncUrgency;
-use ottla_storage::flusher::{Flusher, FlusherConfig, Urgency};
+use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
+use ottla_storage::journal::{Journal, JournalLimits};
+use ottla_storage::log::is_out_of_files;
 use tokio::sync::Notify;
 
 use crate::disks::lock;
+use crate::disks::logs::Logs;
 
-/// Files of one owner that are synced simultaneously, over all directories.
+/// Files of one owner that are synced simultaneously in one directory.
 const SYNCS_OF_ONE_MAX: usize = 2;
 /// How long syncs that nobody waits for are gathered. More delays consumers of acks=1 data, less costs CPU.
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
+/// Most partitions that share one sync of a journal. This limits the memory for its entries.
+const TOGETHER_MAX: usize = 1024;
+/// So many partitions rather wait for room in the journal than for a sync each.
+const WAIT_FOR_ROOM_FROM: usize = 64;
+
+thread_local! {
+    /// While this thread is inside [`together`]: the directories whose flush it has yet to request.
+    static HELD_BACK: RefCell<Option<Vec<Arc<DirectorySyncs>>>> = const { RefCell::new(None) };
+}
+
+/// Runs `append`, which writes to many partitions, and begins the syncs of its small writes only afterwards. Otherwise the first
+/// partition would have a sync of its own, and so would the few that are written during each sync.
+pub(crate) fn together<T>(append: impl FnOnce() -> T) -> T {
+    /// Also after a panic.
+    struct Release;
+    impl Drop for Release {
+        fn drop(&mut self) {
+            for directory in HELD_BACK.take().unwrap_or_default() {
+                directory.flusher.request_of(&directory, Urgency::Now);
+            }
+        }
+    }
+    HELD_BACK.with_borrow_mut(|held| _ = held.get_or_insert_default());
+    let _release = Release;
+    append()
+}
+
+/// Leaves the request of a flush to the end of [`together`]. False outside of that.
+fn hold_back(directory: &Arc<DirectorySyncs>) -> bool {
+    HELD_BACK.with_borrow_mut(|held| {
+        let Some(held) = held else { return false };
+        if !held.iter().any(|other| Arc::ptr_eq(other, directory)) {
+            held.push(directory.clone());
+        }
+        true
+    })
+}
 
 pub(crate) struct Syncs {
-    flusher: Flusher,
+    logs: Arc<Logs>,
+    /// In the order of the directories.
+    directories: Vec<Arc<DirectorySyncs>>,
     /// Partitions with unsynced bytes for which nobody waits, each once.
     later: Mutex<Vec<Arc<Partition>>>,
     /// Notified when the first partition is added to `later`.
     pub noted: Notify,
 }
 
+/// The threads of one log directory. As one of their items, it flushes the partitions that wait for the journal.
+struct DirectorySyncs {
+    flusher: Flusher,
+    state: FlushState,
+    /// Each partition once. Guards nothing else.
+    waiting: Mutex<Vec<Arc<Partition>>>,
+    retirement: Arc<Retirement>,
+}
+
+/// The item that syncs the segments behind a journal.
+struct Retirement {
+    state: FlushState,
+    journal: Arc<Journal>,
+    /// The journal is to be emptied although it is not full.
+    is_due: AtomicBool,
+    logs: Arc<Logs>,
+}
+
 impl Syncs {
-    pub(super) fn start() -> std::io::Result<Self> {
+    pub(super) fn start(logs: &Arc<Logs>) -> std::io::Result<Self> {
         let config = FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER };
-        Ok(Self { flusher: Flusher::start("flush", config)?, later: Mutex::default(), noted: Notify::new() })
+        let start = |journal: &Arc<Journal>| {
+            let retirement = Retirement {
+                state: FlushState::default(),
+                journal: journal.clone(),
+                is_due: AtomicBool::new(false),
+                logs: logs.clone(),
+            };
+            Ok(Arc::new(DirectorySyncs {
+                flusher: Flusher::start("flush", config)?,
+                state: FlushState::default(),
+                waiting: Mutex::default(),
+                retirement: Arc::new(retirement),
+            }))
+        };
+        let directories = logs.journals().map(start).collect::<std::io::Result<_>>()?;
+        Ok(Self { logs: logs.clone(), directories, later: Mutex::default(), noted: Notify::new() })
+    }
+
+    /// Lets small writes use the journals from now on.
+    pub(crate) fn enable_journals(&self) {
+        self.logs.journals().for_each(|journal| journal.enable(JournalLimits::default()));
     }
 
     pub(crate) fn request(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
         match urgency {
-            SyncUrgency::Now => self.flusher.request_of(partition, Urgency::Now),
-            SyncUrgency::Soon => self.flusher.request_of(partition, Urgency::Soon),
+            SyncUrgency::Now => self.enqueue(partition, Urgency::Now),
+            SyncUrgency::Soon => self.enqueue(partition, Urgency::Soon),
             SyncUrgency::Later if partition.note_for_flush() => {
                 let mut later = lock(&self.later);
                 later.push(partition.clone());
@@ -41,6 +124,24 @@ impl Syncs {
                 }
             }
             SyncUrgency::Later => {}
+        }
+    }
+
+    fn enqueue(&self, partition: &Arc<Partition>, urgency: Urgency) {
+        // A partition without a directory has nothing to sync.
+        let place = if self.directories.len() == 1 { None } else { self.logs.directory_of(partition.key()) };
+        let Some(directory) = self.directories.get(place.unwrap_or(0)) else { return };
+        if !partition.fits_journal() {
+            return directory.flusher.request_of(partition, urgency);
+        }
+        let mut waiting = lock(&directory.waiting);
+        if partition.note_for_journal() {
+            waiting.push(partition.clone());
+        }
+        let may_wait = waiting.len() < TOGETHER_MAX && !self.logs.is_crowded();
+        drop(waiting);
+        if !(urgency == Urgency::Now && may_wait && hold_back(directory)) {
+            directory.flusher.request_of(directory, urgency);
         }
     }
 
@@ -53,9 +154,78 @@ impl Syncs {
         }
     }
 
+    /// Has the segments behind the journals synced in the background, so that entries do not get old.
+    pub(crate) fn retire_journals(&self) {
+        for directory in self.directories.iter().filter(|it| it.retirement.journal.size_bytes() > 0) {
+            directory.retirement.is_due.store(true, Ordering::SeqCst);
+            directory.flusher.request_of(&directory.retirement, Urgency::Soon);
+        }
+    }
+
     pub(crate) fn stop(&self) {
-        self.flusher.stop();
-        // They are flushed when the logs are closed. A partition left in this list would keep its directory locked.
+        // They are flushed when the logs are closed. A partition left in a list would keep its directory locked.
+        for directory in &self.directories {
+            directory.flusher.stop();
+            lock(&directory.waiting).clear();
+        }
         lock(&self.later).clear();
+    }
+}
+
+impl Flushable for DirectorySyncs {
+    fn flush(&self) {
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        let journal = &self.retirement.journal;
+        for together in waiting.chunks(TOGETHER_MAX) {
+            if together.len() >= WAIT_FOR_ROOM_FROM {
+                self.retirement.report(journal.make_room());
+            }
+            for alone in Partition::flush_together(together, journal) {
+                self.flusher.request_of(alone, Urgency::Now);
+            }
+            if journal.wants_retiring() {
+                self.flusher.request_of(&self.retirement, Urgency::Now);
+            }
+        }
+    }
+
+    fn flush_state(&self) -> &FlushState {
+        &self.state
+    }
+
+    /// It serves all owners of topics, and does not wait for the turn of any.
+    fn owner(&self) -> u64 {
+        u64::MAX
+    }
+}
+
+impl Retirement {
+    fn report(&self, outcome: std::io::Result<()>) {
+        match outcome {
+            Ok(()) => {}
+            // The next flush or checkpoint tries again.
+            Err(error) if is_out_of_files(&error) => {}
+            Err(error) => {
+                tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
+                self.logs.trouble.notify_one();
+            }
+        }
+    }
+}
+
+impl Flushable for Retirement {
+    fn flush(&self) {
+        let is_due = self.is_due.swap(false, Ordering::SeqCst) || self.journal.wants_retiring();
+        if is_due && self.journal.fenced().is_none() {
+            self.report(self.journal.retire());
+        }
+    }
+
+    fn flush_state(&self) -> &FlushState {
+        &self.state
+    }
+
+    fn owner(&self) -> u64 {
+        u64::MAX
     }
 }

@@ -166,6 +166,8 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
     gauge(e, "partitions_offline", help, now.partitions_offline)?;
     gauge(e, "log_dirs_offline", "Log directories that are fenced", now.log_dirs_offline)?;
     log_dirs(e, &now.log_dirs)?;
+    gauge(e, "journal_bytes", "Bytes in the journals, which a start would replay", now.journal_bytes)?;
+    counter(e, "journal_syncs", "Syncs of a journal, each in place of several logs", now.journal_syncs)?;
     let help = "Partitions set aside in a log directory, for an operator to remove";
     let counts = now.strays.iter().map(|(path, strays)| (path, signed(strays.partitions)));
     gauges(e, "log_dir_stray_partitions", help, "path", counts)?;
@@ -267,6 +269,8 @@ mod tests {
             topics: vec![LogSize { topic: "a\"b".into(), partitions: 3, size_bytes: 99 }],
             partitions_offline: 2,
             log_dirs_offline: 1,
+            journal_bytes: 70,
+            journal_syncs: 5,
             log_dirs: vec![DirectorySpace { path: "/d".into(), total_bytes: 100, usable_bytes: 60 }],
             strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30 })],
             led: vec![LedPartition { topic: "t".into(), index: 7, high_watermark: 50 }],
@@ -293,6 +297,8 @@ mod tests {
             "ottla_partitions 3",
             "ottla_partitions_offline 2",
             "ottla_log_dirs_offline 1",
+            "ottla_journal_bytes 70",
+            "ottla_journal_syncs_total 5",
             "ottla_log_dir_usable_bytes{path=\"/d\"} 60",
             "ottla_log_dir_stray_bytes{path=\"/d\"} 30",
             "ottla_append_duration_seconds_bucket{le=\"0.000025\"} 1",

@@ -25,6 +25,8 @@ const FLUSH_TICK_MIN: Duration = Duration::from_millis(10);
 const FLUSH_TICK_MAX: Duration = Duration::from_secs(1);
 /// How often segments are removed whose `file.delete.delay.ms` is over.
 const REMOVAL_CHECK: Duration = Duration::from_secs(10);
+/// How often the segments behind the journals are synced, at least. By then the system has written most of them by itself.
+const JOURNAL_AGE: Duration = Duration::from_secs(60);
 /// How often inactive producers are forgotten: Kafka's `producer.id.expiration.check.interval.ms`.
 const PRODUCER_CHECK: Duration = Duration::from_secs(600);
 
@@ -34,6 +36,7 @@ pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> V
     vec![
         every(config.log_retention_check_interval, partitions, stop, retain),
         every(config.log_flush_offset_checkpoint_interval, partitions, stop, checkpoint),
+        every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.retire_journals()),
         every(REMOVAL_CHECK, partitions, stop, remove_deleted),
         every(PRODUCER_CHECK, partitions, stop, expire_producers),
         every(REMOVAL_CHECK, partitions, stop, |partitions| bound_producers(partitions, PRODUCERS_MAX)),

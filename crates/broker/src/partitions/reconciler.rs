@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_cluster::config::TopicConfig;
+use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
@@ -64,6 +65,9 @@ impl Reconciler {
 
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
     pub(crate) fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
+        if image.feature(OTTLA_FEATURE) >= JOURNAL_LEVEL {
+            self.observer.syncs.enable_journals();
+        }
         let removed: Vec<Uuid> = delta.topics_removed.keys().copied().collect();
         self.delete(&removed);
         if !removed.is_empty() {

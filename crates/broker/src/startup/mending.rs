@@ -12,6 +12,7 @@ use ottla_storage::checkpoint::{OffsetCheckpoint, RECOVERY_POINT_FILE};
 use ottla_storage::directory::{DirectoryError, LockedDirectory};
 use ottla_storage::files::Files;
 use ottla_storage::files::real::RealFiles;
+use ottla_storage::journal;
 use ottla_storage::log::LogError;
 use ottla_storage::mending::{self, Findings};
 use ottla_storage::meta::{META_PROPERTIES_FILE, PartitionMetadata};
@@ -57,6 +58,12 @@ pub(crate) fn check(config: &BrokerConfig, args: &CheckArgs) -> anyhow::Result<(
         let bytes: u64 = found.iter().map(|log| log.findings.whole_bytes).sum();
         return say(&format!("{} logs with {bytes} bytes are intact", found.len()));
     }
+    if let Some(log_dir) = existing(config).find(|log_dir| has_journal(log_dir)) {
+        say(&format!(
+            "{} has a journal. If the broker is not running, that may hold what is missing: start and stop the broker, then check again",
+            log_dir.display()
+        ))?;
+    }
     bail!(
         "{} of {} logs are damaged. Stop the broker. If another replica is in sync, remove the partition's directory: the broker fetches \
          the records again. Only for partitions without such a replica, run with the same settings: ottla-broker mend {}",
@@ -84,6 +91,13 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
             error => error.into(),
         });
         locks.push(locked?);
+        if has_journal(log_dir) {
+            // It holds records that the logs may lack, at positions that mending would change.
+            let warnings = journal::replay(&*files, log_dir);
+            let warnings =
+                warnings.with_context(|| format!("cannot replay the journal of {}", log_dir.display()))?;
+            warnings.iter().try_for_each(|warning| say(warning))?;
+        }
     }
     for ExaminedLog { partition, log_dir, findings } in examine(config, &args.partitions)? {
         mending::mend(&*files, &log_dir.join(partition.dir_name()), &findings)?;
@@ -96,6 +110,10 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
     }
     drop(locks);
     Ok(())
+}
+
+fn has_journal(log_dir: &Path) -> bool {
+    RealFiles.list(log_dir).is_ok_and(|entries| journal::exists(&entries))
 }
 
 fn existing(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {

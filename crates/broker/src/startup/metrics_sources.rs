@@ -82,6 +82,10 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
                 usable_bytes: directory.usable_bytes,
             });
         }
+        for journal in state.partitions.logs.journals() {
+            view.journal_bytes += journal.size_bytes();
+            view.journal_syncs += journal.sync_count();
+        }
         let online = state.partitions.logs.online();
         view.strays = online.map(|dir| (dir.path().display().to_string(), dir.strays())).collect();
         view

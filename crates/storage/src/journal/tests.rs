@@ -1,1 +1,146 @@
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 
+use super::*;
+use crate::descriptors::Descriptors;
+use crate::directory::{DirectoryError, Identity, LogDirectory};
+use crate::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use crate::log::{Log, LogConfig};
+use crate::meta::PartitionMetadata;
+use crate::names::TopicPartition;
+
+const FIRST: &str = "/data/.ottla-journal-0";
+
+fn open(files: &FaultyFiles) -> Result<LogDirectory, DirectoryError> {
+    let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([3; 16]) };
+    LogDirectory::open(files.shared(), "/data".into(), &identity).map(|(directory, _)| directory)
+}
+
+fn open_log(directory: &LogDirectory) -> Log {
+    let name = TopicPartition::new("t", 0);
+    directory.prepare_open(&name).unwrap();
+    let descriptors = Descriptors::new(directory.files().clone(), 8);
+    let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
+    let (mut log, _) = Log::open(&descriptors, dir, LogConfig::default(), from, 0).unwrap();
+    log.set_metadata(PartitionMetadata { topic_id: Uuid([7; 16]) });
+    log.set_journal(directory.journal().clone());
+    log
+}
+
+fn enabled(limits: JournalLimits) -> (FaultyFiles, Arc<Journal>, Log) {
+    let files = FaultyFiles::new();
+    let directory = open(&files).unwrap();
+    directory.journal().enable(limits);
+    (files, directory.journal().clone(), open_log(&directory))
+}
+
+fn append(log: &mut Log) {
+    let mut builder = Builder::new(Compression::None).base_offset(log.end_offset());
+    builder.append(0, None, Some(b"value"), &[]).unwrap();
+    let batch = builder.finish().unwrap();
+    log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0).unwrap();
+}
+
+/// Whether the journal has taken the ticket.
+fn complete(journal: &Journal, log: &mut Log, mut ticket: SyncTicket) -> bool {
+    let taken = journal.write(std::slice::from_mut(&mut ticket));
+    ticket.sync().unwrap();
+    log.sync_end(ticket).unwrap();
+    taken == 1
+}
+
+fn write(journal: &Journal, log: &mut Log) -> bool {
+    append(log);
+    let ticket = log.sync_begin();
+    complete(journal, log, ticket)
+}
+
+fn after_power_loss(files: &FaultyFiles) -> FaultyFiles {
+    files.crash_image(files.operation_count(), Survival::SyncedOnly, 0)
+}
+
+fn end_after_power_loss(files: &FaultyFiles) -> i64 {
+    open_log(&open(&after_power_loss(files)).unwrap()).end_offset().0
+}
+
+#[test]
+fn nothing_is_taken_before_it_is_enabled() {
+    let files = FaultyFiles::new();
+    let directory = open(&files).unwrap();
+    assert!(!write(directory.journal(), &mut open_log(&directory)));
+    assert!(!exists(&files.list(Path::new("/data")).unwrap()));
+}
+
+#[test]
+fn a_direct_sync_behind_entries_covers_the_names_of_a_new_log() {
+    let (files, journal, mut log) = enabled(JournalLimits::default());
+    assert!(write(&journal, &mut log) && write(&journal, &mut log));
+    assert_eq!(end_after_power_loss(&files), 2);
+    append(&mut log);
+    log.sync().unwrap();
+    assert_eq!(end_after_power_loss(&files), 3);
+}
+
+#[test]
+fn neither_entries_nor_an_outstanding_ticket_undo_a_truncation() {
+    let (files, journal, mut log) = enabled(JournalLimits::default());
+    assert!(write(&journal, &mut log) && write(&journal, &mut log));
+    append(&mut log);
+    let ticket = log.sync_begin();
+    log.truncate_to(Offset(1), 0).unwrap();
+    assert!(!complete(&journal, &mut log, ticket));
+    assert_eq!(end_after_power_loss(&files), 1);
+    assert!(write(&journal, &mut log));
+    assert_eq!(end_after_power_loss(&files), 2);
+}
+
+#[test]
+fn two_full_files_take_nothing_until_one_is_retired() {
+    let (files, journal, mut log) = enabled(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
+    assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full());
+    assert!(write(&journal, &mut log) && journal.is_full());
+    assert!(!write(&journal, &mut log));
+    journal.make_room().unwrap();
+    assert!(write(&journal, &mut log));
+    journal.drain().unwrap();
+    assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));
+    assert_eq!(end_after_power_loss(&files), 4);
+}
+
+#[test]
+fn entries_stay_after_a_failed_sync_of_their_segment() {
+    for is_direct in [false, true] {
+        let (files, journal, mut log) = enabled(JournalLimits::default());
+        assert!(write(&journal, &mut log));
+        let (operation, error) = (Operation::Sync, io::ErrorKind::Other);
+        files.fail(Fault { operation, path_suffix: ".log".into(), after: 0, error, written_bytes: 0 });
+        append(&mut log);
+        assert!(if is_direct { log.sync().is_err() } else { journal.retire().is_err() });
+        files.heal();
+        journal.retire().unwrap_err();
+        assert!(files.exists(Path::new(FIRST)).unwrap());
+        assert_eq!(end_after_power_loss(&files), 1);
+    }
+}
+
+#[test]
+fn only_the_last_frame_may_be_torn() {
+    for file_bytes in [1, 1 << 20] {
+        let (files, journal, mut log) = enabled(JournalLimits { file_bytes, ..JournalLimits::default() });
+        assert!(write(&journal, &mut log));
+        let first_end = journal.size_bytes();
+        assert!(write(&journal, &mut log));
+        for position in 8..first_end {
+            let image = after_power_loss(&files);
+            image.flip(Path::new(FIRST), position, 1).unwrap();
+            let refusal = open(&image).unwrap_err().to_string();
+            assert!(refusal.contains(FIRST) && refusal.contains("damaged"), "{refusal}");
+            assert!(image.exists(Path::new(FIRST)).unwrap());
+        }
+    }
+    let (files, journal, mut log) = enabled(JournalLimits::default());
+    assert!(write(&journal, &mut log) && write(&journal, &mut log));
+    let image = after_power_loss(&files);
+    image.flip(Path::new(FIRST), journal.size_bytes() - 1, 1).unwrap();
+    assert_eq!(open_log(&open(&image).unwrap()).end_offset(), Offset(1));
+}

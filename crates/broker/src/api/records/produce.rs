@@ -33,6 +33,7 @@ use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
 use crate::clock::now_ms;
+use crate::disks::syncs::together;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{
     COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT, INLINE_EXPANSION,
@@ -211,7 +212,11 @@ impl DeferredProduce {
 
 impl ProduceProgress {
     /// Handles the remaining partitions. Returns false when the next batch takes more work than `mode` allows.
-    fn advance(&mut self, state: &Arc<State>, mut mode: CheckMode) -> bool {
+    fn advance(&mut self, state: &Arc<State>, mode: CheckMode) -> bool {
+        together(|| self.append_all(state, mode))
+    }
+
+    fn append_all(&mut self, state: &Arc<State>, mut mode: CheckMode) -> bool {
         while let Some(topic) = self.request.topic_data.get(self.response.responses.len()) {
             let known = find_topic(state, &self.image, topic, self.version);
             self.answers.reserve_exact(topic.partition_data.len() - self.answers.len());

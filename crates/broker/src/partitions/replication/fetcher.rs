@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::connection::{decoded, encoded, renewal};
 use super::{FetcherCommand, Mailbox, Shared, clock};
 use crate::disks::outbox::Reports;
+use crate::disks::syncs::together;
 
 /// Fetch version that followers use.
 const FETCH_VERSION: i16 = 17;
@@ -181,7 +182,8 @@ impl Fetcher {
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
         let response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
-        self.session.handle(number, &response, clock::now(), &mut tell).map_err(FetcherError::Refused)?;
+        together(|| self.session.handle(number, &response, clock::now(), &mut tell))
+            .map_err(FetcherError::Refused)?;
         if self.failures > 0 {
             tracing::info!(leader = self.leader.0, "fetching from a leader again");
             self.failures = 0;

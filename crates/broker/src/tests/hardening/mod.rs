@@ -13,6 +13,7 @@ mod gates;
 mod group_keys;
 mod group_requests;
 mod groups;
+mod journal;
 mod logins;
 mod rights;
 mod rights_matrix;
