@@ -68,7 +68,7 @@ gen: tools ## write generated code and reference from protocol-spec, the listing
 	cargo xtask api
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 
-bench: setup ## write benchmarks, compared with the limits of this machine, to docs/benchmarks.md
+bench: setup ## measure Ottla beside Kafka and the limits of this machine, and write the figures to docs/benchmarks.md
 	cargo build --release -p ottla-broker -p ottla
 	cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
 

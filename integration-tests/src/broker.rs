@@ -26,6 +26,8 @@ pub struct BrokerOptions {
     port: Option<u16>,
     disk_bytes: Option<u64>,
     open_files_max: Option<u64>,
+    programs: Option<PathBuf>,
+    ready_max: Option<Duration>,
 }
 
 impl BrokerOptions {
@@ -39,6 +41,18 @@ impl BrokerOptions {
     /// The limit of open files (`ulimit -n`) of the process.
     pub fn open_files_max(mut self, count: u64) -> Self {
         self.open_files_max = Some(count);
+        self
+    }
+
+    /// Takes the program from this directory.
+    pub fn programs(mut self, directory: &Path) -> Self {
+        self.programs = Some(directory.to_owned());
+        self
+    }
+
+    /// How long a start may take.
+    pub fn ready_max(mut self, limit: Duration) -> Self {
+        self.ready_max = Some(limit);
         self
     }
 
@@ -93,6 +107,8 @@ impl BrokerOptions {
             http_port: free_port(),
             disk_bytes: self.disk_bytes,
             open_files_max: self.open_files_max,
+            binary: self.programs.map_or_else(binary, |directory| directory.join("ottla-broker")),
+            ready_max: self.ready_max.unwrap_or(READY_MAX),
             log: home.path().join("broker.log"),
             child: None,
             ready_after: Duration::ZERO,
@@ -110,6 +126,8 @@ pub struct Broker {
     http_port: u16,
     disk_bytes: Option<u64>,
     open_files_max: Option<u64>,
+    binary: PathBuf,
+    ready_max: Duration,
     log: PathBuf,
     child: Option<Child>,
     ready_after: Duration,
@@ -127,7 +145,7 @@ impl Broker {
         let began = Instant::now();
         self.spawn();
         let address = self.address();
-        wait_until(READY_MAX, "the broker's first Metadata reply", || {
+        wait_until(self.ready_max, "the broker's first Metadata reply", || {
             let child = self.child.as_mut().expect("just spawned");
             if let Some(status) = child.try_wait().expect("own child") {
                 panic!("the broker ended at start with {status}:\n{}", read_tail(&self.log));
@@ -141,9 +159,9 @@ impl Broker {
         assert!(self.child.is_none(), "the broker runs already");
         let log = File::options().create(true).append(true).open(&self.log).expect("the log opens");
         let mut command = match (self.disk_bytes, self.open_files_max) {
-            (Some(bytes), _) => on_disk(bytes, &self.directory),
-            (None, Some(count)) => with_open_files_max(count),
-            (None, None) => Command::new(binary()),
+            (Some(bytes), _) => on_disk(&self.binary, bytes, &self.directory),
+            (None, Some(count)) => with_open_files_max(&self.binary, count),
+            (None, None) => Command::new(&self.binary),
         };
         for setting in [
             format!("listeners=PLAINTEXT://127.0.0.1:{}", self.port),
@@ -296,7 +314,7 @@ fn answers_metadata(address: SocketAddr) -> bool {
 
 /// The command for a broker in a mount namespace with its own file system at `directory`. Root needs no user namespace
 /// for that.
-fn on_disk(bytes: u64, directory: &Path) -> Command {
+fn on_disk(binary: &Path, bytes: u64, directory: &Path) -> Command {
     fs::create_dir_all(directory).expect("a mount point");
     let mut command = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
@@ -314,15 +332,15 @@ fn on_disk(bytes: u64, directory: &Path) -> Command {
     }
     // `$0` to `$2` are the size, the directory and the broker; the rest are its arguments. exec keeps the process's id.
     let script = r#"mount -t tmpfs -o size="$0" tmpfs "$1" && binary=$2 && shift 2 && exec "$binary" "$@""#;
-    command.args(["--mount", "sh", "-c", script]).arg(bytes.to_string()).arg(directory).arg(binary());
+    command.args(["--mount", "sh", "-c", script]).arg(bytes.to_string()).arg(directory).arg(binary);
     command
 }
 
 /// The command for a broker with a limit of open files.
-fn with_open_files_max(count: u64) -> Command {
+fn with_open_files_max(binary: &Path, count: u64) -> Command {
     let mut command = Command::new("sh");
     let script = r#"ulimit -n "$0" && exec "$@""#;
-    command.args(["-c", script]).arg(count.to_string()).arg(binary());
+    command.args(["-c", script]).arg(count.to_string()).arg(binary);
     command
 }
 
@@ -332,9 +350,10 @@ pub fn binary() -> PathBuf {
 }
 
 /// A binary of the workspace, in the directory of the running test. `make test` or `cargo build --workspace --bins`
-/// builds it with the same profile.
+/// builds it with the same profile. The variable `OTTLA_BIN` names another directory.
 pub fn built(name: &str) -> PathBuf {
-    let path = programs().join(name);
+    let other = std::env::var_os("OTTLA_BIN").map(|directory| crate::clients::root().join(directory));
+    let path = other.unwrap_or_else(programs).join(name);
     assert!(path.exists(), "{} is missing: cargo build --workspace --bins", path.display());
     path
 }

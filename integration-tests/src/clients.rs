@@ -19,13 +19,18 @@ pub fn python(script: &str, arguments: &[&str]) -> String {
 
 /// The command for a program of `integration-tests/clients/java`, which uses Java's client.
 pub fn java(program: &str) -> Command {
-    let home = root().join(".venv/java");
-    assert!(home.join("classes").exists(), "{} is missing: make setup", home.display());
     let mut command = Command::new("java");
     // It only runs for seconds, too short for an optimizing compiler to pay off.
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-cp"]);
-    command.arg(format!("{0}/classes:{0}/lib/*", home.display())).arg(program);
+    command.arg(java_class_path()).arg(program);
     command
+}
+
+/// The programs of `integration-tests/clients/java`, and Kafka's jars.
+pub fn java_class_path() -> String {
+    let home = root().join(".venv/java");
+    assert!(home.join("classes").exists(), "{} is missing: make setup", home.display());
+    format!("{0}/classes:{0}/lib/*", home.display())
 }
 
 /// Runs a Java program with these arguments and input, and returns its output. Panics with its output if it fails.

@@ -2,18 +2,14 @@
 
 use std::io::{ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::ops::Range;
 use std::time::Duration;
 
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
-use ottla_protocol::generated::metadata::MetadataRequest;
-use ottla_protocol::generated::offset_commit::OffsetCommitResponse;
 use ottla_protocol::generated::produce::ProduceResponse;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 
 use crate::batch::Batch;
-use crate::groups::commit_request;
 use crate::requests::{Topic, fetch_request, produce_request};
 use crate::unauthenticated::connected;
 use crate::wait::wait_until;
@@ -34,17 +30,12 @@ pub fn large_topic(connection: &mut Connection) -> Topic {
 }
 
 /// Requests all records of a large topic, without reading the response.
-pub fn ask_for_records(consumer: &mut Connection, topic: &Topic) {
+fn ask_for_records(consumer: &mut Connection, topic: &Topic) {
     const VERSION: i16 = 12;
     let mut request = fetch_request(topic, 0, 0, VERSION);
     request.max_bytes = 4 << 20;
     request.topics[0].partitions[0].partition_max_bytes = 4 << 20;
     consumer.send_typed(&request, VERSION);
-}
-
-/// Requests the metadata of all topics, without reading the response.
-pub fn ask_for_all_topics(client: &mut Connection) {
-    client.send_typed(&MetadataRequest::default(), 12);
 }
 
 /// Consumers that have requested all records of a large topic.
@@ -120,16 +111,6 @@ pub fn join(connection: &mut Connection, group: &str, bytes: usize) -> i16 {
         let reply: JoinGroupResponse = connection.ask(&request, 3);
         (reply.error_code != ErrorCode::CoordinatorLoadInProgress.code()).then_some(reply.error_code)
     })
-}
-
-/// Commits an offset of the topic for each of these groups, all at once.
-pub fn commits(connection: &mut Connection, topic: &str, groups: Range<usize>) {
-    const VERSION: i16 = 8;
-    let request = |number: usize| commit_request(&format!("made-up-{number}"), -1, "", topic, 0, "");
-    let asked = connection.send_together(groups.map(request), VERSION);
-    for correlation in asked {
-        let _reply: OffsetCommitResponse = connection.reply_to(correlation, VERSION);
-    }
 }
 
 /// Connections that have sent all but the last byte of a request.

@@ -1,5 +1,5 @@
-//! Measures what this machine can do at most: processor seconds per GB of a server thread in plain loops on blocking
-//! sockets. A broker that needs no more than this does nothing else.
+//! What this machine can do at most: plain loops that only move the bytes. A broker that needs no more than these does
+//! nothing else.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -8,61 +8,61 @@ use std::os::unix::fs::FileExt;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::work_directory;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::Options;
+use crate::{Options, median, ms};
 
 /// Requests that a client has in flight, as with librdkafka.
 const IN_FLIGHT: usize = 4;
+/// About a full batch of librdkafka.
 const CHUNK: usize = 1 << 20;
-/// Number of attempts, of which the best counts.
-pub const TRIES: usize = 3;
+const TRIES: usize = 3;
 
-/// Processor seconds per GB.
-pub struct Ceilings {
-    /// A server that reads frames of 16 and 128 KiB and drops them.
-    pub dropped: [f64; 2],
-    /// A server that reads them, computes their CRC32C and writes them to a file.
-    pub written: [f64; 2],
-    /// A server that reads a file from the page cache and sends it, 1 MiB at a time.
-    pub sent: f64,
-}
-
-/// Speed of clients that send as fast as they can.
-const UNPACED: f64 = f64::INFINITY;
-
-pub const SIZES: [usize; 2] = [16 << 10, 128 << 10];
-
-/// Measures all ceilings, and returns the best of several attempts for each.
-pub fn measure(options: &Options) -> Ceilings {
-    let total = options.scaled(500_000_000);
-    println!("measuring the ceilings of this machine");
-    let mut best = Ceilings { dropped: [f64::INFINITY; 2], written: [f64::INFINITY; 2], sent: f64::INFINITY };
-    for _ in 0..TRIES {
-        for (i, size) in SIZES.into_iter().enumerate() {
-            let file = tempfile::tempfile_in(work_directory()).expect("a file");
-            best.dropped[i] = best.dropped[i].min(receive(size, total, None, UNPACED));
-            best.written[i] = best.written[i].min(receive(size, total, Some(&file), UNPACED));
-            best.sent = best.sent.min(send(&file, UNPACED));
+/// MB/s of this many threads that each append to a file and sync it.
+pub fn synced_mb_s(options: &Options, threads: i32) -> f64 {
+    let files: Vec<File> = (0..threads).map(|_| file()).collect();
+    let (began, chunk) = (Instant::now(), &vec![b'x'; CHUNK]);
+    std::thread::scope(|scope| {
+        for file in &files {
+            scope.spawn(move || {
+                while began.elapsed() < options.time(3_000) {
+                    append_and_sync(file, chunk);
+                }
+            });
         }
-    }
-    best
+    });
+    let bytes: u64 = files.iter().map(|file| file.metadata().expect("a size").len()).sum();
+    bytes as f64 / 1e6 / began.elapsed().as_secs_f64()
 }
 
-/// Receives `total` bytes in frames of `size`, computes their CRC32C, writes them to a file, and sends that. Each step
-/// runs at the given MB/s.
-pub fn write_and_send(size: usize, total: u64, mb_s: [f64; 2]) -> [f64; 2] {
-    let file = tempfile::tempfile_in(work_directory()).expect("a file");
-    [receive(size, total, Some(&file), mb_s[0]), send(&file, mb_s[1])]
+/// The median milliseconds to append these bytes and sync them.
+pub fn sync_ms(options: &Options, bytes: &[u8], pause: Duration) -> f64 {
+    let file = file();
+    let once = |_| {
+        let_pass(pause);
+        let began = Instant::now();
+        append_and_sync(&file, bytes);
+        ms(began.elapsed())
+    };
+    median((0..options.scaled(300)).map(once).collect())
 }
 
-/// Keeps a client busy until this many bytes are due.
-fn wait_for(bytes: usize, began: Instant, mb_s: f64) {
-    let due = began + Duration::from_secs_f64(bytes as f64 / 1e6 / mb_s);
-    while Instant::now() < due {
-        std::hint::spin_loop();
-    }
+/// Seconds of CPU per GB of a server that receives, checksums and writes, and of one that reads and sends.
+pub fn cpu_s_per_gb(options: &Options) -> [f64; 2] {
+    let files = [(); TRIES].map(|()| file());
+    let received = files.iter().map(|file| receive(options.scaled(400_000_000), file)).collect();
+    [median(received), median(files.iter().map(send).collect())]
+}
+
+fn file() -> File {
+    tempfile::tempfile_in(work_directory()).expect("a file")
+}
+
+fn append_and_sync(mut file: &File, bytes: &[u8]) {
+    file.write_all(bytes).expect("room on the disk");
+    file.sync_data().expect("a disk that syncs");
 }
 
 fn thread_cpu_s() -> f64 {
@@ -86,26 +86,20 @@ fn server(serve: impl FnOnce(TcpStream) + Send + 'static) -> (TcpStream, JoinHan
     (client, thread)
 }
 
-fn receive(size: usize, total: u64, file: Option<&File>, mb_s: f64) -> f64 {
-    let file = file.map(|file| file.try_clone().expect("a descriptor"));
+fn receive(total: u64, file: &File) -> f64 {
+    let mut file = file.try_clone().expect("a descriptor");
     let (mut client, thread) = server(move |mut stream| {
-        let mut buffer = vec![0; size];
-        let mut at = 0;
+        let mut buffer = vec![0; CHUNK];
         while stream.read_exact(&mut buffer).is_ok() {
-            if let Some(file) = &file {
-                std::hint::black_box(crc_fast::crc32_iscsi(&buffer));
-                file.write_all_at(&buffer, at).expect("room on the disk");
-                at += size as u64;
-            }
+            std::hint::black_box(crc_fast::crc32_iscsi(&buffer));
+            file.write_all(&buffer).expect("room on the disk");
             stream.write_all(b"ok").expect("the client reads");
         }
     });
-    let block: Vec<u8> = (0..size).map(|i| (i % 251) as u8).collect();
-    let count = usize::try_from(total).expect("fits") / size;
+    let block = vec![b'x'; CHUNK];
+    let count = usize::try_from(total).expect("fits") / CHUNK;
     let mut acknowledged = [0; 2];
-    let began = Instant::now();
     for sent in 0..count {
-        wait_for(sent * size, began, mb_s);
         client.write_all(&block).expect("the server reads");
         if sent >= IN_FLIGHT {
             client.read_exact(&mut acknowledged).expect("the server answers");
@@ -115,11 +109,11 @@ fn receive(size: usize, total: u64, file: Option<&File>, mb_s: f64) -> f64 {
         client.read_exact(&mut acknowledged).expect("the server answers");
     }
     drop(client);
-    thread.join().expect("the server ends") / ((count * size) as f64 / 1e9)
+    thread.join().expect("the server ends") / ((count * CHUNK) as f64 / 1e9)
 }
 
 /// Sends a file.
-fn send(file: &File, mb_s: f64) -> f64 {
+fn send(file: &File) -> f64 {
     let file = file.try_clone().expect("a descriptor");
     let (mut client, thread) = server(move |mut stream| {
         let mut buffer = vec![0; CHUNK];
@@ -131,9 +125,7 @@ fn send(file: &File, mb_s: f64) -> f64 {
     });
     let mut sink = vec![0; CHUNK];
     let mut received = 0;
-    let began = Instant::now();
     loop {
-        wait_for(received, began, mb_s);
         match client.read(&mut sink).expect("the server sends") {
             0 => break,
             count => received += count,

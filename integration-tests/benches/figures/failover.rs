@@ -24,11 +24,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const KILLS: usize = 12;
 const PAUSES: usize = 3;
 const COMBINED_KILLS: usize = 5;
-const KILL_AIM: &str = "3 s, better 1 s";
 
 /// The interruptions of writes, and the time until ten and a thousand new leaders accept writes.
-pub fn figures(options: &Options, report: &mut Report) {
-    println!("failover");
+pub fn figures(options: &Options, _: &mut Report) {
     let mut cluster = Cluster::start(&[]);
     create(&cluster, "gap", 1);
     let writer = Writer::start(&cluster, "gap", 0);
@@ -39,22 +37,16 @@ pub fn figures(options: &Options, report: &mut Report) {
         cluster.brokers[leader].signal(Signal::STOP);
     });
     writer.stop();
-    let text = "librdkafka writes a record each 5 ms to one partition of three replicas, idempotent; the gap is the longest time between two\n\
-                acknowledgements. The client has `socket.timeout.ms=3000`, `request.timeout.ms=2000` and\n\
-                `topic.metadata.refresh.interval.ms=1000`; sessions of brokers and all else are as by default. Where many leaders are killed, a write\n\
-                to each of their partitions follows at once; beside it stands what as many writes took just before. The last rows are of a cluster\n\
-                of three processes, each of them broker and coordinator.";
-    report.aims_begin("Failover: how long writes stop", text);
     let what = format!("gap after kill -9 of the leader, p50 / p99 / max of {kills}");
-    report.process(&what, &shown(&killed), KILL_AIM);
+    println!("  {what}: {}", shown(&killed));
     let what = format!("gap after SIGSTOP of the leader, p50 / p99 / max of {pauses}");
-    report.process(&what, &shown(&paused), "7 s");
+    println!("  {what}: {}", shown(&paused));
     // Each of the three brokers leads a third.
-    for (topic, partitions, aim) in [("few", 30, "3 s"), ("many", 3_000, "as for ten")] {
-        lose_a_third(&mut cluster, report, (topic, partitions), aim);
+    for (topic, partitions) in [("few", 30), ("many", 3_000)] {
+        lose_a_third(&mut cluster, topic, partitions);
     }
     drop(cluster);
-    lose_combined(options, report);
+    lose_combined(options);
 }
 
 /// The median, the 99th percentile and the maximum of sorted values.
@@ -74,7 +66,7 @@ fn create(cluster: &Cluster, topic: &str, partitions: i32) {
 }
 
 /// The interruptions if each broker is also a coordinator, for the leader of the quorum and for others.
-fn lose_combined(options: &Options, report: &mut Report) {
+fn lose_combined(options: &Options) {
     let mut cluster = Cluster::combined(&[("default.replication.factor", "3"), ("min.insync.replicas", "2")]);
     let kills = if options.quick { 1 } else { COMBINED_KILLS };
     for (leads_quorum, which) in [(false, "does not lead"), (true, "leads")] {
@@ -99,7 +91,7 @@ fn lose_combined(options: &Options, report: &mut Report) {
         let what = format!(
             "gap after kill -9 of a leader that is a coordinator and {which} the quorum, p50 / p99 / max of {kills}"
         );
-        report.process(&what, &shown(&gaps), KILL_AIM);
+        println!("  {what}: {}", shown(&gaps));
     }
 }
 
@@ -149,7 +141,7 @@ fn settled_leader(cluster: &Cluster, writer: &Writer) -> usize {
 }
 
 /// Kills a broker that leads a third of a new topic's partitions.
-fn lose_a_third(cluster: &mut Cluster, report: &mut Report, (topic, count): (&str, i32), aim: &str) {
+fn lose_a_third(cluster: &mut Cluster, topic: &str, count: i32) {
     create(cluster, topic, count);
     let producer = producer(cluster, Deliveries::default());
     let send = |partition: i32| {
@@ -179,9 +171,8 @@ fn lose_a_third(cluster: &mut Cluster, report: &mut Report, (topic, count): (&st
     producer.flush(PATIENCE).expect("every partition takes a write again");
     let written = began.elapsed().as_secs_f64();
     let what = format!("{} leaders killed with their broker: all partitions have others after", lost.len());
-    report.process(&what, &format!("{elected:.2} s"), aim);
-    let measured = format!("{written:.2} s, {undisturbed:.2} s without a failure");
-    report.process("all of them have taken a write after", &measured, aim);
+    println!("  {what}: {elected:.2} s");
+    println!("  all of them have taken a write after: {written:.2} s, {undisturbed:.2} s without a failure");
     cluster.brokers[2].start();
     cluster.brokers[2].wait_ready();
 }

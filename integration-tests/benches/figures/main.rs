@@ -1,91 +1,110 @@
-//! `make bench`: measures a release broker with librdkafka, and compares it with the ceilings of the same machine,
-//! measured in the same run. Ratios come first, absolute numbers after them. Prints the report and writes it to
-//! `docs/benchmarks.md`.
+//! `make bench`: measures Ottla beside Apache Kafka and beside the ceilings of the machine, and writes the figures into
+//! `docs/benchmarks.md`, which describes the method.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
 mod ceilings;
+mod chart;
 mod cluster;
-mod compaction;
-mod disk;
 mod failover;
-mod floods;
-mod groups;
-mod hostile;
-mod interference;
+mod java;
+mod latency;
 mod load;
-mod matrix;
+mod partitions;
+mod process;
+mod produce;
 mod proxy;
 mod report;
+mod scale;
 mod sdk;
-mod simulation;
-mod single_broker;
+mod slow_disk;
 mod transactions;
+mod turns;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use ottla_integration_tests::clients;
 
-const PARTS: [&str; 11] = [
-    "produce",
-    "latency",
-    "process",
-    "groups",
-    "transactions",
-    "hostile",
-    "floods",
-    "compaction",
-    "sdk",
-    "proxy",
-    "simulation",
+use crate::report::Report;
+
+type Part = (&'static str, fn(&Options, &mut Report));
+
+/// The parts that have rows in the page.
+const PAGE_PARTS: [Part; 8] = [
+    ("partitions", partitions::figures),
+    ("produce", produce::figures),
+    ("latency", latency::figures),
+    ("slow-disk", slow_disk::figures),
+    ("cluster-cost", cluster::figures),
+    ("transactions", transactions::figures),
+    ("process", process::figures),
+    ("scale", scale::figures),
 ];
-/// Memory of a virtual machine that is left for a single broker and its client.
-const LEFT_BYTES: usize = 5 << 29;
-/// The parts that `cluster` stands for.
-const CLUSTER: [&str; 3] = ["cluster-cost", "cluster-failover", "cluster-idle"];
+/// These only run when they are named, and only print.
+const OTHER_PARTS: [Part; 3] =
+    [("cluster-failover", failover::figures), ("sdk", sdk::figures), ("proxy", proxy::figures)];
 
 /// Options of the command line.
 pub struct Options {
-    /// Measure every combination instead of a selection.
-    pub full: bool,
-    /// A tenth of the volume, to test the benchmark itself.
+    /// A tenth of the time and volume, to test the benchmark itself.
     pub quick: bool,
-    /// Path of the report. If only some parts are measured, their sections are replaced. `None` only prints it.
-    pub out: Option<PathBuf>,
-    /// Only measure the parts with these names, see [`PARTS`]; `cluster` stands for all that begin with it.
-    pub only: Vec<String>,
+    /// The size of the part `scale`.
+    pub partitions: u64,
+    /// The directory of another build, which the part `scale` measures as well.
+    pub baseline: Option<PathBuf>,
+    /// The page whose rows are replaced; `None` only prints them.
+    page: Option<PathBuf>,
+    parts: Vec<Part>,
 }
 
 impl Options {
-    fn parse(arguments: impl Iterator<Item = String>) -> Result<Options> {
-        let out = clients::root().join("docs/benchmarks.md");
-        let mut options = Options { full: false, quick: false, out: Some(out), only: Vec::new() };
-        for argument in arguments {
+    fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
+        let all = || PAGE_PARTS.into_iter().chain(OTHER_PARTS);
+        let (mut quick, mut print, mut parts) = (false, false, Vec::new());
+        let (mut partitions, mut baseline, mut page) = (None, None, None);
+        while let Some(argument) = arguments.next() {
+            let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
             match argument.as_str() {
                 // cargo bench passes this to every benchmark.
                 "--bench" => {}
-                "--full" => options.full = true,
-                "--quick" => (options.quick, options.out) = (true, None),
-                "--print" => options.out = None,
-                "cluster" => options.only.extend(CLUSTER.map(str::to_owned)),
-                part if PARTS.contains(&part) || CLUSTER.contains(&part) => options.only.push(argument),
-                _ => bail!(
-                    "usage: make bench ARGS=\"[--full] [--quick] [--print] [{}|cluster|{}]...\"",
-                    PARTS.join("|"),
-                    CLUSTER.join("|")
-                ),
+                "--quick" => quick = true,
+                "--print" => print = true,
+                "--partitions" => partitions = Some(value()?.parse().context("--partitions needs a number")?),
+                "--baseline" => baseline = Some(clients::root().join(value()?)),
+                "--page" => page = Some(clients::root().join(value()?)),
+                "cluster" => parts.extend(all().filter(|(name, _)| name.starts_with("cluster-"))),
+                name => match all().find(|part| part.0 == name) {
+                    Some(part) => parts.push(part),
+                    None => bail!(
+                        "usage: make bench ARGS=\"[--quick] [--print] [--page FILE] [--partitions COUNT] \
+                         [--baseline DIRECTORY] [{}]...\"",
+                        all().map(|part| part.0).collect::<Vec<_>>().join("|")
+                    ),
+                },
             }
         }
-        Ok(options)
-    }
-
-    fn wants(&self, part: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|only| only == part)
+        let partitions = partitions.unwrap_or(if quick { 2_000 } else { 100_000 });
+        ensure!(partitions > 0, "--partitions needs at least 1");
+        if let Some(program) = baseline.as_ref().map(|directory| directory.join("ottla-broker")) {
+            ensure!(program.exists(), "--baseline: {} is missing", program.display());
+        }
+        if parts.is_empty() {
+            parts.extend(PAGE_PARTS);
+        }
+        let page = page.or_else(|| (!quick).then(|| clients::root().join("docs/benchmarks.md")));
+        Ok(Options { quick, partitions, baseline, page: page.filter(|_| !print), parts })
     }
 
     /// An amount, which `--quick` reduces.
     fn scaled(&self, amount: u64) -> u64 {
         if self.quick { amount / 10 } else { amount }
+    }
+
+    /// A time, which `--quick` reduces.
+    fn time(&self, ms: u64) -> Duration {
+        Duration::from_millis(self.scaled(ms))
     }
 }
 
@@ -94,52 +113,23 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
+fn ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
+}
+
 fn main() -> Result<()> {
     let options = Options::parse(std::env::args().skip(1))?;
-    let mut report = report::Report::begin();
-    if options.wants("produce") {
-        let _taken = load::take_memory(&options, LEFT_BYTES);
-        report.ceilings(&ceilings::measure(&options));
-        matrix::run(&options, &mut report);
+    let mut report = Report::open(options.page.as_deref())?;
+    let mut failed = Vec::new();
+    for (name, figures) in &options.parts {
+        let began = Instant::now();
+        report.begin(name);
+        // Unwinding ends the part's processes and removes their data.
+        if catch_unwind(AssertUnwindSafe(|| figures(&options, &mut report))).is_err() {
+            failed.push(*name);
+        }
+        println!("{name} took {:.0} s\n", began.elapsed().as_secs_f64());
     }
-    if options.wants("latency") {
-        single_broker::one_in_flight(&options, &mut report);
-    }
-    if options.wants("process") {
-        single_broker::process_figures(&options, &mut report);
-    }
-    if options.wants("groups") {
-        groups::figures(&options, &mut report);
-    }
-    if options.wants("transactions") {
-        transactions::figures(&options, &mut report);
-    }
-    if options.wants("hostile") {
-        hostile::figures(&options, &mut report);
-    }
-    if options.wants("floods") {
-        floods::figures(&options, &mut report);
-    }
-    if options.wants("compaction") {
-        compaction::figures(&options, &mut report);
-    }
-    if options.wants("sdk") {
-        sdk::figures(&options, &mut report);
-    }
-    if options.wants("proxy") {
-        proxy::figures(&options, &mut report);
-    }
-    if options.wants("cluster-cost") {
-        cluster::costs(&options, &mut report);
-    }
-    if options.wants("cluster-failover") {
-        failover::figures(&options, &mut report);
-    }
-    if options.wants("cluster-idle") {
-        cluster::idle(&options, &mut report);
-    }
-    if options.wants("simulation") {
-        simulation::figures(&options, &mut report);
-    }
-    report.finish(options.out.as_deref(), options.only.is_empty())
+    ensure!(failed.is_empty(), "these parts failed: {}", failed.join(" "));
+    Ok(())
 }

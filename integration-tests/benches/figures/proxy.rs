@@ -49,8 +49,7 @@ fn forwarder(upstream: SocketAddr) -> SocketAddr {
 }
 
 /// Measures the proxy.
-pub fn figures(options: &Options, report: &mut Report) {
-    println!("the recording proxy");
+pub fn figures(options: &Options, _: &mut Report) {
     let broker = Broker::start_default();
     let port = free_port();
     let out = tempfile::tempfile_in(work_directory()).expect("a file");
@@ -74,7 +73,6 @@ pub fn figures(options: &Options, report: &mut Report) {
     let topic = connections[0].create_topic("proxied", 1, &[("ottla.durability", "replicated")]);
     let batch = Batch::of(&[&[b'x'; 1024]], 1_700_000_000_000).encode();
     let count = options.scaled(ROUND_TRIPS);
-    report.proxy_begin();
     let software = ApiVersionsRequest {
         client_software_name: "figures".into(),
         client_software_version: "1".into(),
@@ -83,15 +81,21 @@ pub fn figures(options: &Options, report: &mut Report) {
     let versions = measure(&mut connections, count, |connection| {
         let _response: ApiVersionsResponse = connection.ask(&software, 3);
     });
-    report.proxy("ApiVersions", versions);
+    print("ApiVersions", versions);
     let metadata = measure(&mut connections, count, |connection| {
         let _response: MetadataResponse = connection.ask(&MetadataRequest::default(), 9);
     });
-    report.proxy("Metadata", metadata);
+    print("Metadata", metadata);
     let produced = measure(&mut connections, count, |connection| {
         assert_eq!(connection.produce(&topic, &batch, 9).error_code, 0);
     });
-    report.proxy("Produce, 1 KiB, replicated", produced);
+    print("Produce, 1 KiB, replicated", produced);
+}
+
+fn print(request: &str, [direct, proxied, forwarded]: [u64; 3]) {
+    println!(
+        "  {request}, median us: {direct} direct, {proxied} through the proxy, {forwarded} through a plain loop"
+    );
 }
 
 /// Median microseconds: direct, through the proxy, and through the forwarder.

@@ -130,14 +130,12 @@ fn rd_consume(broker: &Broker, topic: &str, load: Load) {
 type Rounds = [Vec<Cost>; 2];
 
 /// Measures the client crate.
-pub fn figures(options: &Options, report: &mut Report) {
-    println!("client crate");
+pub fn figures(options: &Options, _: &mut Report) {
     let broker = Broker::start_default();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let client = runtime.block_on(Client::connect(&broker.bootstrap())).expect("a broker");
     let pool = pool();
     let megabytes = usize::try_from(options.scaled(MEGABYTES)).expect("it is small");
-    report.sdk_begin();
     for (record_bytes, lz4) in [(100, false), (1024, false), (100, true), (1024, true)] {
         let load = Load { record_bytes, lz4, records: megabytes * 1_000_000 / record_bytes };
         let (produced, consumed) = measure(&broker, &runtime, &client, load, &pool);
@@ -147,7 +145,10 @@ pub fn figures(options: &Options, report: &mut Report) {
                 [0, 1].map(|who| gigabytes * 1e3 / median(costs[who].iter().map(|cost| cost.wall).collect()));
             let cpu = [0, 1].map(|who| median(costs[who].iter().map(|cost| cost.cpu).collect()) / gigabytes);
             let codec = if lz4 { "lz4" } else { "none" };
-            report.sdk(&format!("{name}, {record_bytes} B, {codec}"), rates, cpu);
+            println!(
+                "  {name}, {record_bytes} B, {codec}: {:.0} MB/s and {:.2} CPU s/GB; librdkafka {:.0} and {:.2}",
+                rates[0], cpu[0], rates[1], cpu[1]
+            );
         }
     }
 }

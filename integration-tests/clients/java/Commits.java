@@ -1,5 +1,3 @@
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -7,19 +5,14 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/**
- * Measures transactions for the benchmark. Each line of the input is one measurement, and gets one line with a number:
- * `rate PRODUCERS BOOTSTRAP TOPIC MILLISECONDS`: commits a second of all producers together.
- * `delay BOOTSTRAP TOPIC MILLISECONDS`: median milliseconds from the call of commit until a consumer has all of the transaction.
- */
-public final class Commits {
+/** The transactions of {@link Loads}. */
+final class Commits {
     private static final int PARTITIONS_EACH = 2;
     private static final byte[] VALUE = new byte[1024];
     private static final Duration PATIENCE = Duration.ofSeconds(60);
@@ -30,21 +23,15 @@ public final class Commits {
         return thread;
     });
 
-    private record Load(String bootstrap, String topic, long nanos) {
-        static Load of(String[] words, int from) {
-            return new Load(words[from], words[from + 1], TimeUnit.MILLISECONDS.toNanos(Long.parseLong(words[from + 2])));
-        }
-    }
-
     /** A producer that always writes to the same partitions. */
     private record Writer(KafkaProducer<byte[], byte[]> producer, List<TopicPartition> partitions) {
-        static Writer start(Load load, int number) {
-            String[] settings = {"bootstrap.servers=" + load.bootstrap, "transactional.id=" + load.topic + "-" + number};
+        static Writer start(Loads.Load load, int number) {
+            String[] settings = {"bootstrap.servers=" + load.bootstrap(), "transactional.id=" + load.topic() + "-" + number};
             KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(Settings.of(settings, 0));
             producer.initTransactions();
-            int count = producer.partitionsFor(load.topic).size();
+            int count = producer.partitionsFor(load.topic()).size();
             IntStream indexes = IntStream.range(0, PARTITIONS_EACH).map(i -> (number * PARTITIONS_EACH + i) % count);
-            return new Writer(producer, indexes.mapToObj(index -> new TopicPartition(load.topic, index)).toList());
+            return new Writer(producer, indexes.mapToObj(index -> new TopicPartition(load.topic(), index)).toList());
         }
 
         void begin() {
@@ -60,18 +47,8 @@ public final class Commits {
 
     private Commits() {}
 
-    public static void main(String[] arguments) throws Exception {
-        for (String line : new BufferedReader(new InputStreamReader(System.in)).lines().toList()) {
-            String[] words = line.split(" ");
-            System.out.println(switch (words[0]) {
-                case "rate" -> rate(Integer.parseInt(words[1]), Load.of(words, 2));
-                case "delay" -> delay(Load.of(words, 1));
-                default -> throw new IllegalArgumentException(line);
-            });
-        }
-    }
-
-    private static double rate(int producers, Load load) throws Exception {
+    /** Commits a second of all producers together. */
+    static double rate(int producers, Loads.Load load) throws Exception {
         List<Writer> writers = together(IntStream.range(0, producers).mapToObj(number -> (Callable<Writer>) () -> {
             Writer writer = Writer.start(load, number);
             // The first transaction opens the connections.
@@ -81,7 +58,7 @@ public final class Commits {
         long began = System.nanoTime();
         List<Integer> commits = together(writers.stream().map(writer -> (Callable<Integer>) () -> {
             int count = 0;
-            for (; System.nanoTime() - began < load.nanos; count++) {
+            for (; System.nanoTime() - began < load.nanos(); count++) {
                 writer.transact();
             }
             return count;
@@ -91,16 +68,17 @@ public final class Commits {
         return commits.stream().mapToInt(Integer::intValue).sum() / seconds;
     }
 
-    private static double delay(Load load) throws Exception {
+    /** Median milliseconds from the call of commit until a consumer has all of the transaction. */
+    static double delay(Loads.Load load) throws Exception {
         Writer writer = Writer.start(load, 0);
-        String[] settings = {"bootstrap.servers=" + load.bootstrap, "isolation.level=read_committed"};
+        String[] settings = {"bootstrap.servers=" + load.bootstrap(), "isolation.level=read_committed"};
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(Settings.of(settings, 0));
         consumer.assign(writer.partitions);
         consumer.seekToEnd(writer.partitions);
         // Seeking is lazy.
         writer.partitions.forEach(consumer::position);
         List<Long> delays = new ArrayList<>();
-        for (long began = System.nanoTime(); System.nanoTime() - began < load.nanos; ) {
+        for (long began = System.nanoTime(); System.nanoTime() - began < load.nanos(); ) {
             Future<Long> received = THREADS.submit(() -> receive(consumer));
             writer.begin();
             writer.producer.flush();

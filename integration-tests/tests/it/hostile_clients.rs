@@ -22,7 +22,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 const MIB: u64 = 1 << 20;
 
 /// Ten thousand connections that never log in: some announce large requests, some send a byte now and then. Clients
-/// that do log in are served meanwhile, also on that listener. The benchmarks measure the cost.
+/// that do log in are served meanwhile, also on that listener.
 #[test]
 fn ten_thousand_strangers() {
     let _turn = take_most_descriptors();
