@@ -194,19 +194,25 @@ impl Journal {
     }
 
     fn fail(&self, what: &str, error: &io::Error) -> io::Error {
-        let why = format!("{what} in {}: {error}", self.dir.display());
+        self.fail_in(&self.dir, what, error)
+    }
+
+    fn fail_in(&self, dir: &Path, what: &str, error: &io::Error) -> io::Error {
+        let why = format!("{what} in {}: {error}", dir.display());
         self.fence(&why);
         // Without the kind: a sync that lacked space must not be tried again.
         io::Error::other(why)
     }
 
-    /// Runs a sync of segments that may have entries. If it fails, these are never dropped.
-    pub(crate) fn watch(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    /// Runs a sync of segments in `dir` that may have entries. If it fails, these are never dropped.
+    pub(crate) fn watch(&self, dir: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if self.limits.get().is_none() {
             return sync();
         }
         let _syncing = self.syncing.read().unwrap_or_else(PoisonError::into_inner);
-        sync().map_err(|error| if is_out_of_files(&error) { error } else { self.fail("sync failed", &error) })
+        sync().map_err(
+            |error| if is_out_of_files(&error) { error } else { self.fail_in(dir, "sync failed", &error) },
+        )
     }
 
     /// Makes the tails of these tickets durable, by one write and one sync; blocks. Returns how many it has taken. The caller runs
@@ -293,7 +299,7 @@ impl Journal {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        self.watch(|| self.files.sync_dir(&self.dir))
+        self.watch(&self.dir, || self.files.sync_dir(&self.dir))
     }
 
     fn turn_if_full(&self, writer: &mut Writer) {
@@ -361,7 +367,7 @@ impl Journal {
     /// Succeeds if these segments are on disk, and no other sync has been told of an error in their place.
     fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
         self.check_usable()?;
-        self.watch(|| segments.sync(&*self.files, &self.dir, self.limits().few_segments))?;
+        self.watch(&self.dir, || segments.sync(&*self.files, &self.dir, self.limits().few_segments))?;
         drop(self.syncing.write().unwrap_or_else(PoisonError::into_inner));
         self.check_usable()
     }

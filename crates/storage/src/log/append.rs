@@ -477,7 +477,7 @@ impl Log {
             active.cloned().try_for_each(|file| file.sync_data())?;
             rolled.iter().try_for_each(|rolled| rolled.remove_mark(self.files()))
         };
-        if let Err(error) = watched(self.journaled.journal(), sync) {
+        if let Err(error) = watched(self.journaled.journal(), &self.dir, sync) {
             return Err(self.fence("sync failed", &error));
         }
         if let Some((_, slot)) = self.unsynced.data.take() {

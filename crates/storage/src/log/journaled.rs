@@ -1,6 +1,7 @@
 //! The log's side of the journal: what it may offer, and leaving the journal before segments are cut, replaced or removed.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
@@ -30,10 +31,11 @@ impl Journaled {
 /// Runs a sync of segments, see [`Journal::watch`].
 pub(super) fn watched(
     journal: Option<&Arc<Journal>>,
+    dir: &Path,
     sync: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
     match journal {
-        Some(journal) => journal.watch(sync),
+        Some(journal) => journal.watch(dir, sync),
         None => sync(),
     }
 }

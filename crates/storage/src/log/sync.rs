@@ -87,7 +87,7 @@ impl SyncTicket {
             // Before any record counts as durable: otherwise its topic could not be determined.
             missed.names |= self.misses(|| PartitionMetadata::sync(files, &self.dir))?;
         }
-        watched(self.journal.as_ref(), || {
+        watched(self.journal.as_ref(), &self.dir, || {
             self.rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
             self.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
         })?;
@@ -124,7 +124,7 @@ impl SyncTicket {
     /// Runs `sync`, which has to open a file first. True if no file descriptor was left for that: nothing is lost, and it can be
     /// retried.
     fn misses(&self, sync: impl Fn() -> io::Result<()>) -> io::Result<bool> {
-        match watched(self.journal.as_ref(), || self.descriptors.with_reclaim(sync)) {
+        match watched(self.journal.as_ref(), &self.dir, || self.descriptors.with_reclaim(sync)) {
             Err(error) if is_out_of_files(&error) => Ok(true),
             synced => synced.map(|()| false),
         }

@@ -152,7 +152,7 @@ async fn features_are_shown_and_finalized() {
     assert_eq!(supported, [("ottla.version", 1, 5)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
-    assert_eq!(finalized, [("ottla.version", 5)]);
+    assert_eq!(finalized, [("ottla.version", 5), ("transaction.version", 2)]);
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
         for (level, expected) in [(5, NONE), (6, code(InvalidUpdateVersion))] {

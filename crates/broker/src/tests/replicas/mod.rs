@@ -4,6 +4,7 @@ mod cluster;
 mod failover;
 mod groups;
 mod handlers;
+mod journal;
 mod leaders;
 mod lifecycle;
 mod replication;
