@@ -69,7 +69,7 @@ gen: tools ## write generated code and reference from protocol-spec, the listing
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 
 bench: setup ## measure Ottla beside Kafka and the limits of this machine, and write the figures to docs/benchmarks.md
-	cargo build --release -p ottla-broker -p ottla
+	cargo build --release -p ottla-broker -p ottla-coordinator -p ottla
 	cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
 
 fuzz: tools ## fuzz every decoder for FUZZ_SECONDS each (default 60; needs a nightly compiler)
