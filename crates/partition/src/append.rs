@@ -286,8 +286,8 @@ impl Partition {
             return;
         }
         inner.waiters.commits.add(beyond, waiter);
-        if inner.replica.needs_disk() && inner.open_log().is_some_and(|log| log.is_dirty()) {
-            self.observer.wants_flush(self, SyncUrgency::Soon);
+        if inner.hides_unsynced() {
+            self.observer.wants_flush(self, SyncUrgency::Now);
         }
     }
 

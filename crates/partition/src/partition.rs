@@ -90,9 +90,9 @@ pub struct OpenedLog {
 /// How soon a sync of a partition is needed, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SyncUrgency {
-    /// A reply waits for it.
+    /// A producer or a consumer waits for it.
     Now,
-    /// A consumer waits for records that are not visible yet, or many bytes have gathered.
+    /// Nobody waits, but a limit is reached, such as that of unsynced bytes.
     Soon,
     /// Nobody waits: within a second is enough.
     Later,
@@ -236,6 +236,12 @@ impl Inner {
             self.release();
         }
         Some(progress.end.0 - progress.durable.0)
+    }
+
+    /// Whether the log has records that stay invisible until they are synced here.
+    pub(crate) fn hides_unsynced(&self) -> bool {
+        let Progress { end, durable } = self.replica.local();
+        durable < end && self.replica.needs_disk()
     }
 
     /// Releases the waiters whose offset the high watermark has passed.
@@ -509,8 +515,8 @@ impl Partition {
         inner.release();
     }
 
-    /// Determines how soon a sync is needed after the log has grown: immediately if a reply waits for it (`eager`), soon if a consumer
-    /// waits, many bytes have gathered, or many logs have open files for it.
+    /// Determines how soon a sync is needed after the log has grown: immediately if a reply (`eager`) or a consumer waits for it,
+    /// soon if many bytes have gathered, or many logs have open files for it.
     pub(crate) fn after_progress(self: &Arc<Self>, inner: &mut SyncingGuard<'_>, eager: bool, now_ms: i64) {
         let unsynced = inner.progressed();
         self.want_ticks(inner);
@@ -518,11 +524,11 @@ impl Partition {
         inner.unsynced_since_ms.get_or_insert(now_ms);
         self.fits_journal.store(inner.open_log().is_some_and(|log| log.fits_journal()), Ordering::Relaxed);
         let durable = inner.replica.needs_disk();
-        let awaited = !inner.waiters.commits.is_empty() || inner.unsynced_bytes >= UNSYNCED_BYTES_MAX;
+        let is_much = inner.unsynced_bytes >= UNSYNCED_BYTES_MAX;
         let is_crowded = inner.open_log().is_some_and(|log| log.is_crowded());
-        let urgency = if durable && eager {
+        let urgency = if durable && (eager || !inner.waiters.commits.is_empty()) {
             SyncUrgency::Now
-        } else if unsynced >= inner.settings.flush_messages || (durable && awaited) || is_crowded {
+        } else if unsynced >= inner.settings.flush_messages || (durable && is_much) || is_crowded {
             SyncUrgency::Soon
         } else if durable || inner.open_log().is_some_and(|log| log.has_unsynced_segments()) {
             // As in Kafka, which syncs closed segments of any topic.

@@ -11,7 +11,7 @@ use ottla_storage::log::{
 };
 
 use crate::error::PartitionError;
-use crate::partition::{Inner, Partition};
+use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
 /// continues.
@@ -97,6 +97,7 @@ impl Partition {
     }
 
     /// Reads batches from the one that holds `from` up to the high watermark. The first has records, unless only empty batches follow.
+    /// A read that gets that far requests the sync of what follows.
     ///
     /// # Errors
     /// Not the leader, another epoch, an offset outside of the log, a failed log.
@@ -189,6 +190,7 @@ impl Partition {
                 Until::HighWatermark => Some((all_below(high_watermark)?, Vec::new())),
                 Until::LastStableOffset => committed.attempt(log, last_stable_offset)?,
             };
+            let misses_unsynced = !matches!(until, Until::LogEnd) && inner.hides_unsynced();
             drop(inner);
             attempts_left -= 1;
             let mut has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
@@ -205,6 +207,10 @@ impl Partition {
             if goes_on {
                 committed.prepare()?;
                 continue;
+            }
+            if misses_unsynced && !has_more {
+                // The reader has all that is visible, and will ask for what follows.
+                self.observer.wants_flush(self, SyncUrgency::Now);
             }
             let (slice, aborted) = found.filter(|(slice, _)| slice.len_bytes() > 0).unzip();
             let aborted = aborted.unwrap_or_default();

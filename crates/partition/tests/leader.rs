@@ -213,6 +213,41 @@ fn a_wanted_sync_is_requested_once_when_the_lock_is_free() {
 }
 
 #[test]
+fn a_reader_that_lacks_only_unsynced_records_has_them_synced() {
+    let (_, owner, partition) = led();
+    for _ in 0..2 {
+        append(&partition, Acks::Leader).unwrap();
+    }
+    partition.flush_now();
+    assert_eq!(owner.take(), ["flush Later"; 2], "nobody reads");
+    assert_eq!(read(&partition, 10).unwrap(), 0);
+    assert!(owner.take().is_empty(), "all is on disk");
+    append(&partition, Acks::Leader).unwrap();
+    owner.take();
+    let one_batch = ReadLimits { max_bytes: 1, at_least_one_batch: true };
+    assert!(partition.read(Offset(0), one_batch, EPOCH, NOW).unwrap().has_more);
+    assert!(owner.take().is_empty(), "it has more to read");
+    assert_eq!(read(&partition, 10).unwrap(), 0);
+    assert_eq!(owner.take(), ["flush Now"]);
+    assert_eq!(owner.flushes_under_lock.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn what_a_consumer_waits_for_is_synced_immediately() {
+    let (_, owner, partition) = led();
+    append(&partition, Acks::Leader).unwrap();
+    owner.take();
+    let waiter = ottla_partition::wait::Waiter::new();
+    partition.watch(Offset(0), &waiter);
+    assert_eq!(owner.take(), ["flush Now"], "written before it came");
+    partition.flush_now();
+    partition.watch(Offset(5), &waiter);
+    assert!(owner.take().is_empty());
+    append(&partition, Acks::Leader).unwrap();
+    assert_eq!(owner.take(), ["flush Now"], "written while it waits");
+}
+
+#[test]
 fn who_waits_asks_the_partition_only_when_there_is_news() {
     let (_, _, partition) = led();
     let appended = append(&partition, Acks::All).unwrap();

@@ -18,7 +18,7 @@ use crate::disks::logs::Logs;
 
 /// Files of one owner that are synced simultaneously in one directory.
 const SYNCS_OF_ONE_MAX: usize = 2;
-/// How long syncs that nobody waits for are gathered. More delays consumers of acks=1 data, less costs CPU.
+/// How long syncs are gathered that a limit such as `flush.messages` asks for. No client waits for them.
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
 /// Most partitions that share one sync of a journal. This limits the memory for its entries.
 const TOGETHER_MAX: usize = 1024;
