@@ -23,8 +23,11 @@ pub(crate) const RECORD_FAULTS_MAX: usize = 10_000;
 /// Producers after which a response to DescribeProducers describes no further partition. A partition may have 100,000.
 pub(crate) const DESCRIBED_PRODUCERS_MAX: usize = 200_000;
 
-/// ListOffsets requests that search records for a timestamp simultaneously: each occupies one of the 64 threads for blocking work.
+/// ListOffsets requests that search records for a timestamp simultaneously: each occupies one of the threads for blocking work.
 pub(crate) const LOOKUPS_MAX: usize = 8;
+
+/// Appends that wait for one slow log directory simultaneously, each on a thread. As many fetches and acknowledgements may wait for them.
+pub(crate) const SLOW_DISK_TURNS: usize = 8;
 
 /// DescribeLogDirs requests handled simultaneously: each occupies one of the 64 threads for blocking work.
 pub(crate) const DESCRIPTIONS_MAX: usize = 4;

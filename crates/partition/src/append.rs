@@ -345,6 +345,12 @@ impl PendingCommit {
     pub fn or_too_few_replicas(self) -> Self {
         Self { needs_isr: true, ..self }
     }
+
+    /// The partition, whose lock a poll may take.
+    #[must_use]
+    pub fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
 }
 
 impl Future for PendingCommit {

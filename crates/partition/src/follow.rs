@@ -138,7 +138,7 @@ impl Partition {
         let is_known = replica.durable_report().is_some();
         let step = replica.handle_fetched(&data.fetched, local_end);
         if step != FollowerAction::Append {
-            return self.cut(inner, step, now_ms);
+            return self.waiting_for_disk(|| self.cut(inner, step, now_ms));
         }
         let (start, end) = (log.start_offset(), log.end_offset());
         if start < end && data.log_start_offset >= end {
@@ -199,7 +199,7 @@ impl Partition {
         let mut inner = self.lock();
         self.log(&mut inner, now_ms)?;
         let step = inner.replica.handle_out_of_range(asked, start, leader_end);
-        self.cut(&mut inner, step, now_ms)
+        self.waiting_for_disk(|| self.cut(&mut inner, step, now_ms))
     }
 
     /// The leadership to report to, and the offset below which everything is on disk here. `None` while that would mean nothing to

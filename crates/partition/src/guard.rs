@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 
 use crate::partition::{Inner, Partition, SyncUrgency};
 
@@ -29,8 +29,21 @@ impl Partition {
         self.lock_with(WantedSync(self, None))
     }
 
+    /// Takes a lock that is held while this partition is written to: waiting for it may be waiting for the disk.
+    ///
+    /// # Errors
+    /// As [`Mutex::lock`].
+    pub fn lock_held_in_writes<'a, T>(&self, mutex: &'a Mutex<T>) -> LockResult<MutexGuard<'a, T>> {
+        match mutex.try_lock() {
+            Ok(guard) => Ok(guard),
+            Err(TryLockError::Poisoned(poisoned)) => Err(poisoned),
+            Err(TryLockError::WouldBlock) => self.waiting_for_disk(|| mutex.lock()),
+        }
+    }
+
     fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
-        let inner = self.inner.lock().expect("a panic under the partition's lock ends the process");
+        let inner = self.lock_held_in_writes(&self.inner);
+        let inner = inner.expect("a panic under the partition's lock ends the process");
         PartitionGuard { inner: Some(inner), is_stale_leader: &self.is_stale_leader, sync }
     }
 }

@@ -114,6 +114,11 @@ pub trait Observer: Send + Sync {
     /// A write to the log begins. Check [`Partition::write_under_way`] regularly until [`Partition::forget_writes`] returns true. Not
     /// called again before that.
     fn watch_writes(&self, _partition: &Arc<Partition>) {}
+    /// Call `work` once, which waits for a slow disk: it writes, or takes the lock of a partition there. Whatever else this thread is
+    /// responsible for should continue meanwhile.
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        work();
+    }
     /// A sync was done.
     fn synced(&self, took: Duration);
     /// The log was opened.
@@ -377,6 +382,7 @@ impl Partition {
                 if let Some(leadership) = inner.replica.leadership() {
                     log.begin_epoch(leadership.epoch);
                 }
+                self.writes.pace.get_or_init(|| directory.pace().clone());
                 inner.directory = Some(directory);
                 inner.log = Slot::Open(Box::new(log));
                 // It may have been damaged before, and is repaired now.

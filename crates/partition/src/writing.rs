@@ -1,8 +1,11 @@
-//! Tracks running writes, so that disks that hang can be detected. The check must not wait for the partition's lock, which is held
-//! during a write: it would hang as well.
+//! Tracks running writes, so that disks that are slow or hang can be detected. The checks must not wait for the partition's lock,
+//! which is held during a write: they would hang as well.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use ottla_storage::directory::WritePace;
 
 use crate::partition::Partition;
 
@@ -13,21 +16,49 @@ pub(crate) struct Writes {
     count: AtomicU64,
     /// Whether the owner checks them.
     are_watched: AtomicBool,
+    /// That of the log directory, once the log was opened.
+    pub(crate) pace: OnceLock<Arc<WritePace>>,
 }
 
 impl Partition {
     /// Runs `write`, so that other threads can see it is running. The caller holds the partition's lock.
     pub(crate) fn writing<T>(self: &Arc<Self>, write: impl FnOnce() -> T) -> T {
-        let Writes { count, are_watched } = &self.writes;
+        let Writes { count, are_watched, pace } = &self.writes;
         if !are_watched.load(Ordering::Relaxed) {
             are_watched.store(true, Ordering::Relaxed);
             self.observer.watch_writes(self);
         }
         let before = count.load(Ordering::Relaxed);
         count.store(before + 1, Ordering::Relaxed);
-        let written = write();
+        let written = self.waiting_for_disk(|| {
+            let began = Instant::now();
+            let written = write();
+            if let Some(pace) = pace.get() {
+                pace.note(began, Instant::now());
+            }
+            written
+        });
         count.store(before + 2, Ordering::Relaxed);
         written
+    }
+
+    /// Whether appends in the partition's log directory have been slow lately. Never blocks.
+    #[must_use]
+    pub fn is_on_slow_disk(&self) -> bool {
+        self.writes.pace.get().is_some_and(|pace| pace.is_slow())
+    }
+
+    /// Runs `work`, which writes to the partition's disk or takes a lock that is held during such writes. If the disk is slow, it goes
+    /// through [`Observer::wait_for_disk`].
+    ///
+    /// [`Observer::wait_for_disk`]: crate::partition::Observer::wait_for_disk
+    pub(crate) fn waiting_for_disk<T>(&self, work: impl FnOnce() -> T) -> T {
+        if !self.is_on_slow_disk() {
+            return work();
+        }
+        let (mut work, mut done) = (Some(work), None);
+        self.observer.wait_for_disk(&mut || done = work.take().map(|work| work()));
+        done.expect("the observer calls it once")
     }
 
     /// The number of the write to the log that is running, if there is one; each write has its own. Never blocks.

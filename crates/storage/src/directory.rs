@@ -7,6 +7,7 @@
 
 mod checkpoints;
 mod locked;
+mod pace;
 mod space;
 mod strays;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use strays::StraySizes;
 
 pub use checkpoints::GatheringStamp;
 pub use locked::{DIRECTORY_ID_FILE, LockedDirectory};
+pub use pace::{SLOW_WRITE, WritePace};
 pub use space::{RESERVE_BYTES, RESERVE_FILE};
 pub use strays::Strays;
 
@@ -153,6 +155,7 @@ pub struct LogDirectory {
     is_full: AtomicBool,
     /// It also knows whether the directory is fenced.
     journal: Arc<Journal>,
+    pace: Arc<WritePace>,
     /// Held until the directory is dropped.
     _lock: Box<dyn Send + Sync + std::fmt::Debug>,
 }
@@ -167,6 +170,12 @@ impl LogDirectory {
         identity: &Identity,
     ) -> Result<(Self, DirContents), DirectoryError> {
         LockedDirectory::lock(files, path)?.open(identity)
+    }
+
+    /// How quick appends are in this directory.
+    #[must_use]
+    pub fn pace(&self) -> &Arc<WritePace> {
+        &self.pace
     }
 
     fn open_locked(
@@ -219,6 +228,7 @@ impl LogDirectory {
             renames: AtomicU64::new(0),
             strays: Mutex::new(strays),
             is_full: AtomicBool::new(false),
+            pace: Arc::default(),
             _lock: lock,
         };
         if let Err(error) = directory.restore_reserve() {

@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
+use crate::disks::slow::Turns;
 use crate::limits::REPLY_FILES_SHARE;
 use crate::metrics::DirectorySpace;
 
@@ -58,6 +59,7 @@ pub(crate) struct Logs {
 struct DirectoryState {
     directory: Arc<LogDirectory>,
     removals: Arc<Removals>,
+    turns: Turns,
     /// Number of partitions in it.
     partitions: AtomicUsize,
     /// A log in it could not be opened or closed. The stop is then not marked as clean, so that the next start recovers.
@@ -107,6 +109,7 @@ impl Logs {
                 unrecovered: Mutex::new(unrecovered.iter().cloned().collect()),
                 directory: Arc::new(directory),
                 removals: Arc::default(),
+                turns: Turns::default(),
                 partitions: AtomicUsize::new(found.len()),
                 is_unclean: AtomicBool::new(false),
                 refused_bytes: AtomicU64::new(0),

@@ -5,6 +5,7 @@ mod hangs;
 pub(crate) mod logs;
 pub(crate) mod observer;
 pub(crate) mod outbox;
+pub(crate) mod slow;
 pub(crate) mod syncs;
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

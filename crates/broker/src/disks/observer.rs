@@ -15,6 +15,7 @@ use crate::disks::hangs::{HangWatch, RunningFlush};
 use crate::disks::lock;
 use crate::disks::logs::Logs;
 use crate::disks::outbox::Outbox;
+use crate::disks::slow::blocking;
 use crate::disks::syncs::Syncs;
 use crate::metrics::Metrics;
 
@@ -65,6 +66,10 @@ impl Observer for LogObserver {
 
     fn watch_writes(&self, partition: &Arc<Partition>) {
         self.hangs.watch_writes(partition);
+    }
+
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        blocking(work);
     }
 
     fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {

@@ -132,7 +132,9 @@ impl<H: Host> Shard<H> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner<H>> {
-        self.inner.lock().expect("a panic under the shard's lock ends the process")
+        self.partition
+            .lock_held_in_writes(&self.inner)
+            .expect("a panic under the shard's lock ends the process")
     }
 
     /// Whether the shard belongs to this leadership: to the same epoch, or to an earlier one since which no other broker has led.

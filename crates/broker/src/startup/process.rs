@@ -37,8 +37,8 @@ use ottla_process::shutdown::{Reason, Shutdown, listen_for_signals};
 /// until then.
 const TURNS_PER_LOOK: u32 = 2;
 const PROGRAM: &str = "ottla-broker";
-/// Most threads for blocking work (flushes, cold reads). An idle one ends after ten seconds.
-const BLOCKING_THREADS_MAX: usize = 64;
+/// Most threads for blocking work (cold reads, requests that wait for a slow disk). An idle one ends after ten seconds.
+const BLOCKING_THREADS_MAX: usize = 512;
 
 /// What `process.roles` makes of this process. As with Kafka, one program and one image serve all roles.
 enum Node {

@@ -32,6 +32,8 @@ use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
 use crate::clock::now_ms;
+use crate::disks::slow::{ReadTurn, Turn};
+use crate::disks::syncs::together;
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
@@ -87,6 +89,7 @@ pub(crate) struct FetchWait {
     /// Memory reserved for a waiting request.
     reservation: Option<Reservation>,
     leadership_check: LeadershipCheck,
+    turn: ReadTurn,
 }
 
 /// Check that this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the offset is beyond the end of this
@@ -212,6 +215,7 @@ fn handle(
         parked: false,
         reservation: None,
         leadership_check: LeadershipCheck::NotNeeded,
+        turn: ReadTurn::default(),
     })
 }
 
@@ -304,9 +308,14 @@ impl FetchWait {
         self.resolved_by = Some(image);
     }
 
+    /// Looks up the partitions, and is ready when they may be read.
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Turn> {
+        self.resolve();
+        self.turn.poll(context, &self.state.partitions.logs, self.found.iter().flatten())
+    }
+
     /// Reads every partition in order until the limits are reached.
     fn read(&mut self) -> ReadRound {
-        self.resolve();
         let now_ms = now_ms();
         let parts = Vec::with_capacity(self.wanted.len());
         let mut round = ReadRound {
@@ -530,7 +539,7 @@ impl Future for FetchWait {
             if let LeadershipCheck::Pending(confirmed) = &mut self.leadership_check {
                 ready!(confirmed.as_mut().poll(context));
                 self.leadership_check = LeadershipCheck::Done;
-            } else if self.parked && !self.waiter.poll_woken(context.waker()) {
+            } else if self.parked && !self.turn.is_awaited() && !self.waiter.poll_woken(context.waker()) {
                 let expired = match &mut self.deadline {
                     Some(deadline) => deadline.as_mut().poll(context).is_ready(),
                     None => false,
@@ -540,7 +549,9 @@ impl Future for FetchWait {
                 }
                 self.max_wait = Duration::ZERO;
             }
-            let mut round = self.read();
+            let _turn = ready!(self.poll_turn(context));
+            // Reads may request syncs.
+            let mut round = together(|| self.read());
             if round.is_leader_uncertain && matches!(self.leadership_check, LeadershipCheck::NotNeeded) {
                 if self.reserve_waiting() {
                     self.leadership_check = LeadershipCheck::Pending(Box::pin(

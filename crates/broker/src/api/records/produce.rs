@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::INTERNAL_TOPICS;
@@ -33,6 +33,8 @@ use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
 use crate::clock::now_ms;
+use crate::disks::logs::Logs;
+use crate::disks::slow::{ReadTurn, write_turn};
 use crate::disks::syncs::together;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{
@@ -75,6 +77,16 @@ enum CheckMode {
     Queued,
 }
 
+/// What a request has to wait for before its next batch.
+enum Obstacle {
+    /// The coordinator of its transaction.
+    Verification(HandlerResponse<Verified>),
+    /// A turn to check the batch, which takes more work than a connection's thread may do.
+    Decompression,
+    /// A turn to append to this partition.
+    SlowDisk(Arc<Partition>),
+}
+
 /// An appended batch that must be committed before the response is sent.
 struct AwaitedPartition {
     /// Index of its topic in the response.
@@ -95,6 +107,8 @@ struct ProduceProgress {
     response: ProduceResponse,
     /// Results so far of the next topic's partitions.
     answers: Vec<PartitionProduceResponse>,
+    /// The next batch, if it was checked before it waited for a slow disk.
+    checked: Option<Validated>,
     /// Commits that the response has to wait for.
     commits: Vec<AwaitedPartition>,
     /// How many more invalid records the response may list.
@@ -104,11 +118,11 @@ struct ProduceProgress {
     rest: Option<ResponseCompletion<ProduceResponse>>,
 }
 
-/// A request that waits for its transaction's coordinator, or whose next batch takes more work than a connection's thread may do.
+/// A request that cannot continue immediately.
 pub(crate) struct DeferredProduce {
     state: Arc<State>,
     progress: ProduceProgress,
-    verifying: Option<HandlerResponse<Verified>>,
+    obstacle: Obstacle,
 }
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
@@ -167,6 +181,7 @@ pub(crate) fn handle(
         verified: Verified::NoId,
         response: ProduceResponse::default(),
         answers: Vec::new(),
+        checked: None,
         commits: Vec::new(),
         faults_left: RECORD_FAULTS_MAX,
         rest,
@@ -175,58 +190,70 @@ pub(crate) fn handle(
         match produce_transactional::verify(state, &progress.image, &progress.request, id, version) {
             HandlerResponse::Now(verified) => progress.verified = verified,
             later => {
-                return Err(Box::new(DeferredProduce {
-                    state: state.clone(),
-                    progress,
-                    verifying: Some(later),
-                }));
+                let obstacle = Obstacle::Verification(later);
+                return Err(Box::new(DeferredProduce { state: state.clone(), progress, obstacle }));
             }
         }
     }
-    if progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
-        return Ok(progress.finish());
+    match progress.advance(state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
+        Ok(()) => Ok(progress.finish(state)),
+        Err(obstacle) => Err(Box::new(DeferredProduce { state: state.clone(), progress, obstacle })),
     }
-    Err(Box::new(DeferredProduce { state: state.clone(), progress, verifying: None }))
 }
 
 impl DeferredProduce {
-    /// Handles the remaining part. A batch that takes much work waits for its turn, which limits how many are decompressed simultaneously.
+    /// Handles the remaining part. Turns limit how many batches are decompressed, or wait for a slow disk, simultaneously.
     pub(crate) async fn finish(self: Box<Self>, client: ClientKey) -> ProduceReply {
-        let Self { state, mut progress, verifying } = *self;
-        if let Some(verifying) = verifying {
-            progress.verified = verifying.ready().await;
-            if progress.advance(&state, CheckMode::Inline(REQUEST_INLINE_BYTES_MAX)) {
-                return progress.finish();
-            }
-        }
+        let Self { state, mut progress, mut obstacle } = *self;
+        let inline = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
         loop {
-            let permit = state.work_queues.decompressions.acquire(client.clone()).await;
-            let is_done = tokio::task::block_in_place(|| progress.advance(&state, CheckMode::Queued));
-            drop(permit);
-            if is_done {
-                return progress.finish();
+            let advanced = match obstacle {
+                Obstacle::Verification(verifying) => {
+                    progress.verified = verifying.ready().await;
+                    progress.advance(&state, inline)
+                }
+                Obstacle::Decompression => {
+                    let _permit = state.work_queues.decompressions.acquire(client.clone()).await;
+                    tokio::task::block_in_place(|| progress.advance(&state, CheckMode::Queued))
+                }
+                Obstacle::SlowDisk(partition) => {
+                    let _turn = write_turn(&state.partitions.logs, &partition).await;
+                    progress.advance(&state, inline)
+                }
+            };
+            match advanced {
+                Ok(()) => return progress.finish(&state),
+                Err(next) => obstacle = next,
             }
         }
     }
 }
 
 impl ProduceProgress {
-    /// Handles the remaining partitions. Returns false when the next batch takes more work than `mode` allows.
-    fn advance(&mut self, state: &Arc<State>, mode: CheckMode) -> bool {
+    /// Handles the remaining partitions, up to a batch that takes more work than `mode` allows or has yet to wait for a slow disk.
+    fn advance(&mut self, state: &Arc<State>, mode: CheckMode) -> Result<(), Obstacle> {
         together(|| self.append_all(state, mode))
     }
 
-    fn append_all(&mut self, state: &Arc<State>, mut mode: CheckMode) -> bool {
+    fn append_all(&mut self, state: &Arc<State>, mut mode: CheckMode) -> Result<(), Obstacle> {
         while let Some(topic) = self.request.topic_data.get(self.response.responses.len()) {
             let known = find_topic(state, &self.image, topic, self.version);
             self.answers.reserve_exact(topic.partition_data.len() - self.answers.len());
             while let Some(data) = topic.partition_data.get(self.answers.len()) {
-                let now_ms = now_ms();
+                let (now_ms, checked) = (now_ms(), self.checked.take());
                 let done = match find_partition(state, &known, topic, data, now_ms) {
                     Ok((served, partition)) => {
                         let rules = &served.rules;
-                        let Some(batch) = check(&mut mode, rules, &data.records, self.version, now_ms) else {
-                            return false;
+                        let batch = match checked {
+                            Some(batch) => Ok(batch),
+                            None => match check(&mut mode, rules, &data.records, self.version, now_ms) {
+                                None => return Err(Obstacle::Decompression),
+                                Some(Ok(batch)) if partition.is_on_slow_disk() => {
+                                    self.checked = Some(batch);
+                                    return Err(Obstacle::SlowDisk(partition.clone()));
+                                }
+                                Some(batch) => batch,
+                            },
                         };
                         batch
                             .inspect_err(|answer| note_refused(partition, &data.records, answer, now_ms))
@@ -266,7 +293,7 @@ impl ProduceProgress {
                 ..Default::default()
             });
         }
-        true
+        Ok(())
     }
 
     /// Appends one partition's batch.
@@ -304,7 +331,7 @@ impl ProduceProgress {
         Ok((answer, commit))
     }
 
-    fn finish(self) -> ProduceReply {
+    fn finish(self, state: &State) -> ProduceReply {
         let Self { request, response, commits, wait_max, rest, .. } = self;
         let produced = if request.acks == 0 {
             ProduceReply::NoAnswer(response)
@@ -312,7 +339,8 @@ impl ProduceProgress {
             ProduceReply::Now(response)
         } else {
             let timeout = Box::pin(tokio::time::sleep(wait_max));
-            ProduceReply::Later(AwaitCommit { response, commits, timeout })
+            let (logs, turn) = (state.partitions.logs.clone(), ReadTurn::default());
+            ProduceReply::Later(AwaitCommit { response, commits, timeout, logs, turn })
         };
         produced.completed(rest)
     }
@@ -505,6 +533,8 @@ pub(crate) struct AwaitCommit {
     response: ProduceResponse,
     commits: Vec<AwaitedPartition>,
     timeout: Pin<Box<tokio::time::Sleep>>,
+    logs: Arc<Logs>,
+    turn: ReadTurn,
 }
 
 impl AwaitCommit {
@@ -527,6 +557,9 @@ impl Future for AwaitCommit {
     type Output = ProduceResponse;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceResponse> {
+        let Self { turn, logs, commits, .. } = &mut *self;
+        let _turn =
+            ready!(turn.poll(context, logs, commits.iter().map(|awaited| awaited.commit.partition())));
         let mut i = 0;
         while i < self.commits.len() {
             match Pin::new(&mut self.commits[i].commit).poll(context) {

@@ -7,10 +7,10 @@ use ottla_partition::partition::{OpenLog, OpenedLog};
 use ottla_protocol::ids::{Offset, Uuid};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, is_no_space};
 use ottla_storage::meta::{MetaError, PARTITION_METADATA_FILE, PartitionMetadata};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{Logs, name_of};
 use crate::disks::lock;
+use crate::disks::slow::blocking;
 
 /// Pause between log lines about missing file descriptors.
 const OUT_OF_FILES_PAUSE: Duration = Duration::from_secs(10);
@@ -215,13 +215,6 @@ impl OpenLog for Logs {
     fn has_room(&self, key: &PartitionKey) -> bool {
         self.directory(key).is_none_or(|directory| !directory.is_full())
     }
-}
-
-/// Does work that waits for the disk. After a start, one request may open thousands of logs. If its thread serves connections, another
-/// thread takes these over meanwhile.
-fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    let is_shared = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if Handle::try_current().is_ok_and(is_shared) { tokio::task::block_in_place(work) } else { work() }
 }
 
 #[cfg(test)]

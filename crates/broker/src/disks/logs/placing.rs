@@ -14,6 +14,7 @@ use ottla_storage::names::TopicPartition;
 use super::{Logs, name_of};
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
+use crate::disks::slow::Turns;
 
 /// Where the partitions are, by the index of their directory.
 #[derive(Default)]
@@ -106,6 +107,10 @@ impl Logs {
 
     pub(in crate::disks) fn directory(&self, key: &PartitionKey) -> Option<&Arc<LogDirectory>> {
         Some(&self.directories[self.directory_of(key)?].directory)
+    }
+
+    pub(in crate::disks) fn turns(&self, key: &PartitionKey) -> Option<&Turns> {
+        Some(&self.directories[self.directory_of(key)?].turns)
     }
 
     /// Free bytes in the partition's directory; `None` if unknown.

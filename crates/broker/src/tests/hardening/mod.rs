@@ -17,6 +17,7 @@ mod journal;
 mod logins;
 mod rights;
 mod rights_matrix;
+mod slow_disks;
 mod static_keys;
 mod support;
 mod transaction_coordinator;

@@ -1,0 +1,74 @@
+//! Keeps a slow disk from holding up the clients of other disks. A thread that has to wait for one first hands its other connections
+//! to a new thread ([`blocking`]). Requests of which there may be thousands take turns at that, so that they need few threads.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use ottla_partition::Partition;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::disks::logs::Logs;
+use crate::limits::SLOW_DISK_TURNS;
+
+/// Does work that waits for a disk. If this thread serves connections, another thread takes these over meanwhile.
+pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    let is_shared = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+    if Handle::try_current().is_ok_and(is_shared) { tokio::task::block_in_place(work) } else { work() }
+}
+
+/// The turns of one log directory while it is slow.
+pub(super) struct Turns {
+    writes: Arc<Semaphore>,
+    /// Apart from the writes: a reader waits for one partition's lock, and need not wait for all that is yet to be written.
+    reads: Arc<Semaphore>,
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        let turns = || Arc::new(Semaphore::new(SLOW_DISK_TURNS));
+        Self { writes: turns(), reads: turns() }
+    }
+}
+
+/// Lasts until it is dropped, and must not be held across an await. `None` if none is needed.
+pub(crate) type Turn = Option<OwnedSemaphorePermit>;
+
+async fn take(turns: Option<Arc<Semaphore>>) -> Turn {
+    Some(turns?.acquire_owned().await.expect("never closed"))
+}
+
+/// Waits for a turn to append to a partition on a slow disk.
+pub(crate) async fn write_turn(logs: &Logs, partition: &Partition) -> Turn {
+    take(logs.turns(partition.key()).map(|turns| turns.writes.clone())).await
+}
+
+/// A request's place in the line of those that need the lock of a partition during a slow write.
+#[derive(Default)]
+pub(crate) struct ReadTurn(Option<Pin<Box<dyn Future<Output = Turn> + Send>>>);
+
+impl ReadTurn {
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Ready when the request may lock its `partitions`: immediately, unless a slow write holds one of them.
+    pub(crate) fn poll<'a>(
+        &mut self,
+        context: &mut Context<'_>,
+        logs: &Logs,
+        mut partitions: impl Iterator<Item = &'a Arc<Partition>>,
+    ) -> Poll<Turn> {
+        if self.0.is_none()
+            && let Some(held) = partitions.find(|it| it.is_on_slow_disk() && it.write_under_way().is_some())
+        {
+            self.0 = Some(Box::pin(take(logs.turns(held.key()).map(|turns| turns.reads.clone()))));
+        }
+        let Some(awaited) = &mut self.0 else { return Poll::Ready(None) };
+        let turn = ready!(awaited.as_mut().poll(context));
+        self.0 = None;
+        Poll::Ready(turn)
+    }
+}

@@ -1,0 +1,127 @@
+//! Who waits for a disk, and who does not.
+
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::time::Instant;
+
+use bytes::Bytes;
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::generated::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use ottla_protocol::wire::Records;
+use ottla_storage::directory::SLOW_WRITE;
+use ottla_storage::files::Files as _;
+use ottla_storage::files::faulty::FaultyFiles;
+use ottla_transport::client::Client;
+
+use crate::limits::SLOW_DISK_TURNS;
+use crate::partitions::replication::connection::{decoded, encoded};
+use crate::tests::hardening::gates::{Gate, GatedFiles};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch};
+
+/// Enough for the turns, and for the broker's own work.
+const BLOCKING_THREADS: usize = 2 * SLOW_DISK_TURNS + 16;
+const VERSION: i16 = 12;
+const SLOW_LOG: &str = "slow-0/00000000000000000000.log";
+
+fn base_offset(frame: Bytes) -> i64 {
+    let response: ProduceResponse = decoded(frame, ApiKey::Produce, VERSION).unwrap();
+    response.responses[0].partition_responses[0].base_offset
+}
+
+fn produce_request(records: usize) -> Bytes {
+    let data =
+        PartitionProduceData { records: Records::Bytes(Bytes::from(batch(records))), ..Default::default() };
+    let topic = TopicProduceData { name: "slow".into(), partition_data: vec![data], ..Default::default() };
+    encoded(
+        &ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() },
+        VERSION,
+    )
+    .unwrap()
+}
+
+fn fetch_request() -> Bytes {
+    let partitions = vec![FetchPartition { partition_max_bytes: 1, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "slow".into(), partitions, ..Default::default() }];
+    encoded(&FetchRequest { max_bytes: 1, session_epoch: -1, topics, ..Default::default() }, VERSION).unwrap()
+}
+
+/// Has one write take so long that its directory counts as slow.
+async fn write_slowly(broker: &TestBroker, gated: &GatedFiles) {
+    gated.close(Gate::Write, SLOW_LOG);
+    let gated = gated.clone();
+    let disk = std::thread::spawn(move || {
+        let began = Instant::now();
+        while !gated.is_reached() && began.elapsed() < DEADLINE {
+            std::thread::yield_now();
+        }
+        let reached = Instant::now();
+        while reached.elapsed() < SLOW_WRITE {
+            std::thread::yield_now();
+        }
+        gated.open();
+    });
+    assert_eq!(broker.produce("slow", batch(1), -1).await.0, NONE);
+    disk.join().unwrap();
+}
+
+#[test]
+fn a_stalled_directory_with_more_clients_than_threads_holds_up_only_them() {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        builder.worker_threads(2).max_blocking_threads(BLOCKING_THREADS).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let files = FaultyFiles::new();
+        let gated = GatedFiles::new(files.clone());
+        let settings = ["log.dirs=/data,/more", "metadata.log.dir=/meta"];
+        let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await;
+        for topic in ["slow", "quick"] {
+            assert_eq!(broker.create(topic, 1, &[]).await, NONE);
+            assert_eq!(broker.produce(topic, batch(1), -1).await, (NONE, 0));
+        }
+        let exists = |path: &str| files.exists(path.as_ref()).unwrap();
+        assert_ne!(exists("/data/slow-0"), exists("/data/quick-0"), "they are in different directories");
+        let mut clients = Vec::new();
+        for _ in 0..4 * BLOCKING_THREADS {
+            clients.push(Client::connect(broker.broker.addresses()[0]).await.unwrap());
+        }
+        write_slowly(&broker, &gated).await;
+
+        gated.close(Gate::Write, SLOW_LOG);
+        // On a thread of its own: if the runtime is stuck, so are its timers.
+        let (served, is_served) = channel();
+        let disk = std::thread::spawn(move || {
+            let is_served = is_served.recv_timeout(DEADLINE);
+            gated.open();
+            is_served
+        });
+        let (writers, readers) = clients.split_at(clients.len() / 2);
+        let (mut written, mut read) = (Vec::new(), Vec::new());
+        for writer in writers {
+            let send = async |records| writer.send(ApiKey::Produce, VERSION, &produce_request(records)).await;
+            written.push([send(1).await.unwrap(), send(2).await.unwrap()]);
+        }
+        for offset in 1..=10 {
+            if offset == 5 {
+                for reader in readers {
+                    read.push(reader.send(ApiKey::Fetch, VERSION, &fetch_request()).await.unwrap());
+                }
+            }
+            assert_eq!(broker.produce("quick", batch(1), -1).await, (NONE, offset));
+            assert_eq!(broker.fetch("quick", 0).await.error_code, NONE);
+        }
+        served.send(()).ok();
+        assert_eq!(disk.join().unwrap(), Ok(()), "the other directory was served meanwhile");
+
+        for [first, second] in written {
+            let (first, second) = (base_offset(first.await.unwrap()), base_offset(second.await.unwrap()));
+            assert!(0 < first && first < second, "a connection's order is kept: {first}, {second}");
+        }
+        for answer in read {
+            answer.await.unwrap();
+        }
+        broker.stop().await;
+    });
+}
