@@ -351,7 +351,7 @@ pub(crate) fn assemble(
     });
     let peers = Peers::new(partitions.replication.clone());
     let markers = Arc::new(LocalMarkers { partitions: partitions.clone(), groups: groups.clone() });
-    markers::start(me, markers.clone(), transactions.clone(), &peers, attempts);
+    markers::start(me, markers.clone(), transactions.clone(), controller.clone(), &peers, attempts);
     let state = State {
         verifier: Verifier::new(me, transactions.clone(), peers.clone()),
         markers,

@@ -25,9 +25,10 @@ use super::peers::{Item, Peers, Queues};
 use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
 use crate::limits::MARKER_COMMIT_MAX;
+use crate::membership::controller_client::ControllerClient;
 use crate::partitions;
 use crate::shards::groups::Groups;
-use crate::shards::transactions::{Transactions, are_served, coordinator_of};
+use crate::shards::transactions::{Transactions, are_served, coordinator_of, exists};
 
 /// Writes markers to the partitions that this broker leads.
 pub(crate) struct LocalMarkers {
@@ -83,6 +84,7 @@ struct MarkerDriver {
     me: BrokerId,
     local: Arc<LocalMarkers>,
     transactions: Arc<Transactions>,
+    controller: ControllerClient,
     peers: Arc<Peers>,
     queues: Queues<WritableTxnMarker>,
 }
@@ -92,11 +94,18 @@ pub(crate) fn start(
     me: BrokerId,
     local: Arc<LocalMarkers>,
     transactions: Arc<Transactions>,
+    controller: ControllerClient,
     peers: &Arc<Peers>,
     mut attempts: mpsc::UnboundedReceiver<MarkerAttempt>,
 ) {
-    let driver =
-        MarkerDriver { me, local, transactions, peers: peers.clone(), queues: Queues::new(peers.clone()) };
+    let driver = MarkerDriver {
+        me,
+        local,
+        transactions,
+        controller,
+        peers: peers.clone(),
+        queues: Queues::new(peers.clone()),
+    };
     peers.spawn(async move {
         while let Some(attempt) = attempts.recv().await {
             driver.begin(attempt);
@@ -115,11 +124,23 @@ impl MarkerDriver {
         let asked: Vec<_> = by_leader.into_iter().map(ask).collect();
         let (local, transactions) = (self.local.clone(), self.transactions.clone());
         let deadline = Instant::now() + MARKER_COMMIT_MAX;
+        let is_any_gone = results.iter().any(|result| result.outcome.is_ok());
+        let caught_up = is_any_gone.then(|| self.controller.clone().confirm_leadership());
         self.peers.spawn(async move {
             let write = |(topic, index): (&Str, i32)| {
                 (topic.clone(), index, local.write(&image, (topic, index), marker, deadline))
             };
             let written: Vec<_> = each(&own).map(write).collect();
+            // A topic may have been made anew and written to, while this broker has only applied its deletion.
+            if let Some(caught_up) = caught_up {
+                let is_known = timeout_at(deadline, caught_up).await.is_ok();
+                let image = local.partitions.image();
+                for result in &mut results {
+                    if !is_known || exists(&image, &result.topic, result.partition) {
+                        result.outcome = Err(ErrorCode::LeaderNotAvailable);
+                    }
+                }
+            }
             for (topic, partition, committed) in written {
                 results.push(MarkerResult { topic, partition, outcome: committed.await });
             }

@@ -191,7 +191,8 @@ fn end_v2(
 /// The transaction has been ended by an earlier copy of the request, or by its timeout.
 fn end_again(complete: &Transaction, is_commit: bool, spare_id: Option<ProducerId>, wall_ms: i64) -> Decided {
     if complete.state != State::complete(is_commit) {
-        return Err(INVALID_STATE);
+        // Kafka Streams recovers from being fenced after a timeout, and dies of the other code (KAFKA-20785).
+        return Err(if is_commit { FENCED } else { INVALID_STATE });
     }
     let producer = usable(complete.producer, spare_id)?;
     if producer == complete.producer {

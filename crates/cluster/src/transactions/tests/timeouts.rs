@@ -56,7 +56,7 @@ fn a_v2_producer_recovers_from_a_timeout_by_an_abort() {
         the transaction of \"a\" is aborted, because it was open for more than its timeout of 10000 ms
         mark abort 7/1 V2 coordinator=0 t-0
         > commit 7/0
-        #1 INVALID_TXN_STATE
+        #1 PRODUCER_FENCED
         > abort 7/0
         #2 7/1
         ",
