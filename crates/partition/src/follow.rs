@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
-use ottla_cluster::replica::{EpochEnd, Fetched, FollowerAction, Following, Progress};
+use ottla_cluster::replica::{Durability, EpochEnd, Fetched, FollowerAction, Following, Progress};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 use ottla_storage::log::{Log, LogError};
@@ -171,6 +171,14 @@ impl Partition {
         }
         if !is_known {
             self.report(inner);
+        }
+        let may_be_joining = !is_known || end < data.high_watermark;
+        if may_be_joining
+            && inner.replica.durability() == Durability::Replicated
+            && inner.open_log().is_some_and(|log| log.is_dirty())
+        {
+            // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
+            self.observer.wants_flush(self, SyncUrgency::Later);
         }
         self.after_progress(inner, true, now_ms);
         if matches!(appended, Err(PartitionError::NoSpace)) {

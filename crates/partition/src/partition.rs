@@ -223,6 +223,7 @@ impl Inner {
         let Slot::Open(log) = &mut self.log else { return None };
         log.note_committed(self.replica.high_watermark());
         self.replica.handle_transactional_end(log.transactional_end());
+        self.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
         let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
         if progress.end == progress.durable {
             self.unsynced_since_ms = None;
@@ -361,6 +362,7 @@ impl Partition {
                 self.observer.opened(&self.key, &report);
                 let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
                 inner.replica.handle_transactional_end(log.transactional_end());
+                inner.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
                 inner.replica.handle_opened(progress, high_watermark);
                 if let Some(leadership) = inner.replica.leadership() {
                     log.begin_epoch(leadership.epoch);

@@ -339,7 +339,10 @@ impl LeaderState {
         let isr = &self.leadership.isr;
         let stay = isr.iter().filter(|id| **id == self.me || !is_late(id));
         let from = high_watermark.max(self.epoch_start);
-        let has_all = |f: &Follower| f.progress.counted(context.measure) >= from || planted(Bug::JoinsBehind);
+        let has_all = |f: &Follower| {
+            let is_on_disk = f.progress.durable >= context.measure.unseen_end;
+            (f.progress.counted(context.measure) >= from && is_on_disk) || planted(Bug::JoinsBehind)
+        };
         let join = self.followers.iter().filter(|(_, follower)| follower.joins && has_all(follower));
         let wanted = stay.chain(join.map(|(id, _)| id));
         (!wanted.clone().eq(isr)).then(|| wanted.copied().collect())

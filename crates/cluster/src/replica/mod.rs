@@ -59,6 +59,8 @@ struct Measure {
     durability: Durability,
     /// The offset after the last transactional batch or marker in the local log.
     transactional_end: Offset,
+    /// Below this offset there may be further ones. They are committed, so that only a replica that joins the ISR may lack them on disk.
+    unseen_end: Offset,
 }
 
 /// Where an epoch ends in a log: an answer of OffsetForLeaderEpoch, or a fetch response's diverging epoch.
@@ -155,7 +157,7 @@ impl Replica {
     #[must_use]
     pub fn new(me: BrokerId, durability: Durability, local: Progress, high_watermark: Offset) -> Self {
         let (lag_ms_max, epoch, role) = (LAG_MS_MAX, LeaderEpoch::NONE, Role::Idle);
-        let measure = Measure { durability, transactional_end: Offset(0) };
+        let measure = Measure { durability, transactional_end: Offset(0), unseen_end: Offset(0) };
         Self { me, measure, lag_ms_max, local, high_watermark, epoch, leads_since: epoch, role }
     }
 
@@ -316,6 +318,11 @@ impl Replica {
         if !planted(Bug::TransactionsUnsynced) {
             self.measure.transactional_end = end;
         }
+    }
+
+    /// The local log may have committed transactional batches below `end` that [`Self::handle_transactional_end`] leaves out.
+    pub fn handle_unseen_transactional_end(&mut self, end: Offset) {
+        self.measure.unseen_end = end;
     }
 
     /// The end or the durable offset of the local log changed. Returns whether the high watermark moved.

@@ -288,6 +288,46 @@ fn a_follower_syncs_behind_a_gap_which_may_hide_a_marker() {
 }
 
 #[test]
+fn a_replica_joins_the_isr_only_with_the_transactions_on_disk_that_a_restarted_leader_had_committed() {
+    let (leader, follower, sender) = (alone(), Node::new(2), producer(1, 0));
+    leader.send(sender, 0).unwrap();
+    leader.mark(sender, true, V1).unwrap();
+    leader.partition.flush_now();
+    let noted = CheckpointOffsets {
+        recovery_point: Offset(0),
+        log_start_offset: None,
+        cleaned_to: None,
+        high_watermark: Some(Offset(2)),
+    };
+    leader.owner.directory.write_checkpoints([(TopicPartition::new("t", 0), noted)]).unwrap();
+    let leader = leader.crashed();
+    [&leader, &follower].iter().for_each(|node| node.configure(LogConfig::default(), Durability::Replicated));
+    leader.lead(1, 1, &[1], 1);
+    follower.follow(1, 1);
+    leader.catch_up(&follower);
+    leader.hear(&follower);
+    assert_eq!(*leader.owner.proposals.lock().unwrap(), []);
+    follower.partition.flush_now();
+    leader.hear(&follower);
+    assert_eq!(leader.owner.proposals.lock().unwrap().len(), 1);
+}
+
+#[test]
+fn a_follower_of_a_replicated_topic_syncs_what_it_may_need_for_joining() {
+    let (leader, follower) = (alone(), Node::new(2));
+    [&leader, &follower].iter().for_each(|node| node.configure(LogConfig::default(), Durability::Replicated));
+    leader.append(1);
+    // First it gets committed records, then it has them already, in memory.
+    for epoch in 1..=2 {
+        leader.lead(epoch, epoch, &[1], 1);
+        follower.follow(1, epoch);
+        follower.owner.syncs.lock().unwrap().clear();
+        leader.catch_up(&follower);
+        assert!(follower.owner.syncs.lock().unwrap().contains(&SyncUrgency::Later));
+    }
+}
+
+#[test]
 fn on_a_replicated_topic_only_transactions_wait_for_the_disks() {
     let ((one, two), sender) = (pair(), producer(1, 0));
     [&one, &two].iter().for_each(|node| node.configure(LogConfig::default(), Durability::Replicated));

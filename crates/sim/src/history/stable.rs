@@ -1,5 +1,5 @@
 //! Invariant: no transaction hangs. After healing, and when the last ones have had time to time out, the last stable
-//! offset of every replica is at the end of its log, and a consumer of committed records gets there.
+//! offset of every replica is at its high watermark, and a consumer of committed records gets there.
 
 use std::sync::Arc;
 

@@ -19,6 +19,8 @@ pub(crate) struct Unstable {
     ended: VecDeque<(Offset, Offset)>,
     /// See [`Log::transactional_end`].
     transactional_end: Offset,
+    /// See [`Log::unseen_transactional_end`].
+    unseen_end: Offset,
     /// The high watermark, as far as the owner has told it.
     committed: Offset,
 }
@@ -61,6 +63,13 @@ impl Log {
         self.unstable.transactional_end
     }
 
+    /// The transactional batches and markers that [`Log::transactional_end`] leaves out are below this offset; 0 if no known
+    /// producer used transactions when the log was opened or truncated.
+    #[must_use]
+    pub fn unseen_transactional_end(&self) -> Offset {
+        self.unstable.unseen_end
+    }
+
     /// Forgets the markers below the high watermark. [`Log::last_stable_offset`] must not be asked for a lower one afterwards.
     pub fn note_committed(&mut self, high_watermark: Offset) {
         let count = self.unstable.committed_count(high_watermark);
@@ -75,7 +84,11 @@ impl Log {
     /// `Io`.
     pub fn recall_uncommitted(&mut self, high_watermark: Offset, now_ms: i64) -> Result<(), LogError> {
         self.unstable = Unstable::above(high_watermark);
-        if high_watermark < self.end_offset && self.producers.has_transactional() {
+        if !self.producers.has_transactional() {
+            return Ok(());
+        }
+        self.unstable.unseen_end = high_watermark.min(self.end_offset);
+        if high_watermark < self.end_offset {
             self.unstable = self.read_unstable(self.end_offset, now_ms)?;
         }
         Ok(())
@@ -87,12 +100,13 @@ impl Log {
         if is_cut || self.unstable.transactional_end > end {
             return self.read_unstable(end, now_ms);
         }
-        Ok(Unstable { committed: self.unstable.committed.min(end), ..self.unstable.clone() })
+        let (committed, unseen_end) = (self.unstable.committed.min(end), self.unstable.unseen_end.min(end));
+        Ok(Unstable { committed, unseen_end, ..self.unstable.clone() })
     }
 
     fn read_unstable(&self, end: Offset, now_ms: i64) -> Result<Unstable, LogError> {
         let committed = self.unstable.committed.min(end);
-        let mut unstable = Unstable::above(committed);
+        let mut unstable = Unstable { unseen_end: committed, ..Unstable::above(committed) };
         let replayed = crate::recovery::replay_transactions(self, committed, end, now_ms, |header, ended| {
             unstable.note(header, ended);
         });
