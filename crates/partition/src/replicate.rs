@@ -126,6 +126,8 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Offset, PartitionError> {
         let mut inner = self.lock();
+        // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
+        inner.check_online()?;
         let local_start = self.log(&mut inner, now_ms)?.start_offset();
         let low = inner.replica.low_watermark(local_start, serving).ok_or(PartitionError::NotLeader)?;
         if low < awaited {

@@ -18,6 +18,7 @@ use std::time::Duration;
 use ottla_cluster::replica::{Fetched, FollowerFetch, ProposalAnswer};
 use ottla_partition::PartitionError;
 use ottla_partition::follow::{FetchEffect, FetchedData};
+use ottla_partition::wait::Waiter;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::checkpoint::write_atomically;
@@ -596,4 +597,17 @@ fn a_parked_follower_is_woken_by_an_append_and_by_the_end_of_the_leadership() {
     assert!(woken());
     leader.partition.watch_bounds((Offset(0), Offset(2)), LeaderEpoch(0), &ready_list, 7);
     assert!(woken(), "at once");
+}
+
+#[test]
+fn a_deletion_is_not_confirmed_from_a_directory_that_has_failed() {
+    let leader = Node::new(1);
+    leader.lead(0, 0, &[1], 1);
+    leader.append(5);
+    leader.partition.flush_now();
+    let start = leader.partition.delete_records(Offset(3), NOW).unwrap();
+    let low = || leader.partition.low_watermark(start, &Waiter::new(), &|_| None, NOW).ok();
+    assert_eq!(low(), Some(start));
+    leader.owner.directory.fence("its checkpoint cannot be written");
+    assert_eq!(low(), None);
 }
