@@ -166,7 +166,8 @@ impl Disk {
             batches.push((header.base_offset, at + HEADER_BYTES, at + header.size_bytes()));
             at += header.size_bytes();
         }
-        let (offset, from, until) = *random.pick(&batches)?;
+        // Compaction leaves batches without records, and only records rot.
+        let (offset, from, until) = *random.pick(&batches).filter(|(_, from, until)| from < until)?;
         // The last batch may have been truncated by a crash.
         let is_there = |at: &usize| *at < file.disk.size_bytes();
         let at = usize::try_from(random.between(from as u64, until as u64 - 1)).ok().filter(is_there)?;
