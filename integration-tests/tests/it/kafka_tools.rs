@@ -105,11 +105,12 @@ fn transactions(tools: &mut Tools, cluster: &Cluster) {
     assert!(line.contains("FinalizedVersionLevel: 2"), "{features}");
 
     crate::cluster::history::create_topic_of(&bootstrap, "ledger", 1);
-    let producer: BaseProducer = config_at(&bootstrap, &[("transactional.id", "clerk")]).create().unwrap();
-    producer.init_transactions(WAIT_MAX).unwrap();
-    producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<str, _>::to("ledger").payload("open")).unwrap();
-    producer.flush(WAIT_MAX).unwrap();
+    let producer: BaseProducer =
+        config_at(&bootstrap, &[("transactional.id", "clerk")]).create().expect("settings");
+    producer.init_transactions(WAIT_MAX).expect("an id");
+    producer.begin_transaction().expect("no open transaction");
+    producer.send(BaseRecord::<str, _>::to("ledger").payload("open")).expect("room in the queue");
+    producer.flush(WAIT_MAX).expect("written");
     let tool = format!("TransactionsCommand --bootstrap-server {bootstrap}");
     tools.run(&format!("{tool} list --transactional-id-pattern cl.*"), 0, "Ongoing");
     tools.run(&format!("{tool} describe --transactional-id clerk"), 0, "ledger-0");

@@ -35,12 +35,14 @@ pub fn assert_serves_transactions(bootstrap: &str, topic: &str) {
     // Other brokers learn of the level a moment later.
     let producer = wait_until(TIMEOUT, "transactions", || transactional_producer(bootstrap).ok());
     for value in ["aborted", "committed"] {
-        producer.begin_transaction().unwrap();
-        producer.send(BaseRecord::<str, _>::to(topic).partition(0).payload(value)).unwrap();
-        producer.flush(TIMEOUT).unwrap();
+        producer.begin_transaction().expect("no open transaction");
+        producer
+            .send(BaseRecord::<str, _>::to(topic).partition(0).payload(value))
+            .expect("room in the queue");
+        producer.flush(TIMEOUT).expect("written");
         match value {
-            "aborted" => producer.abort_transaction(TIMEOUT).unwrap(),
-            _ => producer.commit_transaction(TIMEOUT).unwrap(),
+            "aborted" => producer.abort_transaction(TIMEOUT).expect("aborted"),
+            _ => producer.commit_transaction(TIMEOUT).expect("committed"),
         }
     }
     assert_shows_the_committed(bootstrap, topic);
@@ -49,11 +51,11 @@ pub fn assert_serves_transactions(bootstrap: &str, topic: &str) {
 fn assert_shows_the_committed(bootstrap: &str, topic: &str) {
     let settings =
         [("group.id", "unused"), ("enable.auto.commit", "false"), ("isolation.level", "read_committed")];
-    let consumer: BaseConsumer = config_at(bootstrap, &settings).create().unwrap();
+    let consumer: BaseConsumer = config_at(bootstrap, &settings).create().expect("settings");
     let mut assignment = TopicPartitionList::new();
-    assignment.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
-    consumer.assign(&assignment).unwrap();
-    let first = consumer.poll(TIMEOUT).expect("a record").unwrap();
+    assignment.add_partition_offset(topic, 0, Offset::Beginning).expect("an offset");
+    consumer.assign(&assignment).expect("an assignment");
+    let first = consumer.poll(TIMEOUT).expect("a record").expect("no error");
     assert_eq!((first.offset(), first.payload()), (2, Some(&b"committed"[..])));
 }
 
@@ -73,7 +75,7 @@ fn opens(end: &str) {
             broker.restart();
             reference_data::check(broker.address(), has_groups, 1);
             assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
-            finalize(&broker.bootstrap()).unwrap();
+            finalize(&broker.bootstrap()).expect("finalized");
             assert_serves_transactions(&broker.bootstrap(), "orders");
             broker.kill();
             broker.start();

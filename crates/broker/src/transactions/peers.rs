@@ -71,8 +71,10 @@ impl Peers {
 pub(super) struct Queues<I> {
     peers: Arc<Peers>,
     /// By broker and [`Item::connection`]. Guards nothing else.
-    queues: Mutex<BTreeMap<(BrokerId, i64), mpsc::Sender<Queued<I>>>>,
+    queues: Mutex<BTreeMap<(BrokerId, i64), Queue<I>>>,
 }
+
+type Queue<I> = mpsc::Sender<Queued<I>>;
 
 /// Dropping it tells the asker that there is no answer.
 struct Queued<I> {

@@ -48,15 +48,15 @@ impl Reader {
     fn start(bootstrap: &str) -> Self {
         let settings =
             [("group.id", "unused"), ("enable.auto.commit", "false"), ("isolation.level", "read_committed")];
-        let consumer: BaseConsumer = config_at(bootstrap, &settings).create().unwrap();
+        let consumer: BaseConsumer = config_at(bootstrap, &settings).create().expect("settings");
         let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());
         for (topic, partition) in
             OUTPUTS.iter().flat_map(|topic| (0..PARTITIONS).map(move |index| (topic, index)))
         {
-            assignment.add_partition_offset(topic, partition, Offset::Beginning).unwrap();
+            assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
             next.insert(((*topic).to_owned(), partition), 0);
         }
-        consumer.assign(&assignment).unwrap();
+        consumer.assign(&assignment).expect("an assignment");
         Self { consumer, next }
     }
 
@@ -87,16 +87,20 @@ impl Reader {
 
 /// Writes the input, at most 50 numbers a second to each partition.
 fn feed(bootstrap: &str, is_over: &AtomicBool) {
-    let producer: BaseProducer = config_at(bootstrap, &[("enable.idempotence", "true")]).create().unwrap();
+    let producer: BaseProducer =
+        config_at(bootstrap, &[("enable.idempotence", "true")]).create().expect("settings");
     // Streams writes by key.
     let key_of = |partition| {
         ('a'..='z').map(String::from).find(|key| partition_of_key(key.as_bytes(), PARTITIONS) == partition)
     };
-    let keys: Vec<String> = (0..PARTITIONS).map(|partition| key_of(partition).unwrap()).collect();
+    let keys: Vec<String> =
+        (0..PARTITIONS).map(|partition| key_of(partition).expect("a key for each partition")).collect();
     for number in (0u64..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
         for (partition, key) in (0..).zip(&keys) {
             let value = number.to_string();
-            producer.send(BaseRecord::to(INPUT).partition(partition).key(key).payload(&value)).unwrap();
+            producer
+                .send(BaseRecord::to(INPUT).partition(partition).key(key).payload(&value))
+                .expect("room in the queue");
         }
         producer.poll(Duration::from_millis(20));
     }
@@ -119,14 +123,20 @@ fn copy(bootstrap: &str, is_over: &AtomicBool) -> KafkaResult<()> {
             let polled = (0..60).filter_map(|_| consumer.poll(Duration::from_millis(10))?.ok());
             for record in polled.chain(std::iter::from_fn(|| consumer.poll(Duration::ZERO)?.ok())) {
                 let copy = BaseRecord::<[u8], _>::to(OUTPUTS[2]).partition(record.partition());
-                producer.send(copy.payload(record.payload().unwrap())).map_err(|(error, _)| error)?;
+                producer
+                    .send(copy.payload(record.payload().expect("a value")))
+                    .map_err(|(error, _)| error)?;
                 ends.insert(record.partition(), record.offset() + 1);
             }
             let mut offsets = TopicPartitionList::new();
             for (partition, end) in ends {
                 offsets.add_partition_offset(INPUT, partition, Offset::Offset(end))?;
             }
-            producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata().unwrap(), TIMEOUT)?;
+            producer.send_offsets_to_transaction(
+                &offsets,
+                &consumer.group_metadata().expect("a group"),
+                TIMEOUT,
+            )?;
             producer.flush(TIMEOUT)?;
             if is_commit {
                 producer.commit_transaction(TIMEOUT)?
@@ -150,14 +160,14 @@ fn every_record_counts_once_whichever_broker_is_killed() {
     for topic in OUTPUTS.into_iter().chain([INPUT]) {
         super::history::create_topic_of(&bootstrap, topic, PARTITIONS);
     }
-    let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).unwrap();
+    let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).expect("a directory");
     let start = |program, arguments: &[&str]| {
         clients::java(program).arg(&bootstrap).args(arguments).stdin(Stdio::piped()).spawn().expect("java")
     };
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let programs = vec![
-            start("Counting", &[INPUT, OUTPUTS[0], state.path().to_str().unwrap()]),
+            start("Counting", &[INPUT, OUTPUTS[0], state.path().to_str().expect("UTF-8")]),
             start("Numbers", &[OUTPUTS[1], &PARTITIONS.to_string()]),
         ];
         let mut workers = Workers { programs, is_over: &is_over };
@@ -165,7 +175,7 @@ fn every_record_counts_once_whichever_broker_is_killed() {
         scope.spawn(|| {
             // The next producer fences the one that has failed.
             while let Err(error) = copy(&bootstrap, &is_over) {
-                println!("the copy loop begins again: {error}");
+                eprintln!("the copy loop begins again: {error}");
                 if is_over.load(Ordering::Relaxed) {
                     break;
                 }
@@ -180,11 +190,11 @@ fn every_record_counts_once_whichever_broker_is_killed() {
             cluster.brokers[index].wait_in_sync();
         }
         // Connect's tasks and Streams' store have to go on from what their transactions have stored.
-        writeln!(workers.programs[1].stdin.as_mut().unwrap()).unwrap();
-        workers.programs[0].kill().unwrap();
+        writeln!(workers.programs[1].stdin.as_mut().expect("it runs")).expect("it runs");
+        workers.programs[0].kill().expect("own child");
         workers
             .programs
-            .push(start("Counting", &[INPUT, OUTPUTS[0], state.path().join("new").to_str().unwrap()]));
+            .push(start("Counting", &[INPUT, OUTPUTS[0], state.path().join("new").to_str().expect("UTF-8")]));
         reader.wait_for_progress();
         reader.wait_for_progress();
         println!("{:?}", reader.next);

@@ -228,7 +228,7 @@ async fn copy(
                 Ok::<_, Error>(())
             };
             if let Err(error) = copied.await {
-                println!("{id}: {error}");
+                eprintln!("{id}: {error}");
                 assert!(error.is_retriable() || matches!(error, Error::CommitUnknown { .. }), "{error}");
             }
         }
