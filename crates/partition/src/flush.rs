@@ -95,12 +95,16 @@ impl Partition {
         }
         let (journaled, direct): (Vec<_>, Vec<_>) =
             begun.into_iter().zip(tickets).partition(|(_, ticket)| ticket.is_journaled());
-        for ((partition, _flushing), ticket) in journaled.into_iter().chain(direct) {
-            if !partition.complete_flush(ticket) {
-                left.push(partition);
-            }
+        for ((partition, _flushing), ticket) in journaled {
+            left.extend((!partition.complete_flush(ticket)).then_some(partition));
         }
         first.observer.flush_ends(first.key());
+        // Each is a flush of its own: together they may take longer than a disk may hang.
+        for ((partition, _flushing), ticket) in direct {
+            partition.observer.flush_begins(partition.key());
+            left.extend((!partition.complete_flush(ticket)).then_some(partition));
+            partition.observer.flush_ends(partition.key());
+        }
         left
     }
 

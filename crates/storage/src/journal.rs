@@ -325,22 +325,7 @@ impl Journal {
     /// # Errors
     /// No file descriptor was left, and it can be called again; or the directory is fenced.
     pub fn retire(&self) -> io::Result<()> {
-        self.retire_oldest(&lock(&self.retiring))
-    }
-
-    /// Waits until the journal is not full, and retires a file for that unless another thread does.
-    ///
-    /// # Errors
-    /// As [`Journal::retire`].
-    pub fn make_room(&self) -> io::Result<()> {
-        if !self.is_full() {
-            return Ok(());
-        }
-        let retiring = lock(&self.retiring);
-        if self.is_full() { self.retire_oldest(&retiring) } else { Ok(()) }
-    }
-
-    fn retire_oldest(&self, _retiring: &MutexGuard<'_, ()>) -> io::Result<()> {
+        let _retiring = lock(&self.retiring);
         self.turn(&mut lock(&self.writer));
         let Some((segments, number)) = lock(&self.live).older.clone() else { return Ok(()) };
         if !planted(Bug::JournalDroppedEarly) {
@@ -367,7 +352,11 @@ impl Journal {
     /// Succeeds if these segments are on disk, and no other sync has been told of an error in their place.
     fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
         self.check_usable()?;
-        self.watch(&self.dir, || segments.sync(&*self.files, &self.dir, self.limits().few_segments))?;
+        // Not watched: it may take long, and hides no error from the sync of a file.
+        let at_once = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
+        if !at_once.map_err(|error| self.fail("sync failed", &error))? {
+            self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
+        }
         drop(self.syncing.write().unwrap_or_else(PoisonError::into_inner));
         self.check_usable()
     }

@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use ottla_partition::Partition;
@@ -24,6 +24,7 @@ const FLUSH_GATHER: Duration = Duration::from_millis(10);
 const TOGETHER_MAX: usize = 1024;
 /// So many partitions rather wait for room in the journal than for a sync each.
 const WAIT_FOR_ROOM_FROM: usize = 64;
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// While this thread is inside [`together`]: the directories whose flush it has yet to request.
@@ -83,6 +84,9 @@ struct Retirement {
     journal: Arc<Journal>,
     /// The journal is to be emptied although it is not full.
     is_due: AtomicBool,
+    /// Notified after each attempt, under `waiting`, which guards nothing else.
+    retired: Condvar,
+    waiting: Mutex<()>,
     logs: Arc<Logs>,
 }
 
@@ -94,6 +98,8 @@ impl Syncs {
                 state: FlushState::default(),
                 journal: journal.clone(),
                 is_due: AtomicBool::new(false),
+                retired: Condvar::new(),
+                waiting: Mutex::default(),
                 logs: logs.clone(),
             };
             Ok(Arc::new(DirectorySyncs {
@@ -178,7 +184,7 @@ impl Flushable for DirectorySyncs {
         let journal = &self.retirement.journal;
         for together in waiting.chunks(TOGETHER_MAX) {
             if together.len() >= WAIT_FOR_ROOM_FROM {
-                self.retirement.report(journal.make_room());
+                self.retirement.wait_for_room();
             }
             for alone in Partition::flush_together(together, journal) {
                 self.flusher.request_of(alone, Urgency::Now);
@@ -200,25 +206,28 @@ impl Flushable for DirectorySyncs {
 }
 
 impl Retirement {
-    fn report(&self, outcome: std::io::Result<()>) {
-        match outcome {
-            Ok(()) => {}
-            // The next flush or checkpoint tries again.
-            Err(error) if is_out_of_files(&error) => {}
-            Err(error) => {
-                tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
-                self.logs.trouble.notify_one();
-            }
-        }
+    /// Waits while the journal is full, but not for long: only a flush of partitions shows whether the disk hangs.
+    fn wait_for_room(&self) {
+        let is_full = |(): &mut ()| self.journal.is_full();
+        drop(self.retired.wait_timeout_while(lock(&self.waiting), ROOM_WAIT_MAX, is_full));
     }
 }
 
 impl Flushable for Retirement {
     fn flush(&self) {
         let is_due = self.is_due.swap(false, Ordering::SeqCst) || self.journal.wants_retiring();
-        if is_due && self.journal.fenced().is_none() {
-            self.report(self.journal.retire());
+        if !is_due || self.journal.fenced().is_some() {
+            return;
         }
+        // Without a file descriptor, the next flush tries again.
+        if let Err(error) = self.journal.retire()
+            && !is_out_of_files(&error)
+        {
+            tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
+            self.logs.trouble.notify_one();
+        }
+        let _waiting = lock(&self.waiting);
+        self.retired.notify_all();
     }
 
     fn flush_state(&self) -> &FlushState {

@@ -43,8 +43,9 @@ pub fn replay(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
             }
         }
     }
-    if !planted(Bug::JournalDroppedEarly) {
-        segments.sync(files, dir, JournalLimits::default().few_segments)?;
+    let few = JournalLimits::default().few_segments;
+    if !planted(Bug::JournalDroppedEarly) && !segments.sync_if_many(files, dir, few)? {
+        segments.sync_each(files, dir)?;
     }
     // The oldest first: a void entry must not go before the entries that it cancels.
     for path in paths {

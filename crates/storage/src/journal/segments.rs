@@ -37,14 +37,19 @@ impl Segments {
         found.flat_map(|(log, segments)| segments.iter().map(move |&(base, is_new)| (log, base, is_new)))
     }
 
-    /// Syncs the segments in the log directory `dir`, and the names and topic ids of new logs.
-    pub(super) fn sync(&self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<()> {
-        if self.0.len() > few {
-            match files.sync_file_system(dir) {
-                Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
-                synced => return synced,
-            }
+    /// Syncs the whole file system of the log directory `dir`, if there are more than `few` logs and that is possible. False if not.
+    pub(super) fn sync_if_many(&self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<bool> {
+        if self.0.len() <= few {
+            return Ok(false);
         }
+        match files.sync_file_system(dir) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(false),
+            synced => synced.map(|()| true),
+        }
+    }
+
+    /// Syncs the segments in the log directory `dir`, and the names and topic ids of new logs.
+    pub(super) fn sync_each(&self, files: &dyn Files, dir: &Path) -> io::Result<()> {
         let mut has_new = false;
         for (log, segments) in &self.0 {
             for &(base_offset, is_new) in segments {

@@ -100,7 +100,7 @@ fn two_full_files_take_nothing_until_one_is_retired() {
     assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full());
     assert!(write(&journal, &mut log) && journal.is_full());
     assert!(!write(&journal, &mut log));
-    journal.make_room().unwrap();
+    journal.retire().unwrap();
     assert!(write(&journal, &mut log));
     journal.drain().unwrap();
     assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));
