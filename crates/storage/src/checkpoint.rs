@@ -66,6 +66,22 @@ pub fn write_unsynced(files: &dyn Files, path: &Path, contents: &[u8]) -> io::Re
     rename_written(files, path, |temporary| write(files, temporary, contents, Open::Create).map(drop))
 }
 
+/// The first step of [`write_atomically`], for a caller that syncs many files at once and then calls [`rename_staged`].
+pub(crate) fn write_staged(files: &dyn Files, path: &Path, contents: &[u8]) -> io::Result<()> {
+    write(files, &temporary_path(path), contents, Open::Create).map(drop)
+}
+
+/// Replaces the file `path` by what [`write_staged`] has written for it.
+pub(crate) fn rename_staged(files: &dyn Files, path: &Path) -> io::Result<()> {
+    files.rename(&temporary_path(path), path)
+}
+
+fn temporary_path(path: &Path) -> PathBuf {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".tmp");
+    temporary.into()
+}
+
 fn replace(files: &dyn Files, path: &Path, contents: &[u8], open: Open) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     rename_written(files, path, |temporary| write(files, temporary, contents, open)?.sync_data())?;
@@ -78,9 +94,7 @@ fn rename_written(
     path: &Path,
     write: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".tmp");
-    let temporary = PathBuf::from(temporary);
+    let temporary = temporary_path(path);
     let written = write(&temporary).and_then(|()| files.rename(&temporary, path));
     if written.is_err() {
         // Only tidiness: an orphaned temporary file is overwritten by the next attempt.
@@ -91,8 +105,9 @@ fn rename_written(
 
 fn write(files: &dyn Files, path: &Path, contents: &[u8], open: Open) -> io::Result<Arc<dyn File>> {
     let file = files.open(path, open)?;
-    file.set_len(0)?;
     file.write_all_at(&mut [IoSlice::new(contents)], 0)?;
+    // Not emptied first: ext4 would write the file to disk as soon as it is closed.
+    file.set_len(contents.len() as u64)?;
     Ok(file)
 }
 

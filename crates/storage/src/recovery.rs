@@ -20,7 +20,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use crate::checkpoint::CheckpointError;
-use crate::epochs::LeaderEpochs;
+use crate::epochs::{EpochStart, LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::log::{
@@ -63,10 +63,18 @@ impl OnDamage {
     }
 }
 
+/// Whether the files that recovery finds are on disk. A killed process may have left them in the page cache only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    MaybeUnsynced,
+    Synced,
+}
+
 /// Opens the segments of `log`, which has none yet, and rebuilds its state.
 pub(crate) fn recover(
     mut log: Log,
     from: OpenFrom,
+    found: Found,
     on_damage: OnDamage,
     now_ms: i64,
 ) -> Result<(Log, RecoveryReport), LogError> {
@@ -80,7 +88,7 @@ pub(crate) fn recover(
         Err(error) => return Err(LogError::io(format!("cannot list {}", log.dir.display()), error)),
     };
     log.gaps_below = read_gaps(&log, &entries)?;
-    let epochs = read_epochs(&log)?;
+    let epochs = read_epochs(&log, &entries)?;
     log.epochs = epochs.clone();
     add_segments(&mut log, &entries);
     let marked = marked_segments(&entries);
@@ -97,7 +105,7 @@ pub(crate) fn recover(
     if from.clean && load_end(&mut log) && log.end_offset >= from.recovery_point {
         log.durable_offset = log.end_offset;
     } else {
-        scan(&mut log, &marked, from.recovery_point, on_damage, &mut report)?;
+        scan(&mut log, &marked, from.recovery_point, found, on_damage, &mut report)?;
     }
     remove_marks(&log, &marked)?;
     complete_or_cut(&mut log, from, entries, &epochs, on_damage, now_ms, &mut report)?;
@@ -138,7 +146,7 @@ fn complete_or_cut(
         }
         scanned_from = segment_start;
         on_damage.handle(*damage, report)?;
-        scan(log, &BTreeSet::new(), segment_start.plus(1), on_damage, report)?;
+        scan(log, &BTreeSet::new(), segment_start.plus(1), Found::MaybeUnsynced, on_damage, report)?;
         entries = list(log)?;
     }
 }
@@ -161,11 +169,16 @@ fn complete(
         log.epochs = collect_epochs(log)?;
     }
     log.epochs_changed = log.epochs != *epochs;
-    // Epochs that were read from the batches are written with the next sync; until then the recovery point stays.
-    log.unsynced.epochs |= log.epochs_changed && !from.clean;
+    // Epochs that were read from closed segments are written with the next sync; until then the recovery point stays. Those of the
+    // active segment can wait until it is closed: every unclean opening reads it.
+    let active = log.segment_start(log.end_offset);
+    let is_closed = |epoch: &&EpochStart| epoch.start_offset < active;
+    let are_written =
+        log.epochs.entries().iter().filter(is_closed).eq(epochs.entries().iter().filter(is_closed));
+    log.unsynced.epochs |= !are_written && !from.clean;
     log.epochs_on_disk = epochs.clone();
-    // Cutting removes files, so they are listed again; a clean opening saves that.
-    report.producers_from_snapshot = if from.clean && report.cut_at.is_none() {
+    // Cutting removes files, so they are listed again.
+    report.producers_from_snapshot = if report.cut_at.is_none() {
         rebuild(log, entries, now_ms)?
     } else {
         let entries = list(log)?;
@@ -184,7 +197,10 @@ fn read_gaps(log: &Log, entries: &[Entry]) -> Result<Offset, LogError> {
 }
 
 /// Reads the epoch file. A damaged one counts as absent, since the batches hold the epochs, too.
-fn read_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
+fn read_epochs(log: &Log, entries: &[Entry]) -> Result<LeaderEpochs, LogError> {
+    if !entries.iter().any(|entry| entry.name == LEADER_EPOCH_FILE) {
+        return Ok(LeaderEpochs::default());
+    }
     match LeaderEpochs::read(log.files(), &log.dir) {
         Ok(epochs) => Ok(epochs),
         Err(CheckpointError::Damaged { .. }) => Ok(LeaderEpochs::default()),
@@ -275,6 +291,7 @@ fn scan(
     log: &mut Log,
     marked: &BTreeSet<Offset>,
     recovery_point: Offset,
+    found: Found,
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
@@ -285,7 +302,7 @@ fn scan(
     log.is_changed = true;
     let scan_start = log.segments[first].base_offset;
     log.epochs.truncate_from_end(scan_start);
-    let mut expected = scan_start;
+    let (mut expected, mut is_filler_cut) = (scan_start, false);
     for index in first..log.segments.len() {
         let base_offset = log.segments[index].base_offset;
         if index > first && is_out_of_line(log, marked, index, expected) {
@@ -297,11 +314,12 @@ fn scan(
             end_at(log, marked, index - 1, torn, recovery_point, on_damage, report)?;
             return sync_scanned(log, first);
         }
-        if let Some(torn) = scan_segment(log, index, report)?
-            && !cut_filler(log, index, &torn, recovery_point)?
-        {
-            end_at(log, marked, index, torn, recovery_point, on_damage, report)?;
-            return sync_scanned(log, first);
+        if let Some(torn) = scan_segment(log, index, report)? {
+            is_filler_cut = cut_filler(log, index, &torn, recovery_point)?;
+            if !is_filler_cut {
+                end_at(log, marked, index, torn, recovery_point, on_damage, report)?;
+                return sync_scanned(log, first);
+            }
         }
         expected = log.segments[index].next_offset;
     }
@@ -312,12 +330,12 @@ fn scan(
         let why = format!("the log ends here, but was synced up to offset {recovery_point}");
         on_damage.handle(damaged(log, last, &Torn { position, offset: expected, why }, None), report)?;
     }
-    if expected > recovery_point || !marked.is_empty() {
+    if (expected > recovery_point && found == Found::MaybeUnsynced) || !marked.is_empty() {
         return sync_scanned(log, first);
     }
     // On disk there may still be filler, or what a killed process has cut off. This is synced only when another segment begins or
     // the log is closed, since there may be thousands of logs like this one.
-    log.is_cut_unsynced = true;
+    log.is_cut_unsynced = is_filler_cut || found == Found::MaybeUnsynced;
     Ok(())
 }
 

@@ -1,13 +1,17 @@
 //! Manages the broker's log directories: placement of partitions, opening of logs, checkpoints, and removal of deleted partitions.
 
+mod closing;
 mod fencing;
 #[cfg(test)]
 pub(crate) mod fixtures;
 mod opening;
 mod placing;
 mod removing;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -31,8 +35,9 @@ use crate::metrics::DirectorySpace;
 use placing::Places;
 use removing::Removals;
 
-/// Logs closed simultaneously at the stop: each waits for the disk, and simultaneous syncs share the file system's journal.
-const CLOSE_THREADS: usize = 16;
+/// From this many logs in a directory on, the start and the stop sync its file system instead of each log. That also waits for
+/// whatever else was written there.
+const MANY_LOGS: usize = 1000;
 /// A full directory accepts writes again when it has at least this much space beside its reserve.
 const ROOM_BYTES_MIN: u64 = 1 << 20;
 
@@ -67,6 +72,8 @@ struct DirectoryState {
     /// Partitions found after an unclean stop that have not been opened since. If this stop were marked as clean, the next start would not
     /// recover them. Guards nothing else.
     unrecovered: Mutex<BTreeSet<TopicPartition>>,
+    /// What these partitions' logs hold is known to be on disk.
+    is_found_synced: AtomicBool,
     /// Size of the largest write that was refused since the directory became full.
     refused_bytes: AtomicU64,
     /// When it was last seen full; `None` when that is long ago. Guards nothing else.
@@ -78,6 +85,19 @@ impl DirectoryState {
     fn is_clean(&self) -> bool {
         let is_doubtful = self.is_unclean.load(Ordering::Relaxed) || !lock(&self.unrecovered).is_empty();
         !is_doubtful && self.directory.fenced().is_none()
+    }
+
+    /// Syncs the file system, if that pays for so many logs. If not, or if it fails, each log has to be synced by itself.
+    fn sync_at_once(&self, logs: usize) -> bool {
+        let directory = &self.directory;
+        if logs < MANY_LOGS || directory.fenced().is_some() {
+            return false;
+        }
+        let synced = directory.files().sync_file_system(directory.path());
+        if let Some(error) = synced.as_ref().err().filter(|error| error.kind() != ErrorKind::Unsupported) {
+            tracing::warn!(directory = %directory.path().display(), %error, "cannot sync the file system: each log is synced by itself");
+        }
+        synced.is_ok()
     }
 }
 
@@ -112,6 +132,7 @@ impl Logs {
                 turns: Turns::default(),
                 partitions: AtomicUsize::new(found.len()),
                 is_unclean: AtomicBool::new(false),
+                is_found_synced: AtomicBool::new(false),
                 refused_bytes: AtomicU64::new(0),
                 full_at: Mutex::default(),
             }
@@ -174,6 +195,14 @@ impl Logs {
             }
         }
         unclean
+    }
+
+    /// Brings to disk what a killed process has left in directories with many logs, so that their recovery needs no syncs.
+    pub(crate) fn sync_unrecovered(&self) {
+        for place in &self.directories {
+            let logs = lock(&place.unrecovered).len();
+            place.is_found_synced.store(place.sync_at_once(logs), Ordering::Release);
+        }
     }
 
     /// Writes the checkpoints of all open logs. `partitions` is called once no deletion can come between. Returns false when a directory
@@ -282,40 +311,6 @@ impl Logs {
                 }
             }
             Err(error) => tracing::error!(partitions = names.len(), %error, "could not set partitions aside"),
-        }
-    }
-
-    /// Syncs and closes all logs, and marks their directories as clean. The flusher must have stopped.
-    pub(crate) fn close(&self, partitions: &[Arc<Partition>], broker_epoch: i64) {
-        let next = AtomicUsize::new(0);
-        let close_some = || {
-            while let Some(partition) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
-                partition.flush_now();
-                // The next start has to recover logs that are still damaged or could not be opened.
-                let mut is_doubtful = partition.has_failed() || partition.is_damaged();
-                if let Some(Err(error)) = partition.with_open_log(|log| log.close()) {
-                    tracing::error!(partition = %partition.key(), %error, "could not close a log");
-                    is_doubtful = true;
-                }
-                if is_doubtful {
-                    self.note_unclean(partition.key());
-                }
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 0..CLOSE_THREADS.min(partitions.len()) {
-                scope.spawn(close_some);
-            }
-        });
-        self.checkpoint(|| partitions.to_vec());
-        for place in &self.directories {
-            let directory = &place.directory;
-            let path = directory.path().display();
-            if !place.is_clean() {
-                tracing::warn!(directory = %path, "this was not a clean shutdown: the next start will recover the logs");
-            } else if let Err(error) = directory.close_clean(broker_epoch) {
-                tracing::error!(directory = %path, %error, "could not record the clean shutdown: the next start will recover the logs");
-            }
         }
     }
 

@@ -36,6 +36,7 @@ pub(crate) fn run(topics: &Topics, logs: &Logs, image: &MetadataImage, threads_p
         .into_iter()
         .map(|names| names.iter().filter_map(|name| served(topics, image, name)).collect())
         .collect();
+    logs.sync_unrecovered();
     open_all(&per_directory, threads_per_directory);
 }
 

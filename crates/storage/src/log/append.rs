@@ -250,7 +250,7 @@ impl Log {
     }
 
     /// Cuts the active segment's file after its last batch: all other modules expect a file without filler.
-    fn cut_filler(&mut self) -> Result<(), LogError> {
+    pub(super) fn cut_filler(&mut self) -> Result<(), LogError> {
         let has_filler = self.segments.back().is_some_and(|active| active.filled_to > active.size_bytes);
         if has_filler { self.cut_behind() } else { Ok(()) }
     }
@@ -491,11 +491,12 @@ impl Log {
         self.in_flight.rolled.iter().chain(&self.unsynced.rolled).cloned().collect()
     }
 
-    fn seal_active(&mut self) -> Result<(), LogError> {
+    /// Writes the active segment's indexes. With `is_synced`, that of aborted transactions is synced if it matters.
+    pub(super) fn seal_active(&mut self, is_synced: bool) -> Result<(), LogError> {
         let Some(active) = self.segments.back_mut() else { return Ok(()) };
         let sealed = active.seal();
         let aborts = self.close_abort_index(self.segments.len() - 1);
-        let is_synced = aborts.as_ref().is_some_and(SealedIndex::has_transactions);
+        let is_synced = is_synced && aborts.as_ref().is_some_and(SealedIndex::has_transactions);
         self.unsynced.dir |= is_synced;
         let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), is_synced));
         sealed.and_then(write).map_err(|error| self.fence("cannot write an index", &error))
@@ -521,7 +522,7 @@ impl Log {
         self.check_usable()?;
         self.cut_filler()?;
         if self.is_changed && !self.segments.is_empty() {
-            self.seal_active()?;
+            self.seal_active(true)?;
             if let Err(error) = self.write_snapshot() {
                 return Err(self.fence("cannot write a producer snapshot", &error));
             }

@@ -14,6 +14,7 @@ mod read;
 mod rolled;
 mod shared_files;
 mod stable;
+mod staged;
 mod start_producers;
 mod sync;
 mod trim;
@@ -33,6 +34,7 @@ use crate::files::{File, Files};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
+use crate::recovery::Found;
 use crate::segment::{Segment, SegmentError, segment_path};
 
 use journaled::Journaled;
@@ -53,6 +55,7 @@ pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
 };
 pub(crate) use rolled::UNSYNCED_MARK;
+pub use staged::StagedFiles;
 pub use sync::SyncTicket;
 pub(crate) use trim::SIDE_EXTENSIONS;
 pub use trim::{Removal, RemovedSegment};
@@ -165,7 +168,24 @@ impl Log {
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
         let log = Self::without_segments(descriptors, dir, config, from);
-        crate::recovery::recover(log, from, on_damage, now_ms)
+        crate::recovery::recover(log, from, Found::MaybeUnsynced, on_damage, now_ms)
+    }
+
+    /// Like [`Log::open_with`], if [`Files::sync_file_system`] has succeeded since the log was last written to: what a killed process
+    /// has left is not synced once more.
+    ///
+    /// # Errors
+    /// As [`Log::open_with`].
+    pub fn open_synced(
+        descriptors: &Arc<Descriptors>,
+        dir: PathBuf,
+        config: LogConfig,
+        from: OpenFrom,
+        on_damage: OnDamage,
+        now_ms: i64,
+    ) -> Result<(Self, RecoveryReport), LogError> {
+        let log = Self::without_segments(descriptors, dir, config, from);
+        crate::recovery::recover(log, from, Found::Synced, on_damage, now_ms)
     }
 
     fn without_segments(

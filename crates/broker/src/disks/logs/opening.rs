@@ -1,5 +1,6 @@
 //! Opens the logs of partitions in their directories.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_partition::PartitionKey;
@@ -153,6 +154,9 @@ impl Logs {
         if let Some(why) = directory.fenced() {
             return Err(LogError::Failed(format!("the log directory is offline: {why}")));
         }
+        let is_synced =
+            place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
+        let open_log = if is_synced { Log::open_synced } else { Log::open_with };
         let open = || {
             self.set_aside_predecessor(key, index)?;
             self.accept_loss(key, index)?;
@@ -160,7 +164,7 @@ impl Logs {
                 .prepare_open(&name)
                 .map_err(|error| LogError::io("cannot write the checkpoints", error))?;
             let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
-            Log::open_with(&self.descriptors, dir, config.clone(), from, on_damage, now_ms)
+            open_log(&self.descriptors, dir, config.clone(), from, on_damage, now_ms)
         };
         let opened = match open() {
             Err(error) if error.is_no_space() && !directory.is_full() => {

@@ -1,0 +1,87 @@
+//! Closes a log without syncs of its own, for an owner of so many logs that it syncs their file system instead.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{Log, LogError, is_passing};
+use crate::checkpoint::{rename_staged, write_staged};
+use crate::epochs::LEADER_EPOCH_FILE;
+use crate::files::Files;
+use crate::meta::PARTITION_METADATA_FILE;
+use crate::producers::snapshot_file_name;
+
+/// A log up to this size gets no indexes, producer snapshot or epoch file: the next opening reads its batch headers sooner than four
+/// more files.
+const BARE_BYTES_MAX: u64 = 64 << 10;
+
+/// Files of closed logs that still have temporary names, so that a power loss leaves none of them torn.
+#[derive(Debug, Default)]
+#[must_use = "the logs are not clean before these are published"]
+pub struct StagedFiles(Vec<PathBuf>);
+
+impl StagedFiles {
+    /// Adds those of another log in the same log directory.
+    pub fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Brings everything in the log directory `dir` to disk, and these files under their names. Then the logs can be opened as clean.
+    pub fn publish(self, files: &dyn Files, dir: &Path) -> io::Result<()> {
+        files.sync_file_system(dir)?;
+        self.0.iter().try_for_each(|path| rename_staged(files, path))?;
+        if self.0.is_empty() { Ok(()) } else { files.sync_file_system(dir) }
+    }
+}
+
+impl Log {
+    /// Like [`Log::close`], but leaves the syncs to [`StagedFiles::publish`], unless the log waits for one already.
+    ///
+    /// # Errors
+    /// As [`Log::close`].
+    pub fn close_staged(&mut self) -> Result<StagedFiles, LogError> {
+        let mut staged = StagedFiles::default();
+        if self.is_dirty() {
+            return self.close().map(|()| staged);
+        }
+        self.check_usable()?;
+        self.cut_filler()?;
+        if let Some((_, slot)) = self.unsynced.data.take() {
+            slot.unpin();
+        }
+        if self.is_changed && !self.segments.is_empty() && !self.is_bare() {
+            self.seal_active(false)?;
+            if self.snapshot_at != Some(self.end_offset) {
+                match self.stage(&snapshot_file_name(self.end_offset), &self.producers.encode()) {
+                    Ok(path) => staged.0.push(path),
+                    // The batches hold the same information.
+                    Err(error) if is_passing(&error) => {}
+                    Err(error) => return Err(self.fence("cannot write a producer snapshot", &error)),
+                }
+            }
+            if self.epochs_changed {
+                let written = self.stage(LEADER_EPOCH_FILE, self.epochs.encode().as_bytes());
+                staged.0.push(written.map_err(|error| LogError::io("cannot write leader epochs", error))?);
+            }
+        }
+        self.fenced = Some("it is closed".into());
+        Ok(staged)
+    }
+
+    fn stage(&self, name: &str, contents: &[u8]) -> io::Result<PathBuf> {
+        let path = self.dir.join(name);
+        self.descriptors.with_reclaim(|| write_staged(self.files(), &path, contents))?;
+        Ok(path)
+    }
+
+    /// Whether the log is one small segment without side files. One that exists has to be kept up to date, since a clean opening
+    /// believes it.
+    fn is_bare(&self) -> bool {
+        let is_needed = |name: &str| name == PARTITION_METADATA_FILE || name.ends_with(".log");
+        self.segments.len() == 1
+            && self.size_bytes() <= BARE_BYTES_MAX
+            && self
+                .files()
+                .list(&self.dir)
+                .is_ok_and(|entries| entries.iter().all(|entry| is_needed(&entry.name)))
+    }
+}
