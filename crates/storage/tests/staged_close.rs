@@ -9,6 +9,7 @@ use std::path::Path;
 use crash_run::{DATA, batch, dir, now_ms, read_log};
 use ottla_protocol::ids::Offset;
 use ottla_storage::descriptors::Descriptors;
+use ottla_storage::epochs::LeaderEpochs;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{FaultyFiles, Operation, Survival};
 use ottla_storage::log::{Log, LogConfig, OnDamage, OpenFrom};
@@ -73,10 +74,17 @@ fn a_power_loss_at_any_moment_of_a_close_loses_nothing() {
         for at in began..=files.operation_count() {
             for (survival, seed) in SURVIVALS.into_iter().flat_map(|survival| [(survival, 1), (survival, 2)])
             {
-                let found = open(&files.crash_image(at, survival, seed), point, false);
+                let left = files.crash_image(at, survival, seed);
+                LeaderEpochs::read(&left, &dir()).expect("the file is never torn");
+                let found = open(&left, point, false);
                 assert!(state(&found) == expected, "epoch {epoch}, {survival:?} {seed} at {at}");
             }
         }
+        assert_eq!(
+            image(&files, Survival::SyncedOnly).content_hash(),
+            files.content_hash(),
+            "all is on disk"
+        );
         let clean = open(&image(&files, Survival::SyncedOnly), point, true);
         assert!(state(&clean) == expected, "epoch {epoch}");
     }
