@@ -12,6 +12,7 @@
 
 mod format;
 mod replay;
+mod running;
 mod segments;
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,7 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use ottla_protocol::ids::{Offset, Uuid};
 
@@ -29,6 +30,7 @@ use crate::log::{SyncTicket, is_no_space, is_out_of_files, is_passing};
 use crate::planted::{Bug, planted};
 
 use format::{FrameBuilder, Place};
+use running::RunningSyncs;
 use segments::Segments;
 
 pub use replay::{exists, replay};
@@ -84,8 +86,8 @@ pub struct Journal {
     /// Held while a frame is written and synced.
     writer: Mutex<Writer>,
     live: Mutex<Live>,
-    /// Shared by all syncs of segments until their failure is recorded. Only one of two syncs may be told of a write error.
-    syncing: RwLock<()>,
+    /// Syncs of segments, until their failure is recorded. Only one of two syncs may be told of a write error.
+    syncing: RunningSyncs,
     /// Bytes of frames in the current and in the older file. Changed under `writer`, and under `retiring` when the older one goes.
     current_bytes: AtomicU64,
     older_bytes: AtomicU64,
@@ -127,7 +129,7 @@ impl Journal {
             retiring: Mutex::default(),
             writer: Mutex::default(),
             live: Mutex::default(),
-            syncing: RwLock::default(),
+            syncing: RunningSyncs::default(),
             current_bytes: AtomicU64::new(0),
             older_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
@@ -209,7 +211,7 @@ impl Journal {
         if self.limits.get().is_none() {
             return sync();
         }
-        let _syncing = self.syncing.read().unwrap_or_else(PoisonError::into_inner);
+        let _syncing = self.syncing.begin();
         sync().map_err(
             |error| if is_out_of_files(&error) { error } else { self.fail_in(dir, "sync failed", &error) },
         )
@@ -357,7 +359,7 @@ impl Journal {
         if !at_once.map_err(|error| self.fail("sync failed", &error))? {
             self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
         }
-        drop(self.syncing.write().unwrap_or_else(PoisonError::into_inner));
+        self.syncing.wait_for_earlier();
         self.check_usable()
     }
 

@@ -154,17 +154,19 @@ impl Logs {
         if let Some(why) = directory.fenced() {
             return Err(LogError::Failed(format!("the log directory is offline: {why}")));
         }
-        let is_synced =
-            place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
-        let open_log = if is_synced { Log::open_synced } else { Log::open_with };
         let open = || {
+            let is_synced =
+                place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
+            let open_log = if is_synced { Log::open_synced } else { Log::open_with };
             self.set_aside_predecessor(key, index)?;
             self.accept_loss(key, index)?;
             directory
                 .prepare_open(&name)
                 .map_err(|error| LogError::io("cannot write the checkpoints", error))?;
             let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
-            open_log(&self.descriptors, dir, config.clone(), from, on_damage, now_ms)
+            let opened = open_log(&self.descriptors, dir, config.clone(), from, on_damage, now_ms);
+            // It may have cut a file before it failed, which the next attempt would take for synced.
+            opened.inspect_err(|_| place.is_found_synced.store(false, Ordering::Release))
         };
         let opened = match open() {
             Err(error) if error.is_no_space() && !directory.is_full() => {
