@@ -36,7 +36,7 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Decides about one batch. With `must_stay` the batch stays, without records if need be, because it shows where its segment
-    /// ends. If a delete horizon would make it larger than `bytes_max`, a later cleaning adds that.
+    /// ends or a leader epoch begins. If a delete horizon would make it larger than `bytes_max`, a later cleaning adds that.
     pub(super) fn judge(
         &mut self,
         batch: &StoredBatch<'_>,

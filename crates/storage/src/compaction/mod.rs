@@ -251,8 +251,9 @@ impl Cleaning {
                 let Some(batch) = batch else { break };
                 let before = writer.size_bytes();
                 let ends_group = batch.is_last && Some(index) == last_with_data;
+                let changes_epoch = plan.epoch_changes.binary_search(&batch.header.base_offset).is_ok();
                 let bytes_max = room + batch.bytes.len() as u64;
-                let retention = filter.judge(&batch, ends_group, bytes_max)?;
+                let retention = filter.judge(&batch, ends_group || changes_epoch, bytes_max)?;
                 is_changed |= !matches!(retention, BatchRetention::Unchanged);
                 let pushed = match &retention {
                     BatchRetention::Unchanged => writer.push(&batch.header, batch.payload()),

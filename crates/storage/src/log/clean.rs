@@ -107,6 +107,9 @@ pub struct CleaningPlan {
     pub(crate) end: Offset,
     /// Each producer's epoch, and the last offset of its last batch.
     pub(crate) last_batches: HashMap<ProducerId, (i16, Option<Offset>)>,
+    /// Where one leader epoch follows another, ascending. The batches there stay, without records if need be: a new replica learns
+    /// from them where the earlier epoch ends, and as leader has others truncate there.
+    pub(crate) epoch_changes: Vec<Offset>,
     /// See [`CleaningPlan::keep_markers`].
     pub(crate) keeps_markers: bool,
     gaps_below: Offset,
@@ -257,6 +260,7 @@ impl Log {
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             last_batches: last_batches.collect(),
+            epoch_changes: self.epochs.entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
             keeps_markers: false,
             gaps_below: self.gaps_below,
             shared_files: Arc::clone(&self.shared_files),
