@@ -1,0 +1,540 @@
+//! A seeded life of a process with a log directory, several logs and a journal, and what a crash may leave at each of its moments.
+
+mod expected;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+use ottla_storage::descriptors::Descriptors;
+use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory, RESERVE_FILE};
+use ottla_storage::files::Files;
+use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
+use ottla_storage::journal::JournalLimits;
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, SyncTicket};
+use ottla_storage::meta::PartitionMetadata;
+use ottla_storage::names::TopicPartition;
+
+use crate::compaction_run::{DATA, Random, START_MS, clean, options};
+pub use expected::Expected;
+use expected::{Batches, read};
+
+/// The logs: one with retention, one that is compacted, and one that keeps everything.
+pub const LOGS: usize = 3;
+const COMPACTED: usize = 1;
+const KEYS: i64 = 3;
+const ENTRY_BYTES: u64 = 900;
+
+type Action = fn(&mut Process, usize) -> &'static str;
+
+/// A life does only a few of these. Each cancels entries or forces a direct sync, and so would hide a fault in the others.
+const RARE: [[Action; 2]; 9] = [
+    [Process::truncate, Process::append_large],
+    [|process, _| process.compact(), Process::roll],
+    [|process, _| process.retain(), Process::roll],
+    [Process::truncate, |process, _| process.fill_or_free()],
+    [Process::make_anew, |process, _| process.retire()],
+    [Process::empty, Process::append_large],
+    [Process::delete_records, Process::roll],
+    [Process::make_anew, |process, _| process.fill_or_free()],
+    [Process::append_large, |process, _| process.retire()],
+];
+
+pub fn fail(files: &FaultyFiles, operation: Operation, path_suffix: &str, error: io::ErrorKind) {
+    files.fail(Fault { operation, path_suffix: path_suffix.into(), after: 0, error, written_bytes: 30 });
+}
+
+pub fn journal_files(files: &FaultyFiles) -> Vec<String> {
+    let names = files.list(Path::new(DATA)).unwrap().into_iter().map(|entry| entry.name);
+    names.filter(|name| name.starts_with(".ottla-journal")).collect()
+}
+
+fn name(index: usize) -> TopicPartition {
+    TopicPartition::new(["retained", "compacted", "kept"][index], 0)
+}
+
+fn config(index: usize) -> LogConfig {
+    LogConfig {
+        segment_bytes: [1_200, 1_200, 20_000][index],
+        index_interval_bytes: 600,
+        retention_bytes: if index == 0 { 300 } else { -1 },
+        retention_ms: -1,
+        compact_enabled: index == COMPACTED,
+        delete_enabled: index != COMPACTED,
+        ..LogConfig::default()
+    }
+}
+
+/// A log, and what it holds.
+struct Tracked {
+    log: Log,
+    topic_id: Uuid,
+    batches: Arc<Batches>,
+}
+
+/// A process that has opened the directory and its logs.
+pub struct Process {
+    files: FaultyFiles,
+    descriptors: Arc<Descriptors>,
+    directory: LogDirectory,
+    logs: Vec<Tracked>,
+    random: Random,
+    limits: JournalLimits,
+    favorites: Vec<Action>,
+    /// The group that is being synced, and the log of each ticket.
+    tickets: Vec<SyncTicket>,
+    owners: Vec<usize>,
+    stage: Stage,
+    is_full: bool,
+    /// How often each kind of step has had an effect.
+    seen: BTreeMap<&'static str, usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Idle,
+    Begun,
+    Written,
+    Synced,
+}
+
+impl Process {
+    /// Starts on what a crash has left, and checks it. Where pages survive in any order (`may_have_holes`), whole batches may stand
+    /// behind a hole that was never durable, as without a journal.
+    pub fn start(files: &FaultyFiles, expected: &[Expected], may_have_holes: bool, seed: u64) -> Self {
+        // It would be most of every image.
+        fail(files, Operation::Create, RESERVE_FILE, io::ErrorKind::StorageFull);
+        let identity =
+            Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([7; 16]) };
+        let (directory, found) = LogDirectory::open(files.shared(), DATA.into(), &identity).unwrap();
+        assert!(found.warnings.iter().all(|warning| warning.contains("reserve")), "{:?}", found.warnings);
+        files.heal();
+        let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let limits = JournalLimits {
+            entry_bytes: ENTRY_BYTES,
+            file_bytes: 1_000 << random.below(4),
+            few_segments: if random.below(3) == 0 { 1 } else { 32 },
+        };
+        let mut favorites = RARE[seed as usize % RARE.len()].to_vec();
+        if random.below(2) == 0 {
+            favorites.push(RARE[random.below(RARE.len() as u64) as usize][0]);
+        }
+        let mut process = Self {
+            files: files.clone(),
+            descriptors: Descriptors::new(files.shared(), 32),
+            directory,
+            logs: Vec::new(),
+            random,
+            limits,
+            favorites,
+            tickets: Vec::new(),
+            owners: Vec::new(),
+            stage: Stage::Idle,
+            is_full: false,
+            seen: BTreeMap::new(),
+        };
+        for (index, expected) in expected.iter().enumerate() {
+            let dir = process.directory.partition_dir(&name(index));
+            let named = match PartitionMetadata::read(files, &dir) {
+                Ok(named) => named.map(|named| named.topic_id),
+                // Torn before anything was durable, or else the check fails.
+                Err(_) => None,
+            };
+            let topic_id = named.unwrap_or_else(|| process.new_id());
+            let log = match process.open(index, topic_id, OnDamage::Refuse) {
+                Err(LogError::Damaged(range)) if may_have_holes => {
+                    assert!(range.from >= expected.end_min && range.until.is_some(), "{range}");
+                    process.open(index, topic_id, OnDamage::Cut)
+                }
+                opened => opened,
+            };
+            let log = log.unwrap();
+            let batches = Arc::new(expected.check(&log, named));
+            if named.is_none() && files.exists(&dir).unwrap() {
+                PartitionMetadata { topic_id }.write(files, &dir).unwrap();
+            }
+            process.logs.push(Tracked { log, topic_id, batches });
+        }
+        process
+    }
+
+    fn new_id(&mut self) -> Uuid {
+        Uuid((u128::from(self.random.below(u64::MAX)) + 2).to_be_bytes())
+    }
+
+    fn open(&self, index: usize, topic_id: Uuid, on_damage: OnDamage) -> Result<Log, LogError> {
+        let name = name(index);
+        self.directory.prepare_open(&name).unwrap();
+        let (dir, from) = (self.directory.partition_dir(&name), self.directory.open_from(&name));
+        let (mut log, _) = Log::open_with(&self.descriptors, dir, config(index), from, on_damage, START_MS)?;
+        log.set_metadata(PartitionMetadata { topic_id });
+        log.set_journal(Arc::clone(self.directory.journal()));
+        Ok(log)
+    }
+
+    fn expected(&self) -> Vec<Expected> {
+        let of = |Tracked { log, topic_id, batches }: &Tracked| Expected {
+            topic_ids: vec![*topic_id],
+            allowed: vec![Arc::clone(batches)],
+            start_min: log.durable_start(),
+            start_max: log.start_offset(),
+            end_min: log.durable_offset(),
+        };
+        self.logs.iter().map(of).collect()
+    }
+
+    fn count(&mut self, what: &'static str, times: usize) {
+        *self.seen.entry(what).or_default() += times;
+    }
+
+    /// Does one thing, so that everything can come between the parts of a sync.
+    fn step(&mut self) -> String {
+        let index = self.random.below(LOGS as u64) as usize;
+        let what = match self.random.below(100) {
+            0..38 => self.append(index),
+            38..86 => self.advance_sync(),
+            86..88 => self.write_checkpoints(),
+            88..90 if self.directory.journal().wants_retiring() => self.retire(),
+            88..90 => self.append(index),
+            _ => {
+                let favorite = self.favorites[self.random.below(self.favorites.len() as u64) as usize];
+                favorite(self, index)
+            }
+        };
+        if self.is_full && self.random.below(16) == 0 {
+            self.fill_or_free();
+        }
+        assert_eq!(self.directory.fenced(), None, "{what}");
+        self.count(what, 1);
+        format!("{what} ({})", name(index).topic)
+    }
+
+    /// Whether something succeeded, which only a full disk may prevent.
+    fn has_worked<T>(&self, outcome: Result<T, impl std::fmt::Debug>) -> bool {
+        assert!(self.is_full || outcome.is_ok(), "{:?}", outcome.err());
+        outcome.is_ok()
+    }
+
+    fn fill_or_free(&mut self) -> &'static str {
+        self.is_full = !self.is_full;
+        if !self.is_full {
+            self.files.heal();
+            return "room again";
+        }
+        fail(&self.files, Operation::Write, "", io::ErrorKind::StorageFull);
+        "full disk"
+    }
+
+    /// On a full disk the reserve is enough for checkpoints, but not for segments or the journal, whose names end in a number.
+    fn release_reserve(&self) {
+        if self.is_full {
+            self.files.heal();
+            for suffix in (0..10).map(|digit| digit.to_string()).chain([".log".into()]) {
+                fail(&self.files, Operation::Write, &suffix, io::ErrorKind::StorageFull);
+            }
+        }
+    }
+
+    fn append(&mut self, index: usize) -> &'static str {
+        // Few sizes, so that a batch often ends where one that was cut off ended.
+        let size = if self.random.below(4) == 0 { 200 } else { 40 };
+        self.append_of(index, size)
+    }
+
+    fn append_large(&mut self, index: usize) -> &'static str {
+        self.append_of(index, ENTRY_BYTES)
+    }
+
+    fn roll(&mut self, index: usize) -> &'static str {
+        let rolled = self.logs[index].log.roll();
+        if self.has_worked(rolled) { "roll" } else { "no roll" }
+    }
+
+    fn append_of(&mut self, index: usize, size: u64) -> &'static str {
+        let value = self.random.below(u64::MAX).to_be_bytes().repeat(size as usize / 8);
+        let log = &mut self.logs[index].log;
+        let offset = log.end_offset();
+        let epoch = log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+        let mut builder = Builder::new(Compression::None).base_offset(offset).leader_epoch(epoch);
+        builder.append(START_MS, Some(&(offset.0 % KEYS).to_be_bytes()), Some(&value), &[]).unwrap();
+        let batch = builder.finish().unwrap();
+        let appended = log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], START_MS);
+        if !self.has_worked(appended) {
+            return "append without room";
+        }
+        Arc::make_mut(&mut self.logs[index].batches).insert(offset, batch[..].into());
+        "append"
+    }
+
+    fn advance_sync(&mut self) -> &'static str {
+        let (stage, what) = match self.stage {
+            Stage::Idle => {
+                let skipped = self.random.below(3 * LOGS as u64) as usize;
+                let wants = |index: &usize| *index != skipped && self.logs[*index].log.wants_sync();
+                self.owners = (0..LOGS).filter(wants).collect();
+                self.tickets = self.owners.iter().map(|index| self.logs[*index].log.sync_begin()).collect();
+                (Stage::Begun, "begin syncs")
+            }
+            Stage::Begun => {
+                let taken = self.directory.journal().write(&mut self.tickets);
+                self.count("journaled", taken);
+                self.count("direct", self.tickets.len() - taken);
+                self.count("groups", usize::from(taken > 1));
+                self.count("two files", usize::from(journal_files(&self.files).len() == 2));
+                (Stage::Written, "write the journal")
+            }
+            Stage::Written => {
+                // The tickets keep the results.
+                self.tickets.iter_mut().for_each(|ticket| drop(ticket.sync()));
+                (Stage::Synced, "sync")
+            }
+            Stage::Synced => {
+                for (index, ticket) in self.owners.drain(..).zip(self.tickets.drain(..)) {
+                    if let Err(error) = self.logs[index].log.sync_end(ticket) {
+                        self.directory.fence(&error.to_string());
+                    }
+                }
+                (Stage::Idle, "end syncs")
+            }
+        };
+        self.stage = stage;
+        what
+    }
+
+    fn finish_sync(&mut self) {
+        while self.stage != Stage::Idle {
+            self.advance_sync();
+        }
+    }
+
+    fn retire(&mut self) -> &'static str {
+        let before = journal_files(&self.files);
+        self.directory.journal().retire().unwrap();
+        if journal_files(&self.files) == before { "nothing to retire" } else { "retire" }
+    }
+
+    fn write_checkpoints(&mut self) -> &'static str {
+        let offsets = self.logs.iter().map(|Tracked { log, .. }| CheckpointOffsets {
+            recovery_point: log.recovery_point(),
+            log_start_offset: Some(log.start_offset()),
+            cleaned_to: Some(log.cleaned_to()),
+            high_watermark: None,
+        });
+        // The start of an emptied log is not on disk before its first sync.
+        let settled = (0..LOGS).map(name).zip(offsets).filter(|(_, offsets)| {
+            offsets.log_start_offset.is_some_and(|start| start <= offsets.recovery_point)
+        });
+        self.has_worked(self.directory.write_checkpoints(settled));
+        "checkpoints"
+    }
+
+    fn truncate(&mut self, index: usize) -> &'static str {
+        let log = &self.logs[index].log;
+        let end = log.end_offset().plus(-1 - self.random.below(4) as i64);
+        if end < log.start_offset().max(log.cleaned_to()) {
+            return "nothing to truncate";
+        }
+        self.release_reserve();
+        self.directory.lower_recovery_point(&name(index), end).unwrap();
+        let Tracked { log, batches, .. } = &mut self.logs[index];
+        log.truncate_to(end, START_MS).unwrap();
+        log.begin_epoch(LeaderEpoch(log.epochs().latest().map_or(0, |latest| latest.epoch.0 + 1)));
+        Arc::make_mut(batches).split_off(&end);
+        if self.is_full { "truncate without room" } else { "truncate" }
+    }
+
+    fn empty(&mut self, index: usize) -> &'static str {
+        self.release_reserve();
+        self.directory.lower_recovery_point(&name(index), Offset(0)).unwrap();
+        let Tracked { log, batches, .. } = &mut self.logs[index];
+        // Often its next segment has the name of one that was there.
+        let starts = [Offset(0), log.segment_start(log.end_offset()), log.end_offset().plus(5)];
+        log.truncate_all_and_start_at(starts[self.random.below(3) as usize], START_MS).unwrap();
+        *batches = Arc::default();
+        "empty"
+    }
+
+    fn retain(&mut self) -> &'static str {
+        if self.is_full {
+            return "no retention";
+        }
+        let log = &mut self.logs[0].log;
+        let removed = log.apply_retention(START_MS, log.durable_offset()).unwrap();
+        log.remove_deleted(i64::MAX).unwrap();
+        if removed.is_empty() { "no retention" } else { "retention" }
+    }
+
+    fn delete_records(&mut self, index: usize) -> &'static str {
+        let log = &mut self.logs[index].log;
+        let start = log.durable_offset().plus(-(self.random.below(3) as i64));
+        if self.is_full || start <= log.start_offset() {
+            return "no records to delete";
+        }
+        log.advance_start_offset(start, START_MS).unwrap();
+        self.directory.raise_log_start(&name(index), start).unwrap();
+        log.start_was_written(start);
+        "delete records"
+    }
+
+    fn compact(&mut self) -> &'static str {
+        let Tracked { log, batches, .. } = &mut self.logs[COMPACTED];
+        if self.is_full || clean(log, &options(4_000)).unwrap().is_none() {
+            return "nothing to compact";
+        }
+        let (left, start) = (read(log), log.start_offset());
+        let newest: BTreeSet<_> = batches.keys().rev().take(KEYS as usize).copied().collect();
+        assert!(newest.range(start..).all(|offset| left.contains_key(offset)));
+        Arc::make_mut(batches).retain(|offset, _| *offset < start || left.contains_key(offset));
+        "compact"
+    }
+
+    /// Deletes a topic, or sets it aside, and makes another of its name.
+    fn make_anew(&mut self, index: usize) -> &'static str {
+        if self.owners.contains(&index) {
+            return "no deletion during a sync";
+        }
+        drop(self.logs.remove(index));
+        self.release_reserve();
+        if self.random.below(3) == 0 {
+            self.directory.set_aside(&[name(index)]).unwrap();
+        } else {
+            for dir in self.directory.rename_for_deletion(&[name(index)]).unwrap() {
+                self.directory.remove_deleted(&dir).unwrap();
+            }
+        }
+        let was_full = self.is_full;
+        if was_full {
+            self.fill_or_free();
+        }
+        let topic_id = self.new_id();
+        let log = self.open(index, topic_id, OnDamage::Refuse).unwrap();
+        self.logs.insert(index, Tracked { log, topic_id, batches: Arc::default() });
+        if was_full { "delete without room" } else { "delete" }
+    }
+
+    /// Syncs of segments or of all files fail for a moment. A second attempt would succeed, and prove nothing.
+    fn fail_a_sync(&mut self) {
+        self.finish_sync();
+        let suffix = if self.random.below(2) == 0 { ".log" } else { "" };
+        let had = journal_files(&self.files);
+        if self.random.below(2) == 0 {
+            (0..LOGS).for_each(|index| _ = self.append(index));
+            fail(&self.files, Operation::Sync, "", io::ErrorKind::Other);
+            self.advance_sync();
+            self.advance_sync();
+            let journaled = self.owners.iter().zip(&self.tickets).filter(|(_, ticket)| ticket.is_journaled());
+            let durable: Vec<_> =
+                journaled.map(|(at, _)| (*at, self.logs[*at].log.durable_offset())).collect();
+            if !durable.is_empty() {
+                self.count("failed sync of the journal", 1);
+                self.files.heal();
+            }
+            self.finish_sync();
+            assert!(durable.iter().all(|(at, durable)| self.logs[*at].log.durable_offset() == *durable));
+        } else {
+            fail(&self.files, Operation::Sync, suffix, io::ErrorKind::Other);
+            if self.directory.journal().retire().is_ok() {
+                return;
+            }
+            self.count("failed sync of a segment", 1);
+        }
+        self.files.heal();
+        assert!(self.directory.fenced().is_some());
+        drop(self.directory.journal().drain());
+        self.directory.close_clean(1).unwrap_err();
+        let left = journal_files(&self.files);
+        assert!(had.iter().all(|file| left.contains(file)), "{had:?} became {left:?}");
+    }
+
+    fn stop(&mut self) {
+        self.finish_sync();
+        self.logs.iter_mut().for_each(|tracked| tracked.log.close().unwrap());
+        self.write_checkpoints();
+        self.directory.close_clean(1).unwrap();
+        assert_eq!(journal_files(&self.files), [""; 0], "a clean stop leaves no journal");
+        self.count("clean stop", 1);
+    }
+}
+
+/// A step: the operations from `from` on belong to it.
+pub struct Step {
+    from: usize,
+    pub what: String,
+    pub expected: Vec<Expected>,
+}
+
+/// A life that is over.
+pub struct Life {
+    pub files: FaultyFiles,
+    steps: Vec<Step>,
+    pub seen: BTreeMap<&'static str, usize>,
+}
+
+impl Life {
+    /// Starts on `files`, which hold what is `expected`. Equal seeds, equal lives.
+    pub fn new(
+        files: FaultyFiles,
+        expected: &[Expected],
+        may_have_holes: bool,
+        seed: u64,
+        steps: u64,
+    ) -> Self {
+        let mut start =
+            Step { from: files.operation_count(), what: "start".into(), expected: expected.to_vec() };
+        let mut process = Process::start(&files, expected, may_have_holes, seed);
+        // It has named the directories that named no topic.
+        start
+            .expected
+            .iter_mut()
+            .zip(&process.logs)
+            .for_each(|(expected, log)| expected.topic_ids.push(log.topic_id));
+        let mut life = Self { files, steps: vec![start], seen: BTreeMap::new() };
+        let enabled_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
+        for number in 0..steps {
+            if number == enabled_at {
+                process.directory.journal().enable(process.limits);
+            }
+            life.record(&mut process, Process::step);
+        }
+        if process.is_full {
+            process.fill_or_free();
+        }
+        life.record(&mut process, |process| {
+            match process.random.below(4) {
+                0 => process.stop(),
+                1 | 2 => process.fail_a_sync(),
+                _ => {}
+            }
+            "end".into()
+        });
+        life.record(&mut process, |_| "after the end".into());
+        life.seen = process.seen;
+        life
+    }
+
+    fn record(&mut self, process: &mut Process, act: impl FnOnce(&mut Process) -> String) {
+        let (from, before) = (self.files.operation_count(), process.expected());
+        let what = act(process);
+        let expected = before.iter().zip(process.expected()).map(|(before, after)| before.or(&after));
+        self.steps.push(Step { from, what, expected: expected.collect() });
+    }
+
+    /// The first operation of this life.
+    pub fn first_operation(&self) -> usize {
+        self.steps[0].from
+    }
+
+    /// The step that the operation `at` belongs to. Steps without operations share their beginning with the next one.
+    pub fn step_at(&self, at: usize) -> &Step {
+        &self.steps[self.steps.partition_point(|step| step.from <= at) - 1]
+    }
+
+    /// What was done up to the operation `at`.
+    pub fn describe(&self, at: usize) -> String {
+        let begun = self.steps.iter().take_while(|step| step.from <= at);
+        begun.map(|step| format!("{}: {}", step.from, step.what)).collect::<Vec<_>>().join("\n")
+    }
+}
