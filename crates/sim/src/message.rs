@@ -212,6 +212,10 @@ pub(crate) enum Timer {
     Flush(Tp),
     /// The sync in progress completes.
     Flushed(Tp),
+    /// Write the journal of the log directory with this index.
+    Journal(usize),
+    /// Retire its oldest file.
+    Retire(usize),
     /// Check partitions, parked requests and groups.
     Upkeep,
     /// Write checkpoints.

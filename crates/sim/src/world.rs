@@ -8,7 +8,7 @@ use ottla_cluster::replica::Durability;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::ids::ProducerId;
 
-use crate::broker::{Broker, Cleanup, RunConfig};
+use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig};
 use crate::client::{
     Client, Committer, Consumer, Deleter, Member, Places, Producer, Reader, TRANSACTIONAL_IDS, Transactor,
     Workload,
@@ -94,6 +94,7 @@ impl World {
             },
             compacts: env.random.one_in(2),
             allows_unclean: false,
+            journal: JournalConfig::draw(&mut env, seed),
         };
         let allows_unclean = config.cleanup == Cleanup::Keep && env.random.one_in(4);
         let config = RunConfig { allows_unclean, ..config };

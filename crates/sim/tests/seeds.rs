@@ -34,6 +34,8 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "epochs exhausted",
         "group loads",
         "isr changes",
+        "journal files retired",
+        "journal groups",
         "kills",
         "power losses",
         "producer epochs",

@@ -5,6 +5,7 @@ mod deleting;
 mod followers;
 mod following;
 mod groups;
+mod journaling;
 mod leading;
 mod markers;
 mod metadata;
@@ -45,6 +46,8 @@ pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
 use followers::Followers;
 use following::Fetcher;
+pub(crate) use journaling::JournalConfig;
+use journaling::Journaling;
 pub(crate) use leading::read_committed;
 use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
@@ -91,6 +94,7 @@ pub(crate) struct RunConfig {
     pub compacts: bool,
     /// Whether replicas that are not in sync may be elected if no other can.
     pub allows_unclean: bool,
+    pub journal: Option<JournalConfig>,
 }
 
 /// A broker with its disk.
@@ -145,6 +149,7 @@ pub(crate) struct Process {
     leaders: Option<Arc<Vec<(Tp, Address, ottla_protocol::ids::LeaderEpoch)>>>,
     pub partitions: SmallMap<Tp, Arc<Partition>>,
     syncing: SmallMap<Tp, Syncing>,
+    journaling: [Journaling; DIRECTORIES.len()],
     fetchers: SmallMap<Address, Fetcher>,
     produces: Vec<ParkedProduce>,
     /// Batches that arrived before their partition was created here, with the time. The partition is notified of them,
@@ -213,7 +218,10 @@ impl Broker {
             let identity =
                 Identity { cluster_id: CLUSTER.to_owned(), node_id: self.id, new_directory_id: Uuid(id) };
             let opened = LogDirectory::open(self.disk.shared(), PathBuf::from(path), &identity);
-            opened.map(|(directory, _)| directory)
+            let (directory, found) = opened?;
+            let dropped = found.warnings.iter().find(|warning| warning.contains("in the journal"));
+            assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
+            Ok(directory)
         };
         (0u8..).zip(DIRECTORIES).take(self.config.directories).map(open).collect()
     }
@@ -256,6 +264,7 @@ impl Broker {
             leaders: None,
             partitions: SmallMap::default(),
             syncing: SmallMap::default(),
+            journaling: Default::default(),
             fetchers: SmallMap::default(),
             produces: Vec::new(),
             early: Vec::new(),
@@ -423,6 +432,8 @@ impl Process {
             Timer::Connect(leader) => self.connect_again(env, leader),
             Timer::Flush(tp) => self.begin_sync(env, tp),
             Timer::Flushed(tp) => self.end_sync(env, tp),
+            Timer::Journal(at) => self.write_journal(env, at),
+            Timer::Retire(at) => self.retire_journal(env, at),
             Timer::Proposed(correlation) => self.proposed_unknown(env, correlation),
             Timer::Upkeep => {
                 self.upkeep(env);
@@ -431,6 +442,7 @@ impl Process {
             Timer::Checkpoint => {
                 self.maintain(env);
                 self.checkpoint(env);
+                self.retire_old_journals(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
             }
             _ => {}

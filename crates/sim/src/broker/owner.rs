@@ -13,6 +13,7 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::names::TopicPartition;
 
 use crate::message::Tp;
@@ -130,7 +131,8 @@ impl OpenLog for Owner {
         if opened.as_ref().is_err_and(LogError::is_no_space) {
             self.no_room(directory, 0);
         }
-        let (log, report) = opened?;
+        let (mut log, report) = opened?;
+        log.set_metadata(PartitionMetadata { topic_id: key.topic_id });
         Ok(OpenedLog {
             log,
             report,

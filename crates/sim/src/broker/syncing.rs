@@ -16,7 +16,9 @@ use crate::message::{Timer, Tp};
 /// A partition's syncs.
 #[derive(Default)]
 pub(super) struct Syncing {
-    under_way: Option<SyncTicket>,
+    pub(super) under_way: Option<SyncTicket>,
+    /// The directory whose journal has yet to look at it.
+    pub(super) awaits_journal: Option<usize>,
     /// Whether the data reaches the disk before the sync completes.
     is_done: bool,
     /// When to start the next sync.
@@ -98,13 +100,24 @@ impl Process {
 
     pub(super) fn begin_sync(&mut self, env: &mut Env, tp: Tp) {
         let Some(partition) = self.partitions.get(&tp).cloned() else { return };
-        let hangs_us = self.hangs_until_us.saturating_sub(env.now_us);
         let syncing = self.syncing.get_or_default(tp);
         if syncing.under_way.is_some() || syncing.due_us.is_none_or(|due| due > env.now_us) {
             return;
         }
         syncing.due_us = None;
-        let Some(mut ticket) = partition.begin_flush() else { return };
+        let Some(ticket) = partition.begin_flush() else { return };
+        syncing.is_done = false;
+        if self.offer_to_journal(env, tp) {
+            self.syncing.get_or_default(tp).under_way = Some(ticket);
+        } else {
+            self.run_sync(env, tp, ticket);
+        }
+    }
+
+    /// Syncs what the journal has not taken.
+    pub(super) fn run_sync(&mut self, env: &mut Env, tp: Tp, mut ticket: SyncTicket) {
+        let hangs_us = self.hangs_until_us.saturating_sub(env.now_us);
+        let syncing = self.syncing.get_or_default(tp);
         syncing.is_done = env.random.one_in(2);
         if syncing.is_done {
             // The ticket keeps the result.
