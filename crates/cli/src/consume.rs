@@ -272,8 +272,9 @@ async fn ranges(
     let to = args.to.unwrap_or(OffsetSpec::End);
     let beginnings = admin.find_offsets(&wanted(Position::Beginning), isolation).await?;
     let froms = admin.find_offsets(&wanted(from.position()), isolation).await?;
-    let tos = admin.find_offsets(&wanted(to.position()), isolation).await?;
+    // In this order, a transaction that ends meanwhile cannot shorten a range without a remark.
     let ends = ends(&admin, &places, isolation).await?;
+    let tos = admin.find_offsets(&wanted(to.position()), isolation).await?;
     let ranges = beginnings.into_iter().filter_map(|(place, beginning)| {
         let (from, to) = ((from, *froms.get(&place)?), (to, *tos.get(&place)?));
         let range = OffsetRange::between(from, to, beginning.offset, ends.get(&place)?.offset);

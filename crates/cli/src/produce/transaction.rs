@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::FutureExt as _;
+use futures_util::future::FusedFuture as _;
 use ottla_client_sdk::{Error, ProducerOptions, Record, Transaction};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -23,6 +24,9 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// Ctrl-C also ends the program that writes into a pipe, and the end of the input may be noticed before the signal is. The commit waits
 /// this long for it.
 const SIGNAL_LATE_MAX: Duration = Duration::from_millis(100);
+/// How long the command waits for the markers of its commit, and the pause between its questions.
+const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(5);
+const VISIBLE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Why the commit was not asked for, or has not succeeded.
 enum Failure {
@@ -47,10 +51,19 @@ pub(super) async fn run(args: &ProduceArgs, options: ProducerOptions, session: &
     let transaction = producer.begin();
     let began = Instant::now();
     let sent = unless_stopped(stop.as_mut(), send(args, &transaction, &mut deliveries, session)).await;
+    let mut stop = pin!(stop.fuse());
     let (outcome, open) = match sent {
-        Ok(()) => (commit(transaction, stop).await, None),
+        Ok(()) => (commit(transaction, stop.as_mut()).await, None),
         Err(failure) => (Err(failure), Some(transaction)),
     };
+    if outcome.is_ok() && !stop.is_terminated() {
+        // It is committed, however this wait ends.
+        tokio::select! {
+            () = until_visible(&id, session) => {}
+            () = sleep(VISIBLE_WAIT_MAX) => {}
+            () = stop => {}
+        }
+    }
     let is_late = began.elapsed() >= timeout
         && matches!(&outcome, Err(Failure::Error(error)) if error.downcast_ref::<Error>().is_some());
     // Before the abort, which may have to wait for the cluster: what is never committed is never read.
@@ -112,6 +125,14 @@ async fn commit(transaction: Transaction<'_>, stop: impl Future<Output = ()>) ->
             error => Failure::Unknown(error.to_string()),
         }),
         () = given_up => Err(Failure::Unknown("interrupted".to_owned())),
+    }
+}
+
+/// A commit is acknowledged before its markers are written, and the next command should find the records.
+async fn until_visible(id: &str, session: &Session) {
+    let admin = session.admin();
+    while admin.describe_transaction(id).await.is_ok_and(|described| described.state == "PrepareCommit") {
+        sleep(VISIBLE_PAUSE).await;
     }
 }
 

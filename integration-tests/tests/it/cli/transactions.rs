@@ -84,6 +84,7 @@ fn all_of_the_input_is_written_or_none() {
 
     let row: Value = serde_json::from_str(&said_with(&broker, &produce, good.as_bytes())).expect("JSON");
     assert_eq!((&row["sent"], &row["transaction"]), (&json!(2), &json!("committed")));
+    assert_eq!(said(&broker, &["consume", "t"]).lines().count(), 2, "they are visible when the command ends");
     said(&broker, &["produce", "t", "--transaction"]);
     assert_eq!(settled(&broker), ["a", "b"]);
     assert_eq!(
