@@ -459,7 +459,9 @@ impl World {
             TemporaryFault::Coordinator => self.quorum.restart(),
             TemporaryFault::Move(number, leader) => {
                 if self.brokers.values().all(|broker| broker.damaged.is_none()) {
-                    self.crash(leader, true);
+                    // Where unclean elections are allowed, cancelling removes the replica that keeps what is only in memory.
+                    let RunConfig { durability, allows_unclean, .. } = self.config;
+                    self.crash(leader, durability == Durability::Durable || !allows_unclean);
                 }
                 self.ask_to_move(crate::TOPIC, number, None);
             }
