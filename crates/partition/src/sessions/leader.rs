@@ -193,6 +193,11 @@ impl SessionState {
             // A follower reports what it has on disk only after an answer to its request. In a new epoch it has had none, and if it
             // repeats a request, it has ignored the last answer. So it is answered even without news.
             slot.told = None;
+        } else if let Some((_, high_watermark)) =
+            slot.told.as_mut().filter(|_| slot.fetch.offset == fetch.offset)
+        {
+            // It ignores answers that have crossed this request. The next one repeats the high watermark, but is not sent for it.
+            *high_watermark = Offset(-1);
         }
         slot.fetch = fetch;
         slot.partition = Some(partition);
