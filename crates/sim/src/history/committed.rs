@@ -60,6 +60,7 @@ impl History {
         batches: &[BatchSummary],
     ) -> bool {
         let (is_lossy, is_compacted) = (self.is_lossy(tp), self.is_compacted(tp));
+        let is_cleaned = self.cleaned.get(&tp).is_some_and(|cleaned| upto <= *cleaned);
         let committed = self.committed.get_or_default(tp);
         let end = committed.end();
         let mut wrong = None;
@@ -96,7 +97,10 @@ impl History {
             env.trace.count("committed");
         }
         let now = committed.end();
-        if batches.last().is_some_and(|last| last.next != upto) || (batches.is_empty() && upto > now) {
+        // After a start, a high watermark from a checkpoint may follow a batch that compaction has removed since.
+        let follows_removed = is_cleaned && committed.at(upto).is_some();
+        let is_inside = batches.last().is_some_and(|last| last.next != upto) && !follows_removed;
+        if is_inside || (batches.is_empty() && upto > now) {
             wrong = Some(format!("a high watermark of {upto} where no batch ends"));
         }
         if let Some(wrong) = wrong {
