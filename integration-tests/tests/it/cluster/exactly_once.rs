@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use ottla_client_sdk::partition_of_key;
@@ -20,6 +21,8 @@ const INPUT: &str = "input";
 const OUTPUTS: [&str; 3] = ["by-streams", "by-connect", "by-librdkafka"];
 const PARTITIONS: i32 = 3;
 const WAIT_MAX: Duration = Duration::from_secs(120);
+/// A copy loop that gives no sign of life for this long is replaced.
+const STALL_MAX: Duration = Duration::from_secs(20);
 
 /// Ends the test's programs and threads when it is dropped, also by a failure.
 struct Workers<'a> {
@@ -106,12 +109,24 @@ fn feed(bootstrap: &str, is_over: &AtomicBool) {
     }
 }
 
-/// Copies the input until an error, and aborts every third transaction after its records and offsets are written.
-fn copy(bootstrap: &str, is_over: &AtomicBool) -> KafkaResult<()> {
+/// Replaces the copy loop when it fails or stalls; the next producer fences it. Its thread is not joined: if the group's coordinator dies
+/// during `send_offsets_to_transaction`, librdkafka may never return, whatever the timeout.
+fn supervise_copying(bootstrap: &str, is_over: &AtomicBool) {
+    while !is_over.load(Ordering::Relaxed) {
+        let (bootstrap, (alive, signs)) = (bootstrap.to_owned(), mpsc::channel());
+        std::thread::spawn(move || {
+            copy(&bootstrap, &alive).inspect_err(|error| eprintln!("the copy loop ends: {error}"))
+        });
+        while !is_over.load(Ordering::Relaxed) && signs.recv_timeout(STALL_MAX).is_ok() {}
+    }
+}
+
+/// Copies the input until an error, or until nobody listens. Aborts every third transaction after its records and offsets are written.
+fn copy(bootstrap: &str, alive: &mpsc::Sender<()>) -> KafkaResult<()> {
     let producer: BaseProducer = config_at(bootstrap, &[("transactional.id", "copy")]).create()?;
     producer.init_transactions(TIMEOUT)?;
     let settings = [("group.id", "copy"), ("enable.auto.commit", "false"), ("auto.offset.reset", "earliest")];
-    while !is_over.load(Ordering::Relaxed) {
+    while alive.send(()).is_ok() {
         // A new consumer begins at the committed offsets.
         let consumer: BaseConsumer = config_at(bootstrap, &settings).create()?;
         let mut assignment = TopicPartitionList::new();
@@ -172,15 +187,7 @@ fn every_record_counts_once_whichever_broker_is_killed() {
         ];
         let mut workers = Workers { programs, is_over: &is_over };
         scope.spawn(|| feed(&bootstrap, &is_over));
-        scope.spawn(|| {
-            // The next producer fences the one that has failed.
-            while let Err(error) = copy(&bootstrap, &is_over) {
-                eprintln!("the copy loop begins again: {error}");
-                if is_over.load(Ordering::Relaxed) {
-                    break;
-                }
-            }
-        });
+        scope.spawn(|| supervise_copying(&bootstrap, &is_over));
         let mut reader = Reader::start(&bootstrap);
         reader.wait_for_progress();
         for index in 0..3 {
