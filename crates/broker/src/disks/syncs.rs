@@ -22,6 +22,8 @@ const SYNCS_OF_ONE_MAX: usize = 2;
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
 /// Most partitions that share one sync of a journal. This limits the memory for its entries.
 const TOGETHER_MAX: usize = 1024;
+/// So many partitions are flushed while the rest of their request is written.
+const HELD_BACK_MAX: usize = 256;
 /// So many partitions rather wait for room in the journal than for a sync each.
 const WAIT_FOR_ROOM_FROM: usize = 64;
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -144,7 +146,7 @@ impl Syncs {
         if partition.note_for_journal() {
             waiting.push(partition.clone());
         }
-        let may_wait = waiting.len() < TOGETHER_MAX && !self.logs.is_crowded();
+        let may_wait = waiting.len() < HELD_BACK_MAX && !self.logs.is_crowded();
         drop(waiting);
         if !(urgency == Urgency::Now && may_wait && hold_back(directory)) {
             directory.flusher.request_of(directory, urgency);

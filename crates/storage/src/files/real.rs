@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, OFlags, fallocate};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::locks::FileLock;
@@ -116,7 +116,12 @@ impl Files for RealFiles {
                 options.write(true).create(true).truncate(false).mode(OWNER_ALONE);
             }
         }
-        Ok(Arc::new(RealFile { file: options.open(path)?, nowait: AtomicBool::new(true) }))
+        // Otherwise the first read after each write updates the inode, which costs as much as the read. Only owners may ask for this.
+        let file = match options.clone().custom_flags(OFlags::NOATIME.bits().cast_signed()).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => options.open(path)?,
+            opened => opened?,
+        };
+        Ok(Arc::new(RealFile { file, nowait: AtomicBool::new(true) }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
