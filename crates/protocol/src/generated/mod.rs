@@ -13,6 +13,7 @@ pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
+pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod assign_replicas_to_dirs;
@@ -27,6 +28,8 @@ pub mod create_topics;
 pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
+pub mod delete_share_group_offsets;
+pub mod delete_share_group_state;
 pub mod delete_topics;
 pub mod describe_acls;
 pub mod describe_client_quotas;
@@ -36,6 +39,7 @@ pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_quorum;
+pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
@@ -70,17 +74,26 @@ pub mod raft_append;
 pub mod raft_snapshot;
 pub mod raft_vote;
 pub mod reach_broker;
+pub mod read_share_group_state;
+pub mod read_share_group_state_summary;
 pub mod records;
 pub mod remove_raft_voter;
 pub mod report_durable;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod schema;
+pub mod share_acknowledge;
+pub mod share_fetch;
+pub mod share_group_describe;
 pub mod share_group_heartbeat;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
+pub mod streams_group_topology_description_update;
 pub mod sync_group;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
 pub mod update_features;
+pub mod write_share_group_state;
 pub mod write_txn_markers;
 
 pub use headers::{RequestHeader, ResponseHeader};
@@ -213,12 +226,38 @@ pub enum ApiKey {
     DescribeTopicPartitions = 75,
     /// Heartbeat of a share group's member, with which it also joins and leaves.
     ShareGroupHeartbeat = 76,
+    /// Describes share groups (KIP-932).
+    ShareGroupDescribe = 77,
+    /// Acquires records for a member of a share group, and acknowledges earlier ones.
+    ShareFetch = 78,
+    /// Accepts, releases or rejects records that a member of a share group has acquired, or renews their locks.
+    ShareAcknowledge = 79,
     /// Adds a voter to the metadata quorum.
     AddRaftVoter = 80,
     /// Removes a voter from the metadata quorum.
     RemoveRaftVoter = 81,
     /// Initializes the state of a share group's partitions.
     InitializeShareGroupState = 83,
+    /// Reads the state of a share group's partitions for their leader, and fences earlier leaders.
+    ReadShareGroupState = 84,
+    /// Stores changes of the state of a share group's partitions.
+    WriteShareGroupState = 85,
+    /// Deletes the state of a share group's partitions.
+    DeleteShareGroupState = 86,
+    /// Reads the start offsets of a share group's partitions.
+    ReadShareGroupStateSummary = 87,
+    /// Heartbeat of a streams group's member (KIP-1071), with which it also joins and leaves.
+    StreamsGroupHeartbeat = 88,
+    /// Describes streams groups (KIP-1071).
+    StreamsGroupDescribe = 89,
+    /// Lists the start offsets and lags of share groups.
+    DescribeShareGroupOffsets = 90,
+    /// Sets the start offsets of a share group without members.
+    AlterShareGroupOffsets = 91,
+    /// Deletes the state of topics in a share group without members.
+    DeleteShareGroupOffsets = 92,
+    /// Sends a description of a streams group's topology to a broker that has a plugin for storing it.
+    StreamsGroupTopologyDescriptionUpdate = 93,
     /// Explains the state of groups: recent events, and why each partition has its current owner.
     ExplainGroups = 1000,
     /// Requests a vote or pre-vote from a node of the metadata quorum, or transfers the leadership.
@@ -306,9 +345,22 @@ impl ApiKey {
         Self::ListConfigResources,
         Self::DescribeTopicPartitions,
         Self::ShareGroupHeartbeat,
+        Self::ShareGroupDescribe,
+        Self::ShareFetch,
+        Self::ShareAcknowledge,
         Self::AddRaftVoter,
         Self::RemoveRaftVoter,
         Self::InitializeShareGroupState,
+        Self::ReadShareGroupState,
+        Self::WriteShareGroupState,
+        Self::DeleteShareGroupState,
+        Self::ReadShareGroupStateSummary,
+        Self::StreamsGroupHeartbeat,
+        Self::StreamsGroupDescribe,
+        Self::DescribeShareGroupOffsets,
+        Self::AlterShareGroupOffsets,
+        Self::DeleteShareGroupOffsets,
+        Self::StreamsGroupTopologyDescriptionUpdate,
         Self::ExplainGroups,
         Self::RaftVote,
         Self::RaftAppend,
@@ -387,9 +439,22 @@ impl ApiKey {
             74 => Self::ListConfigResources,
             75 => Self::DescribeTopicPartitions,
             76 => Self::ShareGroupHeartbeat,
+            77 => Self::ShareGroupDescribe,
+            78 => Self::ShareFetch,
+            79 => Self::ShareAcknowledge,
             80 => Self::AddRaftVoter,
             81 => Self::RemoveRaftVoter,
             83 => Self::InitializeShareGroupState,
+            84 => Self::ReadShareGroupState,
+            85 => Self::WriteShareGroupState,
+            86 => Self::DeleteShareGroupState,
+            87 => Self::ReadShareGroupStateSummary,
+            88 => Self::StreamsGroupHeartbeat,
+            89 => Self::StreamsGroupDescribe,
+            90 => Self::DescribeShareGroupOffsets,
+            91 => Self::AlterShareGroupOffsets,
+            92 => Self::DeleteShareGroupOffsets,
+            93 => Self::StreamsGroupTopologyDescriptionUpdate,
             1000 => Self::ExplainGroups,
             1001 => Self::RaftVote,
             1002 => Self::RaftAppend,
@@ -476,9 +541,22 @@ impl ApiKey {
             Self::ListConfigResources => "ListConfigResources",
             Self::DescribeTopicPartitions => "DescribeTopicPartitions",
             Self::ShareGroupHeartbeat => "ShareGroupHeartbeat",
+            Self::ShareGroupDescribe => "ShareGroupDescribe",
+            Self::ShareFetch => "ShareFetch",
+            Self::ShareAcknowledge => "ShareAcknowledge",
             Self::AddRaftVoter => "AddRaftVoter",
             Self::RemoveRaftVoter => "RemoveRaftVoter",
             Self::InitializeShareGroupState => "InitializeShareGroupState",
+            Self::ReadShareGroupState => "ReadShareGroupState",
+            Self::WriteShareGroupState => "WriteShareGroupState",
+            Self::DeleteShareGroupState => "DeleteShareGroupState",
+            Self::ReadShareGroupStateSummary => "ReadShareGroupStateSummary",
+            Self::StreamsGroupHeartbeat => "StreamsGroupHeartbeat",
+            Self::StreamsGroupDescribe => "StreamsGroupDescribe",
+            Self::DescribeShareGroupOffsets => "DescribeShareGroupOffsets",
+            Self::AlterShareGroupOffsets => "AlterShareGroupOffsets",
+            Self::DeleteShareGroupOffsets => "DeleteShareGroupOffsets",
+            Self::StreamsGroupTopologyDescriptionUpdate => "StreamsGroupTopologyDescriptionUpdate",
             Self::ExplainGroups => "ExplainGroups",
             Self::RaftVote => "RaftVote",
             Self::RaftAppend => "RaftAppend",
@@ -552,15 +630,28 @@ impl ApiKey {
             Self::DescribeTransactions => Some((0, 0)),
             Self::ListTransactions => Some((0, 2)),
             Self::AllocateProducerIds => None,
-            Self::ConsumerGroupHeartbeat => None,
-            Self::ConsumerGroupDescribe => None,
+            Self::ConsumerGroupHeartbeat => Some((0, 1)),
+            Self::ConsumerGroupDescribe => Some((0, 1)),
             Self::AssignReplicasToDirs => None,
             Self::ListConfigResources => Some((0, 1)),
             Self::DescribeTopicPartitions => Some((0, 0)),
-            Self::ShareGroupHeartbeat => None,
+            Self::ShareGroupHeartbeat => Some((1, 1)),
+            Self::ShareGroupDescribe => Some((1, 1)),
+            Self::ShareFetch => Some((1, 2)),
+            Self::ShareAcknowledge => Some((1, 2)),
             Self::AddRaftVoter => Some((0, 1)),
             Self::RemoveRaftVoter => Some((0, 0)),
-            Self::InitializeShareGroupState => None,
+            Self::InitializeShareGroupState => Some((0, 0)),
+            Self::ReadShareGroupState => Some((0, 0)),
+            Self::WriteShareGroupState => Some((0, 1)),
+            Self::DeleteShareGroupState => Some((0, 0)),
+            Self::ReadShareGroupStateSummary => Some((0, 1)),
+            Self::StreamsGroupHeartbeat => Some((0, 1)),
+            Self::StreamsGroupDescribe => Some((0, 1)),
+            Self::DescribeShareGroupOffsets => Some((0, 1)),
+            Self::AlterShareGroupOffsets => Some((0, 0)),
+            Self::DeleteShareGroupOffsets => Some((0, 0)),
+            Self::StreamsGroupTopologyDescriptionUpdate => None,
             Self::ExplainGroups => Some((0, 1)),
             Self::RaftVote => None,
             Self::RaftAppend => None,
@@ -634,15 +725,28 @@ impl ApiKey {
             Self::DescribeTransactions => Some((0, 0)),
             Self::ListTransactions => Some((0, 2)),
             Self::AllocateProducerIds => None,
-            Self::ConsumerGroupHeartbeat => None,
-            Self::ConsumerGroupDescribe => None,
+            Self::ConsumerGroupHeartbeat => Some((0, 1)),
+            Self::ConsumerGroupDescribe => Some((0, 1)),
             Self::AssignReplicasToDirs => None,
             Self::ListConfigResources => Some((0, 1)),
             Self::DescribeTopicPartitions => Some((0, 0)),
-            Self::ShareGroupHeartbeat => None,
+            Self::ShareGroupHeartbeat => Some((1, 1)),
+            Self::ShareGroupDescribe => Some((1, 1)),
+            Self::ShareFetch => Some((1, 2)),
+            Self::ShareAcknowledge => Some((1, 2)),
             Self::AddRaftVoter => Some((0, 1)),
             Self::RemoveRaftVoter => Some((0, 0)),
-            Self::InitializeShareGroupState => None,
+            Self::InitializeShareGroupState => Some((0, 0)),
+            Self::ReadShareGroupState => Some((0, 0)),
+            Self::WriteShareGroupState => Some((0, 1)),
+            Self::DeleteShareGroupState => Some((0, 0)),
+            Self::ReadShareGroupStateSummary => Some((0, 1)),
+            Self::StreamsGroupHeartbeat => Some((0, 1)),
+            Self::StreamsGroupDescribe => Some((0, 1)),
+            Self::DescribeShareGroupOffsets => Some((0, 1)),
+            Self::AlterShareGroupOffsets => Some((0, 0)),
+            Self::DeleteShareGroupOffsets => Some((0, 0)),
+            Self::StreamsGroupTopologyDescriptionUpdate => None,
             Self::ExplainGroups => Some((0, 1)),
             Self::RaftVote => None,
             Self::RaftAppend => None,
@@ -722,9 +826,22 @@ impl ApiKey {
             Self::ListConfigResources => (0, 1),
             Self::DescribeTopicPartitions => (0, 0),
             Self::ShareGroupHeartbeat => (1, 1),
+            Self::ShareGroupDescribe => (1, 1),
+            Self::ShareFetch => (1, 2),
+            Self::ShareAcknowledge => (1, 2),
             Self::AddRaftVoter => (0, 1),
             Self::RemoveRaftVoter => (0, 0),
             Self::InitializeShareGroupState => (0, 0),
+            Self::ReadShareGroupState => (0, 0),
+            Self::WriteShareGroupState => (0, 1),
+            Self::DeleteShareGroupState => (0, 0),
+            Self::ReadShareGroupStateSummary => (0, 1),
+            Self::StreamsGroupHeartbeat => (0, 1),
+            Self::StreamsGroupDescribe => (0, 1),
+            Self::DescribeShareGroupOffsets => (0, 1),
+            Self::AlterShareGroupOffsets => (0, 0),
+            Self::DeleteShareGroupOffsets => (0, 0),
+            Self::StreamsGroupTopologyDescriptionUpdate => (0, 0),
             Self::ExplainGroups => (0, 1),
             Self::RaftVote => (0, 0),
             Self::RaftAppend => (0, 0),
@@ -804,9 +921,22 @@ impl ApiKey {
             Self::ListConfigResources => Some(0),
             Self::DescribeTopicPartitions => Some(0),
             Self::ShareGroupHeartbeat => Some(0),
+            Self::ShareGroupDescribe => Some(0),
+            Self::ShareFetch => Some(0),
+            Self::ShareAcknowledge => Some(0),
             Self::AddRaftVoter => Some(0),
             Self::RemoveRaftVoter => Some(0),
             Self::InitializeShareGroupState => Some(0),
+            Self::ReadShareGroupState => Some(0),
+            Self::WriteShareGroupState => Some(0),
+            Self::DeleteShareGroupState => Some(0),
+            Self::ReadShareGroupStateSummary => Some(0),
+            Self::StreamsGroupHeartbeat => Some(0),
+            Self::StreamsGroupDescribe => Some(0),
+            Self::DescribeShareGroupOffsets => Some(0),
+            Self::AlterShareGroupOffsets => Some(0),
+            Self::DeleteShareGroupOffsets => Some(0),
+            Self::StreamsGroupTopologyDescriptionUpdate => Some(0),
             Self::ExplainGroups => Some(0),
             Self::RaftVote => Some(0),
             Self::RaftAppend => Some(0),

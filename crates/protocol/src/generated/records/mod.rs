@@ -5,6 +5,9 @@ pub mod group;
 pub mod metadata;
 pub mod ottla;
 pub mod quorum;
+pub mod share_group;
+pub mod share_state;
+pub mod streams_group;
 pub mod transaction;
 
 pub use consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
@@ -29,5 +32,20 @@ pub use ottla::{MetadataSnapshotHeader, RaftLogEntry};
 pub use quorum::{
     KRaftVersionRecord, LeaderChangeMessage, QuorumStateData, SnapshotFooterRecord, SnapshotHeaderRecord,
     VotersRecord,
+};
+pub use share_group::{
+    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue,
+    ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey,
+    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue,
+    ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue,
+    ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue,
+};
+pub use share_state::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue};
+pub use streams_group::{
+    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue,
+    StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberKey,
+    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue,
 };
 pub use transaction::{ControlRecordTypeSchema, EndTxnMarker, TransactionLogKey, TransactionLogValue};

@@ -12,6 +12,7 @@ mod alter_configs;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod assign_replicas_to_dirs;
@@ -26,6 +27,8 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
+mod delete_share_group_state;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -35,6 +38,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -69,21 +73,33 @@ mod raft_append;
 mod raft_snapshot;
 mod raft_vote;
 mod reach_broker;
+mod read_share_group_state;
+mod read_share_group_state_summary;
 mod records_consumer_protocol;
 mod records_group;
 mod records_metadata;
 mod records_ottla;
 mod records_quorum;
+mod records_share_group;
+mod records_share_state;
+mod records_streams_group;
 mod records_transaction;
 mod remove_raft_voter;
 mod report_durable;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_acknowledge;
+mod share_fetch;
+mod share_group_describe;
 mod share_group_heartbeat;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
+mod write_share_group_state;
 mod write_txn_markers;
 
 /// All defined messages and records.
@@ -106,6 +122,8 @@ pub static ALL: &[&Schema] = &[
     &alter_partition_reassignments::ALTER_PARTITION_REASSIGNMENTS_RESPONSE,
     &alter_replica_log_dirs::ALTER_REPLICA_LOG_DIRS_REQUEST,
     &alter_replica_log_dirs::ALTER_REPLICA_LOG_DIRS_RESPONSE,
+    &alter_share_group_offsets::ALTER_SHARE_GROUP_OFFSETS_REQUEST,
+    &alter_share_group_offsets::ALTER_SHARE_GROUP_OFFSETS_RESPONSE,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_REQUEST,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_RESPONSE,
     &api_versions::API_VERSIONS_REQUEST,
@@ -134,6 +152,10 @@ pub static ALL: &[&Schema] = &[
     &delete_groups::DELETE_GROUPS_RESPONSE,
     &delete_records::DELETE_RECORDS_REQUEST,
     &delete_records::DELETE_RECORDS_RESPONSE,
+    &delete_share_group_offsets::DELETE_SHARE_GROUP_OFFSETS_REQUEST,
+    &delete_share_group_offsets::DELETE_SHARE_GROUP_OFFSETS_RESPONSE,
+    &delete_share_group_state::DELETE_SHARE_GROUP_STATE_REQUEST,
+    &delete_share_group_state::DELETE_SHARE_GROUP_STATE_RESPONSE,
     &delete_topics::DELETE_TOPICS_REQUEST,
     &delete_topics::DELETE_TOPICS_RESPONSE,
     &describe_acls::DESCRIBE_ACLS_REQUEST,
@@ -152,6 +174,8 @@ pub static ALL: &[&Schema] = &[
     &describe_producers::DESCRIBE_PRODUCERS_RESPONSE,
     &describe_quorum::DESCRIBE_QUORUM_REQUEST,
     &describe_quorum::DESCRIBE_QUORUM_RESPONSE,
+    &describe_share_group_offsets::DESCRIBE_SHARE_GROUP_OFFSETS_REQUEST,
+    &describe_share_group_offsets::DESCRIBE_SHARE_GROUP_OFFSETS_RESPONSE,
     &describe_topic_partitions::DESCRIBE_TOPIC_PARTITIONS_REQUEST,
     &describe_topic_partitions::DESCRIBE_TOPIC_PARTITIONS_RESPONSE,
     &describe_transactions::DESCRIBE_TRANSACTIONS_REQUEST,
@@ -220,6 +244,10 @@ pub static ALL: &[&Schema] = &[
     &raft_vote::RAFT_VOTE_RESPONSE,
     &reach_broker::REACH_BROKER_REQUEST,
     &reach_broker::REACH_BROKER_RESPONSE,
+    &read_share_group_state::READ_SHARE_GROUP_STATE_REQUEST,
+    &read_share_group_state::READ_SHARE_GROUP_STATE_RESPONSE,
+    &read_share_group_state_summary::READ_SHARE_GROUP_STATE_SUMMARY_REQUEST,
+    &read_share_group_state_summary::READ_SHARE_GROUP_STATE_SUMMARY_RESPONSE,
     &records_consumer_protocol::CONSUMER_PROTOCOL_ASSIGNMENT,
     &records_consumer_protocol::CONSUMER_PROTOCOL_SUBSCRIPTION,
     &records_group::OFFSET_COMMIT_KEY,
@@ -271,6 +299,34 @@ pub static ALL: &[&Schema] = &[
     &records_quorum::SNAPSHOT_FOOTER_RECORD,
     &records_quorum::SNAPSHOT_HEADER_RECORD,
     &records_quorum::VOTERS_RECORD,
+    &records_share_group::SHARE_GROUP_METADATA_KEY,
+    &records_share_group::SHARE_GROUP_METADATA_VALUE,
+    &records_share_group::SHARE_GROUP_MEMBER_METADATA_KEY,
+    &records_share_group::SHARE_GROUP_MEMBER_METADATA_VALUE,
+    &records_share_group::SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_KEY,
+    &records_share_group::SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE,
+    &records_share_group::SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY,
+    &records_share_group::SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE,
+    &records_share_group::SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY,
+    &records_share_group::SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE,
+    &records_share_group::SHARE_GROUP_STATE_PARTITION_METADATA_KEY,
+    &records_share_group::SHARE_GROUP_STATE_PARTITION_METADATA_VALUE,
+    &records_share_state::SHARE_SNAPSHOT_KEY,
+    &records_share_state::SHARE_SNAPSHOT_VALUE,
+    &records_share_state::SHARE_UPDATE_KEY,
+    &records_share_state::SHARE_UPDATE_VALUE,
+    &records_streams_group::STREAMS_GROUP_METADATA_KEY,
+    &records_streams_group::STREAMS_GROUP_METADATA_VALUE,
+    &records_streams_group::STREAMS_GROUP_MEMBER_METADATA_KEY,
+    &records_streams_group::STREAMS_GROUP_MEMBER_METADATA_VALUE,
+    &records_streams_group::STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_KEY,
+    &records_streams_group::STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE,
+    &records_streams_group::STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY,
+    &records_streams_group::STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE,
+    &records_streams_group::STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY,
+    &records_streams_group::STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE,
+    &records_streams_group::STREAMS_GROUP_TOPOLOGY_KEY,
+    &records_streams_group::STREAMS_GROUP_TOPOLOGY_VALUE,
     &records_transaction::CONTROL_RECORD_TYPE_SCHEMA,
     &records_transaction::END_TXN_MARKER,
     &records_transaction::TRANSACTION_LOG_KEY,
@@ -283,8 +339,20 @@ pub static ALL: &[&Schema] = &[
     &sasl_authenticate::SASL_AUTHENTICATE_RESPONSE,
     &sasl_handshake::SASL_HANDSHAKE_REQUEST,
     &sasl_handshake::SASL_HANDSHAKE_RESPONSE,
+    &share_acknowledge::SHARE_ACKNOWLEDGE_REQUEST,
+    &share_acknowledge::SHARE_ACKNOWLEDGE_RESPONSE,
+    &share_fetch::SHARE_FETCH_REQUEST,
+    &share_fetch::SHARE_FETCH_RESPONSE,
+    &share_group_describe::SHARE_GROUP_DESCRIBE_REQUEST,
+    &share_group_describe::SHARE_GROUP_DESCRIBE_RESPONSE,
     &share_group_heartbeat::SHARE_GROUP_HEARTBEAT_REQUEST,
     &share_group_heartbeat::SHARE_GROUP_HEARTBEAT_RESPONSE,
+    &streams_group_describe::STREAMS_GROUP_DESCRIBE_REQUEST,
+    &streams_group_describe::STREAMS_GROUP_DESCRIBE_RESPONSE,
+    &streams_group_heartbeat::STREAMS_GROUP_HEARTBEAT_REQUEST,
+    &streams_group_heartbeat::STREAMS_GROUP_HEARTBEAT_RESPONSE,
+    &streams_group_topology_description_update::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE_REQUEST,
+    &streams_group_topology_description_update::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE_RESPONSE,
     &sync_group::SYNC_GROUP_REQUEST,
     &sync_group::SYNC_GROUP_RESPONSE,
     &txn_offset_commit::TXN_OFFSET_COMMIT_REQUEST,
@@ -293,6 +361,8 @@ pub static ALL: &[&Schema] = &[
     &unregister_broker::UNREGISTER_BROKER_RESPONSE,
     &update_features::UPDATE_FEATURES_REQUEST,
     &update_features::UPDATE_FEATURES_RESPONSE,
+    &write_share_group_state::WRITE_SHARE_GROUP_STATE_REQUEST,
+    &write_share_group_state::WRITE_SHARE_GROUP_STATE_RESPONSE,
     &write_txn_markers::WRITE_TXN_MARKERS_REQUEST,
     &write_txn_markers::WRITE_TXN_MARKERS_RESPONSE,
 ];
