@@ -2,6 +2,7 @@
 //! partition of `__consumer_offsets`. It has no clock, log or network; offsets become visible only once they are stored.
 
 mod api;
+pub mod assignors;
 mod cleanup;
 mod consumer;
 mod context;
