@@ -38,7 +38,12 @@ pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
 
 /// Kafka's features that clients look for, each with its level here and the level of [`OTTLA_FEATURE`] from which it is on. They are
 /// derived, and never stored: a node refuses metadata with a feature that it does not know.
-const KAFKA_FEATURES: &[(&str, i16, i16)] = &[("transaction.version", 2, TRANSACTIONS_LEVEL)];
+const KAFKA_FEATURES: &[(&str, i16, i16)] = &[
+    ("group.version", 1, GROUP_TYPES_LEVEL),
+    ("share.version", 2, GROUP_TYPES_LEVEL),
+    ("streams.version", 1, GROUP_TYPES_LEVEL),
+    ("transaction.version", 2, TRANSACTIONS_LEVEL),
+];
 /// Clients that ask with an earlier version of ApiVersions fail on a feature whose lowest level is 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
 

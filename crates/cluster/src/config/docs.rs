@@ -51,7 +51,7 @@ const BROKER: &str = "The column *set* says how a key can be set. *start*: only 
                       (NAME in lower case).";
 const TOPIC: &str = "Topic keys can be set when a topic is created, or later. A topic without a value of its own uses that of the \
                      broker key in the column *set*.";
-const GROUP: &str = "None of these keys has an effect yet, and setting one is refused.";
+const GROUP: &str = "A group's value overrides the broker's, within the broker's minimum and maximum. Keys without effect are refused.";
 
 fn section(page: &mut String, title: &str, text: &str, keys: Vec<&Key>) {
     let (used, unused): (Vec<&Key>, Vec<&Key>) =

@@ -2,6 +2,7 @@
 //!
 //! It is the one source for `server.properties`, for DescribeConfigs and the alter requests, and for `docs/configuration.md`.
 
+mod group;
 mod key;
 mod keys;
 mod resolve;

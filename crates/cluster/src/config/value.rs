@@ -19,6 +19,8 @@ pub enum Check {
     GzipLevel,
     /// One of these words.
     OneOf(&'static [&'static str]),
+    /// One of these words, in upper or lower case.
+    OneOfAnyCase(&'static [&'static str]),
     /// Any of these words, each at most once.
     Lists(&'static [&'static str]),
     /// `*`, or pairs of partition and broker: `0:1,1:2`.
@@ -59,6 +61,11 @@ impl Key {
             Check::OneOf(words) => self.require(words.contains(&value), value, || {
                 format!("String must be one of: {}", words.join(", "))
             }),
+            Check::OneOfAnyCase(words) => {
+                self.require(words.iter().any(|word| word.eq_ignore_ascii_case(value)), value, || {
+                    format!("String must be one of (case insensitive): {}", words.join(", "))
+                })
+            }
             Check::Lists(words) => self.check_list(value, words),
             Check::ThrottledReplicas => self.require(is_throttled_replicas(value), value, || {
                 "Must be the literal '*' or a list of pairs partition:broker".to_owned()

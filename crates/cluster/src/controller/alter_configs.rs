@@ -150,6 +150,11 @@ impl Controller<'_> {
             let owner = self.image.topic_by_name(topic).and_then(|topic| topic.owner.as_deref());
             self.check_settings_quota(topic, owner, more)?;
         }
+        if let Resource::Group(_) = &resource {
+            self.topic_layers(&after)
+                .validate_group(before)
+                .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+        }
         Ok(difference(&resource, before, &after))
     }
 

@@ -1,11 +1,11 @@
 //! Keys of a broker about groups and transactions.
 
-use super::super::Check::{Any, AtLeast, Between};
+use super::super::Check::{Any, AtLeast, Between, Lists, OneOfAnyCase};
 use super::super::Scope::{ClusterWide, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Int, List, Long, Short, Text};
 use super::reasons::{
-    NEW_GROUPS, NO_BUFFERS, NO_LINGER, NO_THREADS, OWN_DEADLINE, OWN_PAUSES, SHARE, STREAMS,
+    NO_BUFFERS, NO_LINGER, NO_OFFLOAD, NO_THREADS, OWN_DEADLINE, OWN_PAUSES, SHARE, STREAMS,
 };
 use crate::config::Key;
 
@@ -13,18 +13,115 @@ use crate::config::Key;
 pub(super) const BROKER_GROUPS: &[Key] = &[
     Key::new("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), ReadOnly, Any, OWN_PAUSES),
     Key::new("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), ReadOnly, Any, OWN_PAUSES),
-    Key::new("group.consumer.assignment.interval.ms", Int, Some("1000"), ClusterWide, Any, NEW_GROUPS),
-    Key::new("group.consumer.assignors", List, Some("uniform,range"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.heartbeat.interval.ms", Int, Some("5000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.max.assignment.interval.ms", Int, Some("15000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.max.session.timeout.ms", Int, Some("60000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.max.size", Int, Some("2147483647"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.migration.policy", Text, Some("bidirectional"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.min.assignment.interval.ms", Int, Some("0"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.min.session.timeout.ms", Int, Some("45000"), ReadOnly, Any, NEW_GROUPS),
-    Key::new("group.consumer.session.timeout.ms", Int, Some("45000"), ReadOnly, Any, NEW_GROUPS),
+    Key::new(
+        "group.consumer.assignment.interval.ms",
+        Int,
+        Some("1000"),
+        ClusterWide,
+        AtLeast(0),
+        Honoured("Minimum time between two target assignments of a consumer group."),
+    ),
+    Key::new("group.consumer.assignor.offload.enable", Boolean, Some("true"), ClusterWide, Any, NO_OFFLOAD),
+    Key::new(
+        "group.consumer.assignors",
+        List,
+        Some("uniform,range"),
+        ReadOnly,
+        Lists(&["uniform", "range"]),
+        Honoured("The assignors that members of consumer groups may ask for. The first one is the default."),
+    ),
+    Key::new(
+        "group.consumer.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Interval between the heartbeats of a member of a consumer group."),
+    ),
+    Key::new(
+        "group.consumer.max.assignment.interval.ms",
+        Int,
+        Some("15000"),
+        ReadOnly,
+        AtLeast(0),
+        Honoured("Maximum of a group's consumer.assignment.interval.ms."),
+    ),
+    Key::new(
+        "group.consumer.max.heartbeat.interval.ms",
+        Int,
+        Some("15000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Maximum of a group's consumer.heartbeat.interval.ms."),
+    ),
+    Key::new(
+        "group.consumer.max.session.timeout.ms",
+        Int,
+        Some("60000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Maximum of a group's consumer.session.timeout.ms."),
+    ),
+    Key::new(
+        "group.consumer.max.size",
+        Int,
+        Some("2147483647"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured(
+            "Maximum number of members of a consumer group. Further ones are refused (GROUP_MAX_SIZE_REACHED).",
+        ),
+    ),
+    Key::new(
+        "group.consumer.migration.policy",
+        Text,
+        Some("bidirectional"),
+        ReadOnly,
+        OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
+        Honoured(
+            "In which directions a group with members may change between the classic and the consumer protocol: bidirectional, upgrade, downgrade or disabled.",
+        ),
+    ),
+    Key::new(
+        "group.consumer.min.assignment.interval.ms",
+        Int,
+        Some("0"),
+        ReadOnly,
+        AtLeast(0),
+        Honoured("Minimum of a group's consumer.assignment.interval.ms."),
+    ),
+    Key::new(
+        "group.consumer.min.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Minimum of a group's consumer.heartbeat.interval.ms."),
+    ),
+    Key::new(
+        "group.consumer.min.session.timeout.ms",
+        Int,
+        Some("45000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Minimum of a group's consumer.session.timeout.ms."),
+    ),
+    Key::new(
+        "group.consumer.regex.refresh.interval.ms",
+        Int,
+        Some("600000"),
+        ReadOnly,
+        Any,
+        NotUsed("regular expressions are matched again whenever topics or access rights have changed"),
+    ),
+    Key::new(
+        "group.consumer.session.timeout.ms",
+        Int,
+        Some("45000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("A member of a consumer group is removed after this time without a heartbeat."),
+    ),
     Key::new("group.coordinator.append.linger.ms", Int, Some("-1"), ReadOnly, Any, NO_LINGER),
     Key::new("group.coordinator.background.threads", Int, Some("2"), ReadOnly, Any, NO_THREADS),
     Key::new("group.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), ClusterWide, Any, NO_BUFFERS),
@@ -33,8 +130,10 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         List,
         Some("classic,consumer,streams"),
         ReadOnly,
-        Any,
-        NEW_GROUPS,
+        Lists(&["classic", "consumer", "share", "streams"]),
+        Honoured(
+            "Without consumer or streams, the APIs of these groups are refused (UNSUPPORTED_VERSION). Classic and share groups are always served.",
+        ),
     ),
     Key::new("group.coordinator.threads", Int, Some("4"), ReadOnly, Any, NO_THREADS),
     Key::new(

@@ -1,20 +1,44 @@
 //! Keys of a consumer, share or streams group.
 
-use super::super::Check::Any;
+use super::super::Check::{Any, AtLeast};
 use super::super::Scope::Group;
+use super::super::Status::Honoured;
 use super::super::Type::{Boolean, Int, Text};
-use super::reasons::{NEW_GROUPS, SHARE, STREAMS};
+use super::reasons::{NO_OFFLOAD, SHARE, STREAMS};
 use super::same;
 use crate::config::Key;
 
 /// The keys, sorted by name.
 pub(super) const GROUP: &[Key] = &[
-    Key::new("consumer.assignment.interval.ms", Int, Some("1000"), Group, Any, NEW_GROUPS)
-        .synonyms(&[same("group.consumer.assignment.interval.ms")]),
-    Key::new("consumer.heartbeat.interval.ms", Int, Some("5000"), Group, Any, NEW_GROUPS)
-        .synonyms(&[same("group.consumer.heartbeat.interval.ms")]),
-    Key::new("consumer.session.timeout.ms", Int, Some("45000"), Group, Any, NEW_GROUPS)
-        .synonyms(&[same("group.consumer.session.timeout.ms")]),
+    Key::new(
+        "consumer.assignment.interval.ms",
+        Int,
+        Some("1000"),
+        Group,
+        AtLeast(0),
+        Honoured("Minimum time between two target assignments."),
+    )
+    .synonyms(&[same("group.consumer.assignment.interval.ms")]),
+    Key::new("consumer.assignor.offload.enable", Boolean, Some("true"), Group, Any, NO_OFFLOAD)
+        .synonyms(&[same("group.consumer.assignor.offload.enable")]),
+    Key::new(
+        "consumer.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        Group,
+        AtLeast(1),
+        Honoured("Interval between the heartbeats of a member."),
+    )
+    .synonyms(&[same("group.consumer.heartbeat.interval.ms")]),
+    Key::new(
+        "consumer.session.timeout.ms",
+        Int,
+        Some("45000"),
+        Group,
+        AtLeast(1),
+        Honoured("A member is removed after this time without a heartbeat."),
+    )
+    .synonyms(&[same("group.consumer.session.timeout.ms")]),
     Key::new("share.assignment.interval.ms", Int, Some("1000"), Group, Any, SHARE)
         .synonyms(&[same("group.share.assignment.interval.ms")]),
     Key::new("share.auto.offset.reset", Text, Some("latest"), Group, Any, SHARE),

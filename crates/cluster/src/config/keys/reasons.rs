@@ -11,7 +11,6 @@ pub(super) const METADATA_LOG: Status =
 pub(super) const METRICS: Status = NotUsed("metrics are served over HTTP, see ottla.http.listener");
 pub(super) const NEW_CERTIFICATES: Status =
     NotUsed("a new certificate may always have other names than the old one");
-pub(super) const NEW_GROUPS: Status = NotUsed("the group protocol of KIP-848 is not supported yet");
 pub(super) const NO_BUFFERS: Status =
     NotUsed("buffers are not reused: each write of group records allocates one of the right size");
 pub(super) const NO_EARLY_START: Status =
@@ -20,6 +19,8 @@ pub(super) const NO_IDLE_ENTRIES: Status =
     NotUsed("nothing is written to the metadata log while nothing changes");
 pub(super) const NO_LINGER: Status =
     NotUsed("group records are written without delay, and many writes share one fdatasync");
+pub(super) const NO_OFFLOAD: Status =
+    NotUsed("a target assignment is computed during the heartbeat that needs it");
 pub(super) const NO_PREALLOCATION: Status =
     NotUsed("files grow as they are written, large ones by a MiB at a time");
 pub(super) const NO_PURGATORY: Status =
