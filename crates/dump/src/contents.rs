@@ -23,6 +23,8 @@ pub enum Contents {
     Offsets,
     /// `__transaction_state`.
     Transactions,
+    /// `__share_group_state`.
+    ShareState,
     /// The metadata log.
     Metadata,
     /// A snapshot of the metadata.
@@ -54,7 +56,19 @@ impl Contents {
         match topic {
             "__consumer_offsets" => Some(Self::Offsets),
             "__transaction_state" => Some(Self::Transactions),
+            "__share_group_state" => Some(Self::ShareState),
             _ => None,
+        }
+    }
+
+    /// The topic that has a coordinator's record. The tables do not tell, and each topic numbers its types from 0.
+    fn of_record(schema: &Schema) -> Self {
+        match schema.name {
+            "TransactionLogKey" | "TransactionLogValue" => Self::Transactions,
+            "ShareSnapshotKey" | "ShareSnapshotValue" | "ShareUpdateKey" | "ShareUpdateValue" => {
+                Self::ShareState
+            }
+            _ => Self::Offsets,
         }
     }
 
@@ -93,7 +107,9 @@ impl Contents {
         } else {
             match self {
                 Self::Data => {}
-                Self::Offsets | Self::Transactions => inside.coordinator(self, record, &mut budget),
+                Self::Offsets | Self::Transactions | Self::ShareState => {
+                    inside.coordinator(self, record, &mut budget)
+                }
                 Self::Metadata => inside.metadata("RaftLogEntry", record, &mut budget),
                 Self::Snapshot => inside.metadata("MetadataSnapshotHeader", record, &mut budget),
             }
@@ -118,6 +134,13 @@ pub(crate) fn transaction_state(node: &Node) -> Option<&'static str> {
         "PrepareEpochFence",
     ];
     let number = node.int().filter(|_| node.label.name() == Some("TransactionStatus"))?;
+    STATES.get(usize::try_from(number).ok()?).copied()
+}
+
+/// The name of the state of a share group's records, if this field is one.
+pub(crate) fn delivery_state(node: &Node) -> Option<&'static str> {
+    const STATES: [&str; 5] = ["Available", "Acquired", "Acknowledged", "Archiving", "Archived"];
+    let number = node.int().filter(|_| node.label.name() == Some("DeliveryState"))?;
     STATES.get(usize::try_from(number).ok()?).copied()
 }
 
@@ -176,7 +199,11 @@ impl Inside {
         };
         // For groups, type 0 is an older version of the same key.
         let number = if contents == Contents::Offsets { number.max(1) } else { number };
-        let of = |kind| schema::ALL.iter().find(|s| s.kind == kind && s.key == Some(number));
+        let of = |kind| {
+            schema::ALL
+                .iter()
+                .find(|s| s.kind == kind && s.key == Some(number) && Contents::of_record(s) == contents)
+        };
         let (Some(key_schema), Some(value_schema)) = (of(Kind::CoordinatorKey), of(Kind::CoordinatorValue))
         else {
             return self.fail("key", Reason::UnknownType { what: "record", number: number.into() });

@@ -81,10 +81,11 @@ pub struct FileOptions {
 }
 
 impl FileKind {
-    const NAMES: [(&'static str, Self); 12] = [
+    const NAMES: [(&'static str, Self); 13] = [
         ("segment", Self::Segment(Contents::Data)),
         ("offsets", Self::Segment(Contents::Offsets)),
         ("transactions", Self::Segment(Contents::Transactions)),
+        ("share-state", Self::Segment(Contents::ShareState)),
         ("metadata", Self::Segment(Contents::Metadata)),
         ("metadata-snapshot", Self::Segment(Contents::Snapshot)),
         ("index", Self::OffsetIndex),

@@ -172,7 +172,8 @@ impl DecodedFrame {
     ) -> Self {
         let mut decoded = decode(schema, version, frame, at, &mut budget.nodes);
         self.is_rest_secret = may_hold_secrets(schema);
-        let damaged = expand(&mut decoded.nodes, frame, schema.name == "FetchResponse", budget);
+        let may_be_cut = matches!(schema.name, "FetchResponse" | "ShareFetchResponse");
+        let damaged = expand(&mut decoded.nodes, frame, may_be_cut, budget);
         self.body = decoded.nodes;
         if let Some(failure) = decoded.failure {
             return self.fail(failure, frame);

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use ottla_protocol::generated::ErrorCode;
 
 use crate::batch::{Batch, Batches, Header, Record};
-use crate::contents::transaction_state;
+use crate::contents::{delivery_state, transaction_state};
 use crate::file::RecordRow;
 use crate::frame::{Api, Direction, Frame};
 use crate::json::masked;
@@ -369,7 +369,7 @@ fn meaning(node: &Node, value: i64) -> String {
         let api = i16::try_from(value).ok().and_then(|key| Api { key, version: 0 }.name());
         return api.map_or(String::new(), |name| format!(" ({name})"));
     }
-    if let Some(state) = transaction_state(node) {
+    if let Some(state) = transaction_state(node).or_else(|| delivery_state(node)) {
         return format!(" ({state})");
     }
     let is_instant =

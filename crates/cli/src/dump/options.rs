@@ -107,7 +107,7 @@ pub struct FileArgs {
     /// The files
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// What the files contain, if their names do not tell: segment, offsets, transactions, metadata, metadata-snapshot,
+    /// What the files contain, if their names do not tell: segment, offsets, transactions, share-state, metadata, metadata-snapshot,
     /// index, timeindex, txnindex, snapshot, checkpoint, properties, frames
     #[arg(long = "as", value_name = "KIND")]
     pub kind: Option<String>,
@@ -143,8 +143,8 @@ pub struct HexArgs {
     #[arg(long, value_name = "API:VERSION", conflicts_with = "message")]
     pub response_to: Option<String>,
     /// The input is not a frame but record batches (records), or a message or record of this schema and version. Leave
-    /// out the first two bytes of keys (their type) and values (their version) in __consumer_offsets and
-    /// __transaction_state
+    /// out the first two bytes of keys (their type) and values (their version) in __consumer_offsets,
+    /// __transaction_state and __share_group_state
     #[arg(long = "as", value_name = "records|NAME:VERSION")]
     pub message: Option<String>,
     /// How it is shown.

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_protocol::generated::ApiKey;
 use ottla_protocol::schema::{self, FieldSchema, Kind, Schema, Type};
 
 use super::routes::AdvertisedAddress;
@@ -11,9 +12,14 @@ use crate::failure::{Failure, Reason};
 use crate::frame::{Api, response_header_version};
 use crate::walk::{Container, Scalar, Slot, Visitor, walk};
 
-/// Whether responses of this API and version can contain addresses.
+/// Whether responses of this API and version can contain addresses of brokers. Those in streams groups are the application's own, for
+/// interactive queries.
 pub(super) fn may_name_addresses(api: Api) -> bool {
-    schema::of_api(Kind::Response, api.key).is_some_and(|schema| names_address(schema.fields, api.version))
+    let is_streams =
+        [ApiKey::StreamsGroupHeartbeat, ApiKey::StreamsGroupDescribe].map(ApiKey::code).contains(&api.key);
+    !is_streams
+        && schema::of_api(Kind::Response, api.key)
+            .is_some_and(|schema| names_address(schema.fields, api.version))
 }
 
 fn names_address(fields: &[FieldSchema], version: i16) -> bool {
@@ -204,5 +210,19 @@ impl Visitor for AddressFinder<'_> {
     fn unknown_tag(&mut self, _: u32, span: Range<usize>, _: Range<usize>) -> Result<(), Reason> {
         self.last_end = span.end;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_of_brokers_are_replaced() {
+        let is_replaced = |key: ApiKey, version| may_name_addresses(Api { key: key.code(), version });
+        assert!(is_replaced(ApiKey::ShareFetch, 1) && is_replaced(ApiKey::ShareAcknowledge, 1));
+        assert!(
+            !is_replaced(ApiKey::StreamsGroupHeartbeat, 0) && !is_replaced(ApiKey::StreamsGroupDescribe, 0)
+        );
     }
 }

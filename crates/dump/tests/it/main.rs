@@ -6,6 +6,7 @@
 mod captures;
 mod files;
 mod golden;
+mod groups;
 mod hostile;
 mod proxy;
 mod secrets;

@@ -10,6 +10,7 @@ use ottla_dump::file::{FileOptions, Recording, show};
 use ottla_dump::frame::Direction;
 use ottla_dump::printer::{Format, Printer};
 use ottla_dump::session::RawFrame;
+use ottla_protocol::wire::Message;
 use serde_json::Value;
 
 /// Output that is kept in memory.
@@ -90,4 +91,11 @@ pub fn request(key: i16, version: i16, correlation_id: i32, flexible: bool, body
     out.extend(flexible.then_some(0));
     out.extend(body);
     Bytes::from(out)
+}
+
+/// The frames of a request and its response in a flexible version.
+pub fn exchange<Q: Message>(asked: &Q, answer: &impl Message, version: i16) -> [(Direction, Vec<u8>); 2] {
+    let asked = request(Q::KEY.unwrap(), version, 1, true, &asked.encode(version).unwrap());
+    let answer = [&[0, 0, 0, 1, 0][..], &answer.encode(version).unwrap()].concat();
+    [(Direction::Request, asked.to_vec()), (Direction::Response, answer)]
 }

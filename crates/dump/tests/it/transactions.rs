@@ -4,26 +4,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_dump::filter::Filter;
-use ottla_dump::frame::Direction;
 use ottla_dump::printer::Format;
 use ottla_dump::session::Sessions;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse, MetadataResponseTopic};
 use ottla_protocol::ids::Uuid;
-use ottla_protocol::wire::{Message, Records};
+use ottla_protocol::wire::Records;
 use serde_json::Value;
 
-use crate::support::{CapturedOutput, file_rows, kafka_directory, printer, raw_frame, request};
+use crate::support::{CapturedOutput, exchange, file_rows, kafka_directory, printer, raw_frame};
 
 const SEGMENT: &str = "00000000000000000000.log";
 const STATE_TOPIC: &str = "__transaction_state";
-
-/// The frames of a request and its response in a flexible version.
-fn exchange<Q: Message>(asked: &Q, answer: &impl Message, version: i16) -> [(Direction, Vec<u8>); 2] {
-    let asked = request(Q::KEY.unwrap(), version, 1, true, &asked.encode(version).unwrap());
-    let answer = [&[0, 0, 0, 1, 0][..], &answer.encode(version).unwrap()].concat();
-    [(Direction::Request, asked.to_vec()), (Direction::Response, answer)]
-}
 
 /// Shows a Fetch response with this segment. From version 13 on, only the Metadata response before it names the topic.
 fn fetched(topic: &str, segment: &Path, version: i16, format: Format) -> CapturedOutput {
