@@ -24,9 +24,9 @@ pub struct ConfigArgs {
 /// What to do with settings.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Shows the settings of a topic or a broker: those that have been set, or all
+    /// Shows the settings of a topic, a broker or a group: those that have been set, or all
     Describe {
-        /// The topic or broker.
+        /// The topic, broker or group.
         #[command(flatten)]
         of: ResourceArgs,
         /// Only these keys
@@ -35,22 +35,23 @@ pub enum ConfigCommand {
         #[arg(long)]
         all: bool,
     },
-    /// Sets keys of a topic or a broker
+    /// Sets keys of a topic, a broker or a group
     #[command(after_help = "Examples:
   ottla config set topic orders retention.ms=86400000
   ottla config set broker 1 log.cleaner.io.max.bytes.per.second=50000000
-  ottla config set broker all log.retention.ms=259200000")]
+  ottla config set broker all log.retention.ms=259200000
+  ottla config set group workers share.auto.offset.reset=earliest")]
     Set {
-        /// The topic or broker.
+        /// The topic, broker or group.
         #[command(flatten)]
         of: ResourceArgs,
         /// The settings
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::setting)]
         settings: Vec<(String, String)>,
     },
-    /// Resets settings of a topic or a broker to their defaults
+    /// Resets settings of a topic, a broker or a group to their defaults
     Unset {
-        /// The topic or broker.
+        /// The topic, broker or group.
         #[command(flatten)]
         of: ResourceArgs,
         /// The keys
@@ -59,12 +60,12 @@ pub enum ConfigCommand {
     },
 }
 
-/// The topic or broker that has the settings.
+/// The topic, broker or group that has the settings.
 #[derive(Debug, Args)]
 pub struct ResourceArgs {
     /// Kind of resource
     kind: ResourceKind,
-    /// The topic's name, or the broker's id; `all` for the defaults of all brokers
+    /// The topic's name, the group's id, or the broker's id; `all` for the defaults of all brokers
     name: String,
 }
 
@@ -75,12 +76,15 @@ enum ResourceKind {
     Topic,
     /// A broker.
     Broker,
+    /// A consumer, share or streams group; it need not exist yet.
+    Group,
 }
 
 impl ResourceArgs {
     async fn resource(&self, session: &Session) -> Result<Resource> {
         match self.kind {
             ResourceKind::Topic => Ok(Resource::Topic(self.name.clone())),
+            ResourceKind::Group => Ok(Resource::Group(self.name.clone())),
             ResourceKind::Broker if self.name == "all" => Ok(Resource::Brokers),
             ResourceKind::Broker => {
                 let absent = || {
@@ -174,9 +178,9 @@ fn check_keys(resource: &Resource, keys: &[String], entries: &[ConfigEntry]) -> 
 /// Refuses to unset unknown keys, which brokers silently accept.
 ///
 /// # Errors
-/// When the topic has no such key. Keys of brokers are not checked, since they depend on the listeners.
+/// When the topic or group has no such key. Keys of brokers are not checked, since they depend on the listeners.
 pub async fn check_unset(resource: &Resource, keys: &[String], admin: &Admin) -> Result<()> {
-    if !keys.is_empty() && matches!(resource, Resource::Topic(_)) {
+    if !keys.is_empty() && matches!(resource, Resource::Topic(_) | Resource::Group(_)) {
         check_keys(resource, keys, &admin.describe_configs(resource).await?)?;
     }
     Ok(())

@@ -183,6 +183,9 @@ fn of_error(error: &Error) -> Option<&'static str> {
             Error::Refused { what, .. } if what.contains("broker") => {
                 "`ottla config describe broker ID --all` shows keys and values"
             }
+            Error::Refused { what, .. } if what.starts_with("group ") => {
+                "`ottla config describe group GROUP --all` shows keys and values"
+            }
             _ => "`ottla config describe topic TOPIC --all` shows keys and values",
         }),
         _ => None,

@@ -1,4 +1,4 @@
-//! `ottla group`: lists, describes, explains, resets and deletes consumer groups.
+//! `ottla group`: lists, describes, explains, resets and deletes groups of every type.
 
 mod reset;
 mod why;
@@ -8,7 +8,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_client_sdk::{Admin, DescribedGroup, Error, ErrorCode, GroupMember, Isolation, TopicPartition};
+use ottla_client_sdk::{
+    Admin, DescribedGroup, Error, ErrorCode, GroupMember, GroupType, Isolation, TopicPartition,
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -29,7 +31,11 @@ pub struct GroupArgs {
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// Lists groups
-    List,
+    List {
+        /// Only groups of this type
+        #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "consumer", "share", "streams"])]
+        group_type: Option<String>,
+    },
     /// Shows a group: members, and each partition's committed offset and lag
     Describe {
         /// The group's id
@@ -63,7 +69,7 @@ pub enum GroupCommand {
 /// Errors that the cluster returns.
 pub async fn run(command: GroupCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
-        GroupCommand::List => list(session).await?,
+        GroupCommand::List { group_type } => list(group_type.as_deref(), session).await?,
         GroupCommand::Describe { group } => describe(&group, session).await?,
         GroupCommand::Why { group } => why::run(&group, session).await?,
         GroupCommand::Reset(args) => reset::run(args, session).await?,
@@ -78,13 +84,14 @@ struct GroupRow<'a> {
     group: &'a str,
     state: Option<&'a str>,
     protocol_type: &'a str,
+    group_type: &'a str,
 }
 
 /// Highlights groups that are rebalancing or dead.
 fn highlight_state(state: &Value) -> Highlight {
     match state.as_str() {
         Some("Stable") => Highlight::Good,
-        Some("PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling") => {
+        Some("PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" | "NotReady") => {
             Highlight::Doubtful
         }
         Some("Dead") => Highlight::Bad,
@@ -92,22 +99,30 @@ fn highlight_state(state: &Value) -> Highlight {
     }
 }
 
-async fn list(session: &mut Session) -> Result<()> {
+async fn list(group_type: Option<&str>, session: &mut Session) -> Result<()> {
     let groups = session.admin().list_groups().await?;
     let rows: Vec<GroupRow> = groups
         .iter()
+        .filter(|group| group_type.is_none_or(|wanted| wanted == group.group_type.name()))
         .map(|group| GroupRow {
             group: &group.id,
             state: group.state.as_deref(),
             protocol_type: &group.protocol_type,
+            group_type: group.group_type.name(),
         })
         .collect();
     let columns = [
         Column::new("group", "GROUP"),
         Column::new("state", "STATE").highlight(highlight_state),
         Column::new("protocol_type", "TYPE"),
+        Column::new("group_type", "GROUP-TYPE"),
     ];
-    session.out.rows(&columns, &rows, "no groups yet; `ottla consume TOPIC --group ID` makes one")?;
+    let none = if groups.is_empty() {
+        "no groups yet; `ottla consume TOPIC --group ID` makes one"
+    } else {
+        "no groups of this type"
+    };
+    session.out.rows(&columns, &rows, none)?;
     Ok(())
 }
 
@@ -115,7 +130,10 @@ async fn list(session: &mut Session) -> Result<()> {
 #[derive(Clone, Debug)]
 struct ConsumedPartition {
     place: TopicPartition,
+    /// In a share group the start offset.
     committed: Option<i64>,
+    /// In a share group the lag, which leaves out records after the start offset that are done with.
+    share_lag: Option<i64>,
     /// `None` if the topic does not exist any more, or the partition has no leader.
     end: Option<i64>,
     /// Whether an open transaction begins at `end`.
@@ -125,13 +143,19 @@ struct ConsumedPartition {
 
 impl ConsumedPartition {
     fn lag(&self) -> Option<i64> {
-        Some((self.end? - self.committed?).max(0))
+        self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)))
     }
 }
 
 /// The partitions of a group: those assigned to its members, and those with a committed offset.
 async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Vec<ConsumedPartition>, Error> {
-    let committed = admin.describe_committed_offsets(&group.id).await?;
+    let committed: BTreeMap<TopicPartition, (i64, Option<i64>)> = if group.group_type == GroupType::Share {
+        let offsets = admin.share_offsets(&group.id).await?.into_iter();
+        offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
+    } else {
+        let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
+        offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
+    };
     let mut owners: BTreeMap<&TopicPartition, &GroupMember> = BTreeMap::new();
     for member in &group.members {
         owners.extend(member.partitions.iter().map(|place| (place, member)));
@@ -140,7 +164,8 @@ async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Ve
     let ends = ends(admin, places.iter().copied()).await?;
     let consumed_partitions = places.into_iter().map(|place| ConsumedPartition {
         place: place.clone(),
-        committed: committed.get(place).map(|committed| committed.offset),
+        committed: committed.get(place).map(|(offset, _)| *offset),
+        share_lag: committed.get(place).and_then(|(_, lag)| *lag),
         end: ends.get(place).map(|end| end.offset),
         is_held_back: ends.get(place).is_some_and(|end| end.is_held_back),
         member: owners.get(place).map(|member| (*member).clone()),
@@ -186,6 +211,11 @@ struct PartitionRow<'a> {
     instance_id: Option<&'a str>,
     client_id: Option<&'a str>,
     host: Option<&'a str>,
+    group_type: &'a str,
+    group_epoch: Option<i32>,
+    member_epoch: Option<i32>,
+    /// All members that have the partition: in a share group there may be several.
+    member_ids: Vec<&'a str>,
 }
 
 impl<'a> PartitionRow<'a> {
@@ -197,6 +227,9 @@ impl<'a> PartitionRow<'a> {
             instance_id: member.and_then(|member| member.instance_id.as_deref()),
             client_id: member.map(|member| member.client_id.as_str()),
             host: member.map(|member| member.host.as_str()),
+            group_type: group.group_type.name(),
+            group_epoch: group.epoch,
+            member_epoch: member.and_then(|member| member.epoch),
             ..PartitionRow::default()
         }
     }
@@ -206,6 +239,10 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let group = admin.describe_group(id).await?;
     let consumed_partitions = consumed_partitions(&admin, &group).await?;
+    let mut readers: BTreeMap<&TopicPartition, Vec<&str>> = BTreeMap::new();
+    for member in &group.members {
+        member.partitions.iter().for_each(|place| readers.entry(place).or_default().push(&member.id));
+    }
     let mut rows: Vec<PartitionRow> = consumed_partitions
         .iter()
         .map(|partition| PartitionRow {
@@ -214,6 +251,7 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
             committed: partition.committed,
             end: partition.end,
             lag: partition.lag(),
+            member_ids: readers.remove(&partition.place).unwrap_or_default(),
             ..PartitionRow::of(&group, partition.member.as_ref())
         })
         .collect();
@@ -226,8 +264,10 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
     }
     let lag: i64 = consumed_partitions.iter().filter_map(ConsumedPartition::lag).sum();
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
+    let of_type =
+        group.epoch.map(|epoch| format!(", type {}, epoch {epoch}", group.group_type)).unwrap_or_default();
     session.out.line(&format!(
-        "group {id}: {}, members {}, assignor {assignor}, coordinator {}, lag {lag}",
+        "group {id}: {}, members {}, assignor {assignor}, coordinator {}, lag {lag}{of_type}",
         group.state,
         group.members.len(),
         group.coordinator
@@ -236,18 +276,28 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
     if idle > 0 {
         session.out.line(&format!("members without a partition: {idle}"))?;
     }
-    let columns = [
+    for member in group.members.iter().filter(|member| !member.standby_tasks.is_empty()) {
+        session.out.line(&format!("standby tasks of {}: {}", member.id, member.standby_tasks.join(", ")))?;
+    }
+    let is_share = group.group_type == GroupType::Share;
+    let mut columns = vec![
         Column::new("topic", "TOPIC"),
         Column::new("partition", "PARTITION"),
-        Column::new("committed", "COMMITTED"),
+        Column::new("committed", if is_share { "START" } else { "COMMITTED" }),
         Column::new("end", "END"),
         Column::new("lag", "LAG").highlight(|lag| {
             if lag.as_i64().is_some_and(|lag| lag > 0) { Highlight::Doubtful } else { Highlight::Plain }
         }),
-        Column::new("member_id", "MEMBER"),
-        Column::new("client_id", "CLIENT"),
-        Column::new("host", "HOST"),
     ];
+    if is_share {
+        columns.push(Column::new("member_ids", "MEMBERS"));
+    } else {
+        columns.extend([
+            Column::new("member_id", "MEMBER"),
+            Column::new("client_id", "CLIENT"),
+            Column::new("host", "HOST"),
+        ]);
+    }
     session.out.rows(&columns, &rows, "no partitions: nothing is assigned or committed")?;
     Ok(())
 }

@@ -103,7 +103,7 @@ pub enum Command {
     Produce(ProduceArgs),
     /// Reads records
     Consume(ConsumeArgs),
-    /// Lists, describes, explains, resets and deletes consumer groups
+    /// Lists, describes, explains, resets and deletes groups: classic, consumer, share and streams
     Group(GroupArgs),
     /// Lists, describes and aborts transactions, and finds those that hang
     Transaction(TransactionArgs),

@@ -53,8 +53,8 @@ mod tls;
 pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
     ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, GroupEvent,
-    GroupExplanation, GroupListing, GroupMember, LogDirectory, NewPartitions, NewTopic, OpenTransaction,
-    PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, User,
+    GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory, NewPartitions, NewTopic,
+    OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, ShareOffset, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

@@ -1,10 +1,10 @@
-//! `ottla group reset`: sets committed offsets.
+//! `ottla group reset`: sets committed offsets, or the start offsets of a share group.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_client_sdk::{Admin, Error, Isolation, Position, TopicPartition};
+use ottla_client_sdk::{Admin, Error, GroupType, Isolation, Position, TopicPartition};
 use serde::Serialize;
 
 use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
@@ -33,6 +33,9 @@ pub struct ResetArgs {
     /// Moves the offset by this number of records, forward or (with a minus) back
     #[arg(long, value_name = "COUNT", group = "where", allow_hyphen_values = true)]
     shift: Option<i64>,
+    /// Creates a share group if the group does not exist
+    #[arg(long)]
+    share: bool,
     /// Only shows what would be changed
     #[arg(short = 'N', long)]
     dry_run: bool,
@@ -57,8 +60,16 @@ struct Row<'a> {
 pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     // Checked before the offsets are fetched, since they may not be stable while members commit.
-    refuse_members(&args.group, &admin).await?;
-    let committed = admin.committed_offsets(&args.group).await?;
+    let group_type = refuse_members(&args.group, &admin).await?;
+    let committed = match group_type {
+        Some(GroupType::Share) => {
+            let offsets = admin.share_offsets(&args.group).await?.into_iter();
+            offsets.filter_map(|(place, offset)| Some((place, offset.start_offset?))).collect()
+        }
+        Some(other) if args.share => bail!("group {} is a {other} group: leave --share out", args.group),
+        None if args.share => BTreeMap::new(),
+        _ => admin.committed_offsets(&args.group).await?,
+    };
     let places = places(&args, &admin, &committed).await?;
     if places.is_empty() {
         bail!("group {} has committed nothing: name topics with --topic", args.group);
@@ -67,7 +78,11 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     let result = if args.dry_run { "would be set" } else { "set" };
     if !args.dry_run {
         let offsets: Vec<_> = targets.iter().map(|(place, (offset, _))| (place.clone(), *offset)).collect();
-        admin.set_committed_offsets(&args.group, &offsets).await?;
+        if args.share || group_type == Some(GroupType::Share) {
+            admin.set_share_offsets(&args.group, &offsets).await?;
+        } else {
+            admin.set_committed_offsets(&args.group, &offsets).await?;
+        }
     }
     let rows: Vec<Row> = targets
         .into_iter()
@@ -96,17 +111,18 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-/// Refuses groups with members: these would continue from their own positions, and overwrite the new offsets.
-async fn refuse_members(group: &str, admin: &Admin) -> Result<()> {
+/// Refuses groups with members: these would continue from their own positions, and overwrite the new offsets. Returns the
+/// type of a group that exists.
+async fn refuse_members(group: &str, admin: &Admin) -> Result<Option<GroupType>> {
     match admin.describe_group(group).await {
         Ok(described) if !described.members.is_empty() => {
             let clients: Vec<&str> =
                 described.members.iter().map(|member| member.client_id.as_str()).collect();
             bail!("group {group} has members ({}): stop them first", clients.join(", "))
         }
-        Ok(_) => Ok(()),
+        Ok(described) => Ok(Some(described.group_type)),
         // A group is created by its first offset.
-        Err(error) if error.code() == Some(ottla_client_sdk::ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(error) if error.code() == Some(ottla_client_sdk::ErrorCode::GroupIdNotFound) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

@@ -299,6 +299,7 @@ mod tests {
             member
         });
         let consumed = ConsumedPartition {
+            share_lag: None,
             place: TopicPartition::new("t", 0),
             committed,
             end,

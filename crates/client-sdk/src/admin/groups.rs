@@ -1,10 +1,8 @@
-//! Consumer groups: their members and committed offsets.
+//! Groups of every type: their members and committed offsets.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use ottla_protocol::generated::consumer_group_describe::{
-    Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
-};
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
@@ -25,15 +23,57 @@ use crate::retry::Retries;
 
 const LIST_GROUPS_VERSIONS: (i16, i16) = (0, 5);
 const DESCRIBE_GROUPS_VERSIONS: (i16, i16) = (0, 5);
-const CONSUMER_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (0, 1);
 const DELETE_GROUPS_VERSIONS: (i16, i16) = (0, 2);
 /// From version 3 on, anyone who is authorized can remove members, several at once.
 const LEAVE_GROUP_VERSIONS: (i16, i16) = (3, 5);
 const OFFSET_DELETE_VERSIONS: (i16, i16) = (0, 0);
 /// The state that brokers report for a group that does not exist.
 const DEAD: &str = "Dead";
-/// The protocol type of all groups of the newer protocol (KIP-848).
-const CONSUMER: &str = "consumer";
+
+/// The protocol by which the members of a group get their work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupType {
+    /// One of the members computes the assignment. Brokers before Kafka 3.8 report no other type.
+    #[default]
+    Classic,
+    /// The coordinator gives each partition to one member (KIP-848).
+    Consumer,
+    /// Members share partitions, and acknowledge single records (KIP-932).
+    Share,
+    /// The coordinator assigns the tasks of a Kafka Streams application (KIP-1071).
+    Streams,
+    /// A type that this library does not know.
+    Unknown,
+}
+
+impl GroupType {
+    /// Kafka's name of the type, in lower case.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
+            GroupType::Streams => "streams",
+            GroupType::Unknown => "unknown",
+        }
+    }
+
+    /// The type in ListGroups, which has none before version 5.
+    fn listed(name: &str) -> GroupType {
+        let known = [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams];
+        let found =
+            known.into_iter().find(|known| name.is_empty() || known.name().eq_ignore_ascii_case(name));
+        found.unwrap_or(GroupType::Unknown)
+    }
+}
+
+impl fmt::Display for GroupType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
 
 /// An entry in the list of groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +85,8 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Its state, if the broker reports it.
     pub state: Option<String>,
+    /// Its type.
+    pub group_type: GroupType,
 }
 
 /// A group and its members.
@@ -53,7 +95,8 @@ pub struct GroupListing {
 pub struct DescribedGroup {
     /// Its id.
     pub id: String,
-    /// `Stable`, `Empty`, `PreparingRebalance`, `CompletingRebalance`; in the newer protocol (KIP-848) also `Assigning`, `Reconciling`.
+    /// `Stable`, `Empty`, `PreparingRebalance`, `CompletingRebalance`; in the other types than classic also `Assigning`,
+    /// `Reconciling`, and `NotReady` for a streams group that lacks topics.
     pub state: String,
     /// `consumer` for consumer groups.
     pub protocol_type: String,
@@ -63,6 +106,10 @@ pub struct DescribedGroup {
     pub coordinator: i32,
     /// The current members.
     pub members: Vec<GroupMember>,
+    /// Its type.
+    pub group_type: GroupType,
+    /// The group epoch, which rises when members or their topics change; `None` for a classic group.
+    pub epoch: Option<i32>,
 }
 
 /// A member of a group.
@@ -77,8 +124,15 @@ pub struct GroupMember {
     pub client_id: String,
     /// The address that it connects from.
     pub host: String,
-    /// Its partitions; empty if this is not a consumer group.
+    /// Its partitions; empty in a classic group of other programs than consumers. In a streams group these are the inputs of its active
+    /// tasks. In a share group other members may have them, too.
     pub partitions: Vec<TopicPartition>,
+    /// The member epoch, which is below the group's while the member has not caught up; `None` in a classic group.
+    pub epoch: Option<i32>,
+    /// In a streams group, the tasks that it runs, as `SUBTOPOLOGY_PARTITION`.
+    pub active_tasks: Vec<String>,
+    /// In a streams group, the tasks whose state it keeps a copy of, including warm-up tasks.
+    pub standby_tasks: Vec<String>,
 }
 
 impl Admin {
@@ -97,27 +151,31 @@ impl Admin {
             id: group.group_id.to_string(),
             protocol_type: group.protocol_type.to_string(),
             state: (!group.group_state.is_empty()).then(|| group.group_state.to_string()),
+            group_type: GroupType::listed(&group.group_type),
         });
         let mut groups: Vec<GroupListing> = listings.collect();
         groups.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(groups)
     }
 
-    /// A group and its members.
+    /// A group of any type, and its members.
     ///
     /// # Errors
     /// [`Error::Group`] with `GroupIdNotFound` when the group does not exist.
     pub async fn describe_group(&self, group: &str) -> Result<DescribedGroup, Error> {
+        // The API of each type takes groups of the other types for absent.
         let absent = match self.describe_classic_group(group).await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => error,
             described => return described,
         };
-        match self.describe_newer_group(group).await {
-            Err(Error::Unsupported { .. }) => Err(absent),
-            // The broker has the API, but the protocol is turned off.
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Err(absent),
-            described => described,
+        let mut described = self.describe_consumer_group(group).await;
+        if is_absent(&described) {
+            described = self.describe_share_group(group).await;
         }
+        if is_absent(&described) {
+            described = self.describe_streams_group(group).await;
+        }
+        if is_absent(&described) { Err(absent) } else { described }
     }
 
     async fn describe_classic_group(&self, group: &str) -> Result<DescribedGroup, Error> {
@@ -140,6 +198,7 @@ impl Admin {
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
             partitions: membership::read_assignment(&member.member_assignment).unwrap_or_default(),
+            ..GroupMember::default()
         });
         Ok(DescribedGroup {
             id: said.group_id.to_string(),
@@ -148,37 +207,8 @@ impl Admin {
             assignor: said.protocol_data.to_string(),
             coordinator: coordinator::find(&self.client, group).await?,
             members: members.collect(),
-        })
-    }
-
-    /// Describes a group of the newer protocol (KIP-848). In the classic API such a group does not exist.
-    async fn describe_newer_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let request = ConsumerGroupDescribeRequest {
-            group_ids: vec![Str::from(group)],
-            ..ConsumerGroupDescribeRequest::default()
-        };
-        let judge = |response: &ConsumerGroupDescribeResponse| {
-            let said = response.groups.first();
-            let said = said.ok_or_else(|| Error::group(group, ErrorCode::UnknownServerError))?;
-            check(said.error_code, |code| Error::group(group, code))
-        };
-        let versions = CONSUMER_GROUP_DESCRIBE_VERSIONS;
-        let response = coordinator::ask(&self.client, group, &request, versions, judge).await?;
-        let said = response.groups.into_iter().next().expect("judged");
-        let members = said.members.iter().map(|member| GroupMember {
-            id: member.member_id.to_string(),
-            instance_id: member.instance_id.as_ref().map(ToString::to_string),
-            client_id: member.client_id.to_string(),
-            host: member.client_host.to_string(),
-            partitions: assigned(&member.assignment),
-        });
-        Ok(DescribedGroup {
-            id: said.group_id.to_string(),
-            state: said.group_state.to_string(),
-            protocol_type: CONSUMER.to_owned(),
-            assignor: said.assignor_name.to_string(),
-            coordinator: coordinator::find(&self.client, group).await?,
-            members: members.collect(),
+            group_type: GroupType::Classic,
+            epoch: None,
         })
     }
 
@@ -319,13 +349,10 @@ impl Admin {
     }
 }
 
-fn assigned(assignment: &Assignment) -> Vec<TopicPartition> {
-    let topics = assignment.topic_partitions.iter();
-    let places = topics.flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| TopicPartition { topic: topic.topic_name.detached(), partition: *partition })
-    });
-    places.collect()
+/// Whether the group is not of the type that was asked for. A broker may lack the type's API, or have the type turned off.
+fn is_absent(described: &Result<DescribedGroup, Error>) -> bool {
+    described.as_ref().is_err_and(|error| {
+        matches!(error, Error::Unsupported { .. })
+            || matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
+    })
 }

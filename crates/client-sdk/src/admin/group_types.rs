@@ -1,0 +1,155 @@
+//! Describes consumer, share and streams groups, each of which has an API of its own.
+
+use ottla_protocol::generated::consumer_group_describe::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
+};
+use ottla_protocol::generated::share_group_describe::{
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+};
+use ottla_protocol::generated::streams_group_describe::{
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds,
+};
+use ottla_protocol::wire::Str;
+
+use super::{Admin, DescribedGroup, GroupMember, GroupType};
+use crate::error::{Error, check};
+use crate::offsets::TopicPartition;
+use crate::{ErrorCode, coordinator};
+
+const CONSUMER_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (0, 1);
+const SHARE_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (1, 1);
+const STREAMS_GROUP_DESCRIBE_VERSIONS: (i16, i16) = (0, 1);
+
+impl Admin {
+    pub(super) async fn describe_consumer_group(&self, group: &str) -> Result<DescribedGroup, Error> {
+        let request =
+            ConsumerGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+        let judge = |response: &ConsumerGroupDescribeResponse| {
+            check_group(group, response.groups.first().map(|said| said.error_code))
+        };
+        let response =
+            coordinator::ask(&self.client, group, &request, CONSUMER_GROUP_DESCRIBE_VERSIONS, judge).await?;
+        let said = response.groups.into_iter().next().expect("judged");
+        let members = said.members.iter().map(|member| {
+            let topics = member.assignment.topic_partitions.iter();
+            GroupMember {
+                instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
+                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
+            }
+        });
+        Ok(DescribedGroup {
+            assignor: said.assignor_name.to_string(),
+            members: members.collect(),
+            ..self.group_with(group, GroupType::Consumer, &said.group_state, said.group_epoch).await?
+        })
+    }
+
+    pub(super) async fn describe_share_group(&self, group: &str) -> Result<DescribedGroup, Error> {
+        let request = ShareGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+        let judge = |response: &ShareGroupDescribeResponse| {
+            check_group(group, response.groups.first().map(|said| said.error_code))
+        };
+        let response =
+            coordinator::ask(&self.client, group, &request, SHARE_GROUP_DESCRIBE_VERSIONS, judge).await?;
+        let said = response.groups.into_iter().next().expect("judged");
+        let members = said.members.iter().map(|member| {
+            let topics = member.assignment.topic_partitions.iter();
+            GroupMember {
+                partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
+                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
+            }
+        });
+        Ok(DescribedGroup {
+            assignor: said.assignor_name.to_string(),
+            members: members.collect(),
+            ..self.group_with(group, GroupType::Share, &said.group_state, said.group_epoch).await?
+        })
+    }
+
+    pub(super) async fn describe_streams_group(&self, group: &str) -> Result<DescribedGroup, Error> {
+        let request = StreamsGroupDescribeRequest { group_ids: vec![Str::from(group)], ..Default::default() };
+        let judge = |response: &StreamsGroupDescribeResponse| {
+            check_group(group, response.groups.first().map(|said| said.error_code))
+        };
+        let response =
+            coordinator::ask(&self.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge).await?;
+        let said = response.groups.into_iter().next().expect("judged");
+        let subtopologies = said.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
+        let members = said.members.iter().map(|member| {
+            let tasks = &member.assignment;
+            GroupMember {
+                instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                partitions: inputs(&tasks.active_tasks, &subtopologies),
+                active_tasks: task_names(&tasks.active_tasks).collect(),
+                standby_tasks: task_names(&tasks.standby_tasks)
+                    .chain(task_names(&tasks.warmup_tasks))
+                    .collect(),
+                ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
+            }
+        });
+        Ok(DescribedGroup {
+            assignor: said.assignor_name.unwrap_or_default().to_string(),
+            members: members.collect(),
+            ..self.group_with(group, GroupType::Streams, &said.group_state, said.group_epoch).await?
+        })
+    }
+
+    /// A group without assignor and members.
+    async fn group_with(
+        &self,
+        id: &str,
+        group_type: GroupType,
+        state: &str,
+        epoch: i32,
+    ) -> Result<DescribedGroup, Error> {
+        Ok(DescribedGroup {
+            id: id.to_owned(),
+            state: state.to_owned(),
+            protocol_type: group_type.name().to_owned(),
+            coordinator: coordinator::find(&self.client, id).await?,
+            group_type,
+            epoch: Some(epoch),
+            ..DescribedGroup::default()
+        })
+    }
+}
+
+/// Checks the error code of the one group in a response; `None` if the group is missing there.
+pub(super) fn check_group(group: &str, code: Option<i16>) -> Result<(), Error> {
+    check(code.unwrap_or(ErrorCode::UnknownServerError.code()), |code| Error::group(group, code))
+}
+
+fn member_with(id: &str, epoch: i32, client_id: &str, host: &str) -> GroupMember {
+    GroupMember {
+        id: id.to_owned(),
+        client_id: client_id.to_owned(),
+        host: host.to_owned(),
+        epoch: Some(epoch),
+        ..GroupMember::default()
+    }
+}
+
+fn places(topic: &Str, partitions: &[i32]) -> impl Iterator<Item = TopicPartition> {
+    let topic = topic.detached();
+    partitions.iter().map(move |partition| TopicPartition { topic: topic.clone(), partition: *partition })
+}
+
+/// A task reads the partition with its number in each source topic of its subtopology.
+fn inputs(tasks: &[TaskIds], subtopologies: &[Subtopology]) -> Vec<TopicPartition> {
+    let mut inputs = Vec::new();
+    for tasks in tasks {
+        for subtopology in subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id) {
+            let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
+            let topics = subtopology.source_topics.iter().chain(repartitioned);
+            inputs.extend(topics.flat_map(|topic| places(topic, &tasks.partitions)));
+        }
+    }
+    inputs
+}
+
+fn task_names(tasks: &[TaskIds]) -> impl Iterator<Item = String> {
+    tasks.iter().flat_map(|tasks| {
+        tasks.partitions.iter().map(|partition| format!("{}_{partition}", tasks.subtopology_id))
+    })
+}
