@@ -34,6 +34,7 @@ pub(super) fn read(r: &Reader<'_>) -> GroupsConfig {
         size_max: r.number("group.max.size"),
         offset_metadata_bytes_max: usize::try_from(r.number::<i32>("offset.metadata.max.bytes")).unwrap_or(0),
         offsets_retention_ms: r.number::<i64>("offsets.retention.minutes").saturating_mul(MS_PER_MINUTE),
+        ..GroupConfig::default()
     };
     GroupsConfig {
         machine,

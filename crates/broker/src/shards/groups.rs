@@ -72,7 +72,7 @@ impl Host for GroupHost {
 
     fn tell(&self, event: &Event) {
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
-        let is_done = !matches!(event, Event::NotStored { .. });
+        let is_done = !matches!(event, Event::NotStored { .. } | Event::Stalled { .. });
         if is_done {
             metrics.group_rebalances.add(1);
         }

@@ -13,6 +13,7 @@ use super::consumer::Owners;
 pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
+use super::modern::TypeConfig;
 use super::sync::assigned_bytes;
 use crate::transactions::{Marker, Producer};
 
@@ -31,6 +32,12 @@ pub struct GroupConfig {
     pub offset_metadata_bytes_max: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// `group.consumer.*`.
+    pub consumer: TypeConfig,
+    /// `group.share.*`.
+    pub share: TypeConfig,
+    /// `group.streams.*`.
+    pub streams: TypeConfig,
 }
 
 impl Default for GroupConfig {
@@ -42,6 +49,9 @@ impl Default for GroupConfig {
             size_max: i32::MAX as usize,
             offset_metadata_bytes_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
+            consumer: TypeConfig::default(),
+            share: TypeConfig { size_max: 200, ..TypeConfig::default() },
+            streams: TypeConfig::default(),
         }
     }
 }

@@ -2,16 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
 use super::pending_stores::{PendingStores, Write};
-use super::timers::Timers;
+use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
-use super::{Action, Event, GroupConfig, Now, Reply, RequestId, StateRecord, StoreId};
+use super::{Action, Event, GroupConfig, Now, Refusal, Reply, RequestId, StateRecord, StoreId};
+use crate::image::MetadataImage;
 
 pub(super) struct Context<'a> {
     pub now: Now,
     pub config: &'a GroupConfig,
+    pub image: &'a MetadataImage,
+    /// Changes whenever the image or the settings do.
+    pub metadata_version: u64,
+    /// By how many bytes the shard may grow.
+    pub room_bytes: usize,
     pub timers: &'a mut Timers,
     pub stores: &'a mut PendingStores,
     pub transactions: &'a mut Transactions,
@@ -25,6 +32,24 @@ impl Context<'_> {
 
     pub fn log(&mut self, event: Event) {
         self.actions.push(Action::Tell(event));
+    }
+
+    /// Sets, moves or cancels a timer whose deadline is remembered in `due_ms`.
+    pub fn set_timer(&mut self, group_id: &Str, timer: Timer, due_ms: &mut Option<i64>, new_ms: Option<i64>) {
+        if let Some(old_ms) = std::mem::replace(due_ms, new_ms) {
+            self.timers.cancel(old_ms, group_id, timer.clone());
+        }
+        if let Some(new_ms) = new_ms {
+            self.timers.set(new_ms, group_id, timer);
+        }
+    }
+
+    /// Whether a request may make the shard grow by so many bytes.
+    pub fn check_room(&self, growth: usize) -> Result<(), Refusal> {
+        if growth <= self.room_bytes {
+            return Ok(());
+        }
+        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, "The coordinator's memory for groups is full."))
     }
 
     pub fn store(&mut self, group_id: &Str, records: Vec<StateRecord>, write: Write) -> StoreId {

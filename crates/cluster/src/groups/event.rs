@@ -44,6 +44,13 @@ pub enum Event {
         /// Why the write failed.
         error: super::StoreError,
     },
+    /// Records of a modern group could not be stored; its heartbeats fail until they are.
+    Stalled {
+        /// The group.
+        group_id: Str,
+        /// Why the write failed.
+        error: super::StoreError,
+    },
 }
 
 impl fmt::Display for Event {
@@ -58,6 +65,13 @@ impl fmt::Display for Event {
             ),
             Self::Emptied { group_id, generation, reasons } => {
                 write!(f, "group {} is empty at generation {generation}, because {reasons}", shown(group_id))
+            }
+            Self::Stalled { group_id, error } => {
+                write!(
+                    f,
+                    "the records of group {} were not stored and are written again: {error}",
+                    shown(group_id)
+                )
             }
             Self::NotStored { group_id, generation, error } => {
                 write!(

@@ -11,8 +11,10 @@ use super::context::Context;
 use super::explain::History;
 use super::limits::{GROUP_BYTES, PENDING_BYTES};
 use super::members::Members;
+use super::modern::AnyModernGroup;
 use super::offsets::Offsets;
 use super::timers::Timer;
+use super::write_queue::WriteQueue;
 
 /// State of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +83,11 @@ pub(super) struct Group {
     pub stores_count: usize,
     pub offsets: Offsets,
     pub history: History,
-    /// Whether the log may have a record of the group, so that its removal has to be written.
+    /// Whether the log may have a classic record of the group, so that its removal has to be written.
     pub recorded: bool,
+    /// Members and epochs of a group that is not classic. The classic state is that of a new group then.
+    pub modern: Option<Box<dyn AnyModernGroup>>,
+    pub queue: WriteQueue,
 }
 
 impl Group {
@@ -108,13 +113,33 @@ impl Group {
             offsets: Offsets::default(),
             history: History::default(),
             recorded: false,
+            modern: None,
+            queue: WriteQueue::default(),
         }
+    }
+
+    /// Forgets the state of the classic protocol, whose timers must not be running.
+    pub fn reset_classic(&mut self) {
+        *self = Self {
+            stores_count: self.stores_count,
+            offsets: std::mem::take(&mut self.offsets),
+            history: std::mem::take(&mut self.history),
+            modern: self.modern.take(),
+            queue: std::mem::take(&mut self.queue),
+            ..Self::new(&self.id)
+        };
+    }
+
+    pub fn members_count(&self) -> usize {
+        self.modern.as_ref().map_or(self.members.len(), |modern| modern.members_count())
     }
 
     /// Whether the group can be dropped without losing anything.
     pub fn is_forgettable(&self) -> bool {
         self.state == State::Empty
             && !self.recorded
+            && self.modern.is_none()
+            && self.queue.is_empty()
             && self.pending.is_empty()
             && self.stores_count == 0
             && self.offsets.is_empty()
@@ -129,6 +154,8 @@ impl Group {
             + self.members.held_bytes()
             + self.offsets.held_bytes()
             + self.history.held_bytes()
+            + self.modern.as_ref().map_or(0, |modern| modern.held_bytes())
+            + self.queue.held_bytes()
     }
 
     pub fn is_leader(&self, member_id: &str) -> bool {
@@ -146,6 +173,9 @@ impl Group {
 
     /// Whether members use a topic's offsets. A consumer group whose subscriptions cannot be decoded counts as subscribed to all topics.
     pub fn is_subscribed(&self, topic: &str) -> bool {
+        if let Some(modern) = &self.modern {
+            return modern.is_subscribed(topic);
+        }
         match &self.subscribed {
             Some(topics) => topics.contains(&topic_hash(topic)),
             None => self.is_consumer(),
@@ -181,18 +211,13 @@ impl Group {
         let at_ms = cx.now.mono_ms + timeout_ms;
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.is_unheard = false;
-        if let Some(old_ms) = member.deadline_ms.replace(at_ms) {
-            cx.timers.cancel(old_ms, &self.id, Timer::Session(member.id.clone()));
-        }
-        cx.timers.set(at_ms, &self.id, Timer::Session(member.id.clone()));
+        cx.set_timer(&self.id, Timer::Session(member.id.clone()), &mut member.deadline_ms, Some(at_ms));
     }
 
     /// Stops the timer of the member's session until it is touched again.
     pub fn stop_session(&mut self, cx: &mut Context<'_>, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
-        if let Some(old_ms) = member.deadline_ms.take() {
-            cx.timers.cancel(old_ms, &self.id, Timer::Session(member.id.clone()));
-        }
+        cx.set_timer(&self.id, Timer::Session(member.id.clone()), &mut member.deadline_ms, None);
     }
 
     pub fn set_join_due(&mut self, cx: &mut Context<'_>, due: Option<(i64, JoinWait)>) {
@@ -205,12 +230,7 @@ impl Group {
     }
 
     pub fn set_sync_due(&mut self, cx: &mut Context<'_>, due_ms: Option<i64>) {
-        if let Some(old_ms) = std::mem::replace(&mut self.sync_due, due_ms) {
-            cx.timers.cancel(old_ms, &self.id, Timer::Sync);
-        }
-        if let Some(at_ms) = due_ms {
-            cx.timers.set(at_ms, &self.id, Timer::Sync);
-        }
+        cx.set_timer(&self.id, Timer::Sync, &mut self.sync_due, due_ms);
     }
 
     pub fn remove_pending(&mut self, cx: &mut Context<'_>, member_id: &str) -> bool {

@@ -158,6 +158,19 @@ impl Group {
         if self.state == State::Dead {
             return join.refuse(cx, member_id, ErrorCode::CoordinatorNotAvailable);
         }
+        if self.modern.is_some() {
+            if !self.can_change_type() {
+                return join.refuse(cx, member_id, ErrorCode::InconsistentGroupProtocol);
+            }
+            if !member_id.is_empty() {
+                return join.refuse(cx, member_id, ErrorCode::UnknownMemberId);
+            }
+            // Classic records are not queued, and must not overtake those of the former type.
+            if !self.queue.is_empty() {
+                return join.refuse(cx, member_id, ErrorCode::CoordinatorLoadInProgress);
+            }
+            self.end_modern(cx);
+        }
         if !self.has_room(cx.config, join) {
             // A refused client is no longer a member, and has to start over.
             if self.remove_pending(cx, member_id) {

@@ -69,3 +69,19 @@ pub const OVERDUE_MS: i64 = 1000;
 pub const COMMIT_BYTES_MAX: usize = 8 << 20;
 /// Bytes that a leader may assign in one generation. They are stored in one record, whose limit is lower unless it compresses well.
 pub const ASSIGNMENTS_BYTES_MAX: usize = 8 << 20;
+/// Approximate size of one member's subscription in a modern group. Its record has to fit into a batch.
+pub const SUBSCRIPTION_BYTES_MAX: usize = 768 << 10;
+/// Approximate size of a name in a subscription, without its text.
+pub const NAME_BYTES: usize = 32;
+/// Bytes that the members of a modern group may take, with their assignments, before more are refused.
+pub const MODERN_MEMBERS_BYTES_MAX: usize = 128 << 20;
+/// Approximate size of a partition or task in a member's target assignment.
+pub const TARGET_ITEM_BYTES: usize = 40;
+/// Approximate size of a partition or task that a member holds, with its entry among the holders.
+pub const HELD_ITEM_BYTES: usize = 200;
+/// Bytes of records that a modern group puts into one batch, unless they have to be written atomically.
+pub const GROUP_BATCH_BYTES_MAX: usize = 512 << 10;
+/// Bytes of a modern group's records that may wait for the log. Beyond that its heartbeats are answered COORDINATOR_NOT_AVAILABLE.
+pub const QUEUED_BYTES_MAX: usize = 16 << 20;
+/// Time after which a modern group's failed write is repeated.
+pub const STORE_RETRY_MS: i64 = 250;

@@ -1,4 +1,4 @@
-//! Consumer groups of the classic protocol and committed offsets: events in, actions out. One [`GroupShard`] holds the groups of one
+//! Groups of all types and committed offsets: events in, actions out. One [`GroupShard`] holds the groups of one
 //! partition of `__consumer_offsets`. It has no clock, log or network; offsets become visible only once they are stored.
 
 mod api;
@@ -14,6 +14,7 @@ mod join;
 mod leave;
 pub mod limits;
 mod members;
+mod modern;
 mod offsets;
 mod pending_stores;
 mod queries;
@@ -26,6 +27,7 @@ mod static_members;
 mod sync;
 mod timers;
 mod transactions;
+mod write_queue;
 
 pub use crate::machine::{
     Client, DeletedTopics, Machine, Now, Replayed, RequestId, StateRecord, StoreError, StoreId,
@@ -35,6 +37,7 @@ pub use api::{Action, Event, GroupConfig, Reply, Request};
 pub use consumer::Owners;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use members::Protocol;
+pub use modern::{Bounded, Refusal, TypeConfig};
 pub use queries::GroupSummary;
 pub use shard::GroupShard;
 

@@ -310,7 +310,11 @@ pub(super) fn commit_refused(request: &OffsetCommitRequest, code: ErrorCode) -> 
 impl Group {
     pub(super) fn commit(&mut self, cx: &mut Context<'_>, commit: &CommitRequest<'_>) {
         let CommitRequest { request_id, client, request, producer, .. } = *commit;
-        if let Err(code) = self.check_commit(request, producer.is_some()) {
+        let checked = match &self.modern {
+            Some(modern) => modern.check_commit(cx.image, commit),
+            None => self.check_commit(request, producer.is_some()),
+        };
+        if let Err(code) = checked {
             return cx.reply(request_id, Reply::Commit(commit_refused(request, code)));
         }
         // A producer is no sign that the consumer lives.

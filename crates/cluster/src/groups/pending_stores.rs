@@ -33,6 +33,8 @@ pub(super) enum Write {
         old_leader: Option<Str>,
     },
     Commit(Commit),
+    /// The first records of the group's queue.
+    Queued,
     /// Tombstones of offsets; `then` is for the last write of a removal.
     Remove {
         keys: Vec<OffsetKey>,

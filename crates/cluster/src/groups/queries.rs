@@ -12,8 +12,8 @@ use super::group::{Group, State};
 use super::offsets::nothing_fetched;
 use super::{GroupExplanation, GroupShard};
 
-/// Name of this protocol's group type in ListGroups.
-const CLASSIC: Str = Str::from_static("classic");
+/// Name of the classic protocol's group type in ListGroups.
+const CLASSIC: &str = "classic";
 /// From this version on DescribeGroups distinguishes a group that does not exist from a dead one.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
 
@@ -31,13 +31,19 @@ impl<'a> GroupSummary<'a> {
     /// Its state, as named in DescribeGroups.
     #[must_use]
     pub fn state(self) -> &'static str {
-        self.0.state.name()
+        self.0.modern.as_ref().map_or(self.0.state.name(), |modern| modern.state())
+    }
+
+    /// Its type, as named in ListGroups: `classic`, `consumer`, `share` or `streams`.
+    #[must_use]
+    pub fn group_type(self) -> &'static str {
+        self.0.modern.as_ref().map_or(CLASSIC, |modern| modern.type_name())
     }
 
     /// How many members it has.
     #[must_use]
     pub fn members_count(self) -> usize {
-        self.0.members.len()
+        self.0.members_count()
     }
 
     /// How many offsets are committed.
@@ -54,11 +60,14 @@ impl<'a> GroupSummary<'a> {
     /// Its entry in ListGroups.
     #[must_use]
     pub fn listed(self) -> ListedGroup {
+        let group_type = Str::from_static(self.group_type());
+        let protocol_type =
+            if self.0.modern.is_some() { Some(&group_type) } else { self.0.protocol_type.as_ref() };
         ListedGroup {
             group_id: self.0.id.clone(),
-            protocol_type: self.0.protocol_type.clone().unwrap_or_default(),
+            protocol_type: protocol_type.cloned().unwrap_or_default(),
             group_state: Str::from_static(self.state()),
-            group_type: CLASSIC,
+            group_type,
             ..ListedGroup::default()
         }
     }
@@ -68,7 +77,7 @@ impl GroupShard {
     /// Committed offsets of a group: for the requested partitions (-1 where none is committed), or for all when `topics` is `None`.
     /// `id_of` returns the present id of a topic name, or zeros where that does not matter: offsets of an earlier topic of the same name
     /// are ignored. With `require_stable`, offsets that a transaction may still change are answered UNSTABLE_OFFSET_COMMIT. Member id and
-    /// epoch belong to the new consumer protocol and are ignored.
+    /// epoch are checked in modern groups.
     #[must_use]
     pub fn fetch_offsets(
         &self,
@@ -77,6 +86,10 @@ impl GroupShard {
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
         let Some(found) = self.groups.get(&group.group_id) else { return nothing_fetched(group) };
+        if let Some(Err(code)) = found.modern.as_ref().map(|modern| modern.check_fetch(group)) {
+            let (group_id, error_code) = (group.group_id.clone(), code.code());
+            return OffsetFetchResponseGroup { group_id, error_code, ..OffsetFetchResponseGroup::default() };
+        }
         OffsetFetchResponseGroup {
             group_id: group.group_id.clone(),
             topics: found.fetch_offsets(group, id_of, require_stable),
@@ -102,10 +115,11 @@ impl GroupShard {
         self.groups.get(&asked.group_id).is_some_and(|group| group.offsets.is_writing_some(asked))
     }
 
-    /// A group as DescribeGroups shows it in `version`: one that does not exist is `Dead`, from version 6 on with GROUP_ID_NOT_FOUND.
+    /// A group as DescribeGroups shows it in `version`: one that does not exist or is not classic is `Dead`, from version 6 on with GROUP_ID_NOT_FOUND.
     #[must_use]
     pub fn describe(&self, group_id: &str, version: i16) -> DescribedGroup {
-        if let Some(group) = self.groups.get(group_id) {
+        let group = self.groups.get(group_id);
+        if let Some(group) = group.filter(|group| group.modern.is_none()) {
             return describe(group);
         }
         let mut out = DescribedGroup {
@@ -115,7 +129,8 @@ impl GroupShard {
         };
         if version >= DESCRIBE_NOT_FOUND_SINCE {
             out.error_code = ErrorCode::GroupIdNotFound.code();
-            out.error_message = Some(format!("Group {} not found.", shown(group_id)).into());
+            let what = if group.is_some() { "is not a classic group" } else { "not found" };
+            out.error_message = Some(format!("Group {} {what}.", shown(group_id)).into());
         }
         out
     }

@@ -36,10 +36,7 @@ impl GroupShard {
                 let value = value.map(read_value).transpose()?;
                 self.change_group(&group_id, |group, _| match value {
                     Some(value) => apply_group(group, &value),
-                    None => {
-                        *group =
-                            Group { offsets: std::mem::take(&mut group.offsets), ..Group::new(&group_id) }
-                    }
+                    None => group.reset_classic(),
                 });
             }
             Key::Other => return Ok(Replayed::Skipped),
@@ -61,6 +58,7 @@ fn committed(value: &OffsetCommitValue, order: u64) -> CommittedOffset {
 }
 
 fn apply_group(group: &mut Group, value: &GroupMetadataValue) {
+    group.modern = None;
     group.members = Members::default();
     for record in &value.members {
         let (id, host) = (record.client_id.detached(), record.client_host.detached());
@@ -89,6 +87,9 @@ fn apply_group(group: &mut Group, value: &GroupMetadataValue) {
 impl Group {
     /// Starts a whole session for each member after loading.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
+        if let Some(modern) = &mut self.modern {
+            return modern.begin(cx);
+        }
         for id in self.members.ids_in_order() {
             self.touch_session(cx, &id);
             if let Some(member) = self.members.get_mut(&id) {

@@ -8,6 +8,7 @@ use ottla_protocol::generated::offset_delete::{
 };
 
 use super::context::Context;
+use super::explain::History;
 use super::group::{Group, State};
 use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
@@ -27,12 +28,12 @@ enum AgeSince {
 impl Group {
     /// Writes tombstones for expired offsets, and for the group when nothing is left of it.
     pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>) {
-        if self.state == State::Dead {
+        if self.state == State::Dead || !self.has_offsets() {
             return;
         }
         let expired = self.expired_offsets(cx);
         let all = expired.len() == self.offsets.len() && !self.offsets.has_pending();
-        let in_use = self.state != State::Empty || !self.pending.is_empty() || self.stores_count > 0;
+        let in_use = !self.can_change_type() || !self.pending.is_empty() || self.stores_count > 0;
         if all && !in_use {
             self.delete(cx, expired, None);
         } else if !expired.is_empty() {
@@ -40,9 +41,14 @@ impl Group {
         }
     }
 
+    fn has_offsets(&self) -> bool {
+        self.modern.as_ref().is_none_or(|modern| modern.has_offsets())
+    }
+
     fn expired_offsets(&self, cx: &Context<'_>) -> Vec<OffsetKey> {
         let since = match (&self.protocol_type, self.state) {
-            // A client stores offsets here without being a member.
+            _ if self.modern.is_some() && self.members_count() == 0 => AgeSince::Empty(self.state_since_ms),
+            // A modern group, or a client stores offsets here without being a member.
             (None, _) => AgeSince::Commit,
             (Some(_), State::Empty) => AgeSince::Empty(self.state_since_ms),
             (Some(_), State::Stable) if self.is_consumer() && self.subscribed.is_some() => AgeSince::Commit,
@@ -72,7 +78,7 @@ impl Group {
     ) {
         let refused = match self.state {
             State::Dead => Some(ErrorCode::GroupIdNotFound),
-            State::Empty => None,
+            State::Empty => (!self.has_offsets()).then_some(ErrorCode::GroupIdNotFound),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
                 (!self.is_consumer()).then_some(ErrorCode::NonEmptyGroup)
             }
@@ -110,6 +116,7 @@ impl Group {
     pub(super) fn delete_group(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         let code = match self.state {
             State::Dead => ErrorCode::GroupIdNotFound,
+            State::Empty if self.members_count() > 0 => ErrorCode::NonEmptyGroup,
             State::Empty => return self.delete(cx, self.offsets.keys(), Some(request_id)),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
                 ErrorCode::NonEmptyGroup
@@ -123,6 +130,7 @@ impl Group {
         for id in self.pending.keys().cloned().collect::<Vec<_>>() {
             self.remove_pending(cx, &id);
         }
+        self.end_modern(cx);
         self.state = State::Dead;
         self.store_removals(cx, keys, Removal::Group { request_id });
     }
@@ -178,11 +186,8 @@ impl Group {
                 // The group continues as a new one. It may still have offsets whose tombstones failed.
                 let code = match outcome {
                     Ok(()) => {
-                        *self = Self {
-                            stores_count: self.stores_count,
-                            offsets: std::mem::take(&mut self.offsets),
-                            ..Self::new(&self.id)
-                        };
+                        self.reset_classic();
+                        self.history = History::default();
                         ErrorCode::None
                     }
                     Err(error) => {
@@ -191,7 +196,7 @@ impl Group {
                     }
                 };
                 if let Some(request_id) = request_id {
-                    cx.reply(request_id, Reply::DeleteGroup(code));
+                    self.reply_when_stored(request_id, Reply::DeleteGroup(code), Reply::DeleteGroup);
                 }
             }
         }

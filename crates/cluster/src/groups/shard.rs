@@ -1,6 +1,7 @@
 //! The groups of one partition of `__consumer_offsets`: passes each event to its group.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::HeartbeatResponse;
@@ -15,6 +16,7 @@ use super::limits::{
     ACTIONS_AT_ONCE_MAX, COMMIT_BYTES_MAX, DUE_AT_ONCE_MAX, GROUP_ID_BYTES_MAX, GROUPS_MAX, OVERDUE_MS,
     TICK_INTERVAL_MS,
 };
+use super::modern::Departure;
 use super::offsets::{CommitRequest, commit_refused, growth, record_bytes};
 use super::pending_stores::{Commit, PendingStores, Removal, Write};
 use super::retention::offsets_not_deleted;
@@ -25,6 +27,7 @@ use super::{
     Action, Client, Event, GroupConfig, Machine, Now, ReplayError, Replayed, Reply, Request, RequestId,
     StateRecord, StoreError, StoreId, leave,
 };
+use crate::image::MetadataImage;
 
 /// From this version on OffsetCommit distinguishes a group that does not exist from a wrong generation.
 const COMMIT_GROUP_NOT_FOUND_SINCE: i16 = 9;
@@ -36,6 +39,9 @@ const TXN_COMMIT_GROUP_NOT_FOUND_SINCE: i16 = 6;
 #[derive(Debug)]
 pub struct GroupShard {
     config: GroupConfig,
+    pub(super) image: Arc<MetadataImage>,
+    /// Counts the changes of image and settings.
+    metadata_version: u64,
     pub(super) groups: BTreeMap<Str, Group>,
     timers: Timers,
     /// Tasks that have to be done in all groups.
@@ -59,6 +65,8 @@ impl GroupShard {
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
+            image: Arc::default(),
+            metadata_version: 0,
             groups: BTreeMap::new(),
             timers: Timers::default(),
             cleanup: Cleanup::default(),
@@ -173,7 +181,16 @@ impl GroupShard {
             self.with_group(now, &group_id, &mut actions, |group, cx| match due {
                 Timer::Join => group.join_is_due(cx),
                 Timer::Sync => group.sync_is_due(cx),
-                Timer::Session(member_id) => group.session_is_due(cx, &member_id),
+                Timer::Session(member_id) => match &mut group.modern {
+                    Some(modern) => modern.expel(cx, &member_id, Departure::SessionExpired),
+                    None => group.session_is_due(cx, &member_id),
+                },
+                Timer::Rebalance(member_id) => {
+                    if let Some(modern) = &mut group.modern {
+                        modern.expel(cx, &member_id, Departure::TooSlow);
+                    }
+                }
+                Timer::Store => group.retry_is_due(),
                 Timer::Pending(member_id) => group.pending_is_due(cx, &member_id),
             });
         }
@@ -187,9 +204,18 @@ impl GroupShard {
     /// The settings changed; running timers keep their deadlines.
     pub fn set_config(&mut self, config: GroupConfig) {
         self.config = config;
+        self.metadata_version += 1;
     }
 
-    fn create_group(&mut self, group_id: &Str) {
+    /// The topics and the groups' own settings. A modern group notices changes at its next heartbeat.
+    pub fn set_image(&mut self, image: Arc<MetadataImage>) {
+        if !Arc::ptr_eq(&self.image, &image) {
+            self.image = image;
+            self.metadata_version += 1;
+        }
+    }
+
+    pub(super) fn create_group(&mut self, group_id: &Str) {
         let group = Group::new(group_id);
         self.held_bytes += group.held_bytes();
         self.groups.insert(group_id.detached(), group);
@@ -202,9 +228,24 @@ impl GroupShard {
         actions: &mut Vec<Action>,
         f: impl FnOnce(&mut Group, &mut Context<'_>),
     ) {
-        let Self { config, groups, timers, stores, transactions, held_bytes, .. } = self;
-        let mut cx = Context { now, config, timers, stores, transactions, actions };
-        change_counted(groups, held_bytes, group_id, |group| f(group, &mut cx));
+        let (metadata_version, room_bytes) =
+            (self.metadata_version, self.bytes_max.saturating_sub(self.held_bytes()));
+        let Self { config, image, groups, timers, stores, transactions, held_bytes, .. } = self;
+        let mut cx = Context {
+            now,
+            config,
+            image,
+            metadata_version,
+            room_bytes,
+            timers,
+            stores,
+            transactions,
+            actions,
+        };
+        change_counted(groups, held_bytes, group_id, |group| {
+            f(group, &mut cx);
+            group.flush(&mut cx);
+        });
     }
 
     /// Applies a record of the log to its group, which need not exist.
@@ -258,12 +299,10 @@ impl Machine for GroupShard {
     /// handled.
     fn loaded(&mut self, now: Now) -> Vec<Action> {
         let mut actions = Vec::new();
-        let Self { config, groups, timers, stores, transactions, .. } = self;
-        groups.retain(|_, group| {
-            group.begin(&mut Context { now, config, timers, stores, transactions, actions: &mut actions });
-            !group.is_forgettable()
-        });
         self.held_bytes = self.groups.values().map(Group::held_bytes).sum();
+        for group_id in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.with_group(now, &group_id, &mut actions, Group::begin);
+        }
         actions
     }
 
@@ -376,7 +415,8 @@ impl Machine for GroupShard {
         let code = ErrorCode::NotCoordinator;
         let mut actions = Vec::new();
         let mut reply = |request_id, reply| actions.push(Action::Reply { request_id, reply });
-        for group in std::mem::take(&mut self.groups).into_values() {
+        for mut group in std::mem::take(&mut self.groups).into_values() {
+            group.queue.fail_waiting(code).for_each(|(request_id, failed)| reply(request_id, failed));
             for member in group.members.in_order() {
                 if let Some(joining) = member.joining {
                     reply(joining.request_id, Reply::Join(join_error(joining.version, &member.id, code)));
@@ -389,7 +429,7 @@ impl Machine for GroupShard {
         for (_, write) in self.stores.drain() {
             match write {
                 // The requests that wait for these are answered with their members above.
-                Write::Assignment { .. } | Write::Empty | Write::StaticMember { .. } => {}
+                Write::Assignment { .. } | Write::Empty | Write::StaticMember { .. } | Write::Queued => {}
                 Write::Commit(Commit { request_id, mut response, .. }) => {
                     let answers = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                     answers.for_each(|answer| answer.error_code = code.code());
@@ -424,7 +464,7 @@ impl Group {
     /// Stores records of the group. All of its writes go through here.
     pub(super) fn store(&mut self, cx: &mut Context<'_>, records: Vec<StateRecord>, write: Write) -> StoreId {
         self.stores_count += 1;
-        self.recorded |= !matches!(write, Write::Commit(_) | Write::Remove { .. });
+        self.recorded |= !matches!(write, Write::Commit(_) | Write::Remove { .. } | Write::Queued);
         cx.store(&self.id, records, write)
     }
 
@@ -451,6 +491,7 @@ impl Group {
                 self.static_not_stored(cx, request_id, &new_id, *old, error);
             }
             (Write::Commit(commit), outcome) => self.offsets_stored(cx, commit, outcome, order),
+            (Write::Queued, outcome) => self.queued_stored(cx, outcome),
             (Write::Remove { keys, then }, outcome) => self.removal_stored(cx, &keys, then, outcome),
         }
     }

@@ -13,6 +13,10 @@ pub(super) enum Timer {
     Session(Str),
     /// The time of a member that was given an id and has not joined yet is over.
     Pending(Str),
+    /// The rebalance timeout of a modern group's member has passed.
+    Rebalance(Str),
+    /// A failed write of a modern group is repeated.
+    Store,
 }
 
 pub(super) type Timers = crate::timers::Timers<Timer>;

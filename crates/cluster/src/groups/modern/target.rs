@@ -1,0 +1,80 @@
+//! The group's epoch, and the target assignment that follows it.
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::wire::Str;
+
+use super::{Change, GroupType, Key, ModernGroup, Settings};
+use crate::groups::context::Context;
+use crate::image::MetadataImage;
+
+impl<T: GroupType> ModernGroup<T> {
+    /// Asks for a new target assignment. One event raises the epoch only once.
+    pub fn bump_epoch(&mut self) {
+        if self.dirty.insert(Key::Epoch) || self.epoch == self.target_epoch {
+            self.epoch += 1;
+        }
+    }
+
+    /// [`GroupType::topics`] may have changed for a reason of the type's own.
+    pub fn topics_changed(&mut self) {
+        self.refreshed = None;
+    }
+
+    /// Reads the group's settings if they may have changed.
+    pub fn update_settings(&mut self, cx: &Context<'_>) {
+        if self.refreshed != Some(cx.metadata_version) {
+            self.settings = Settings::of::<T>(cx, &self.id);
+        }
+    }
+
+    /// Notices changed topics, and computes the target assignment if it is behind and its time has come.
+    pub fn update_target(&mut self, cx: &Context<'_>) {
+        if self.refreshed != Some(cx.metadata_version) {
+            self.refresh(cx);
+        }
+        // A clock that was set back does not delay anything.
+        let age_ms = cx.now.wall_ms.saturating_sub(self.target_timestamp_ms);
+        let is_recent = self.target_timestamp_ms != 0
+            && (0..i64::from(self.settings.assignment_interval_ms)).contains(&age_ms);
+        if self.target_epoch >= self.epoch || is_recent {
+            return;
+        }
+        let Some(targets) = T::assign(self, cx) else { return };
+        assert_eq!(targets.len(), self.members.len(), "an assignor gives each member a target");
+        let changed = self.members.values().zip(targets).filter(|(member, target)| member.target != *target);
+        for (id, target) in changed.map(|(member, target)| (member.id.clone(), target)).collect::<Vec<_>>() {
+            self.set_target(&id, target);
+        }
+        self.target_epoch = self.epoch;
+        self.target_timestamp_ms = cx.now.wall_ms;
+        self.dirty.insert(Key::TargetEpoch);
+        self.changes.push(Change::Assigned);
+    }
+
+    fn refresh(&mut self, cx: &Context<'_>) {
+        self.update_settings(cx);
+        T::refresh(self, cx);
+        self.refreshed = Some(cx.metadata_version);
+        let hash = topics_hash(cx.image, self.own.topics());
+        if std::mem::replace(&mut self.topics_hash, hash) != hash {
+            // Otherwise the reason is a member with other topics.
+            if !self.dirty.contains(&Key::Epoch) {
+                self.changes.push(Change::TopicsChanged);
+            }
+            self.bump_epoch();
+        }
+    }
+}
+
+/// FNV-1a of the ids and partition counts of the topics that exist; 0 if there are none. It is stored, so it must not depend on the build.
+fn topics_hash<'a>(image: &MetadataImage, names: impl Iterator<Item = &'a Str>) -> i64 {
+    let topics = names.filter_map(|name| image.topic_by_name(name));
+    let topics: BTreeSet<_> = topics.map(|topic| (topic.id, topic.partitions.len() as u64)).collect();
+    if topics.is_empty() {
+        return 0;
+    }
+    let bytes = topics.iter().flat_map(|(id, count)| id.0.into_iter().chain(count.to_be_bytes()));
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    bytes.fold(0xcbf2_9ce4_8422_2325, step).cast_signed()
+}
