@@ -1,6 +1,9 @@
 //! The inputs and outputs of a shard: requests, replies, actions, records and settings.
 
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse};
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
@@ -9,7 +12,9 @@ use ottla_protocol::generated::offset_delete::{OffsetDeleteRequest, OffsetDelete
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::wire::Str;
 
+use super::assignors::Assignor;
 use super::consumer::Owners;
+use super::consumer_group::RegexMatch;
 pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
@@ -34,6 +39,8 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `group.consumer.*`.
     pub consumer: TypeConfig,
+    /// `group.consumer.assignors`; the first is the default.
+    pub consumer_assignors: Vec<Assignor>,
     /// `group.share.*`.
     pub share: TypeConfig,
     /// `group.streams.*`.
@@ -50,6 +57,7 @@ impl Default for GroupConfig {
             offset_metadata_bytes_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             consumer: TypeConfig::default(),
+            consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             share: TypeConfig { size_max: 200, ..TypeConfig::default() },
             streams: TypeConfig::default(),
         }
@@ -85,6 +93,17 @@ pub enum Request {
         request: LeaveGroupRequest,
         /// Version of the request.
         version: i16,
+    },
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat {
+        /// The request as received.
+        request: ConsumerGroupHeartbeatRequest,
+        /// Version of the request. From version 1 on clients choose their member ids (KIP-1082).
+        version: i16,
+        /// An unused member id, which the member gets if it needs one.
+        new_member_id: Str,
+        /// The result for what [`GroupShard::regex_to_match`](super::GroupShard::regex_to_match) has returned.
+        matched: Option<RegexMatch>,
     },
     /// OffsetCommit. Topics have names, and ids where known; partitions that do not exist have been removed.
     Commit {
@@ -138,6 +157,8 @@ pub enum Reply {
     Heartbeat(HeartbeatResponse),
     /// To [`Request::Leave`], in the format of its version.
     Leave(LeaveGroupResponse),
+    /// To [`Request::ConsumerHeartbeat`].
+    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
     /// To [`Request::Commit`] and [`Request::CommitInTransaction`]; topics and partitions in the order of the request.
     Commit(OffsetCommitResponse),
     /// To [`Request::EndTransaction`].

@@ -85,3 +85,5 @@ pub const GROUP_BATCH_BYTES_MAX: usize = 512 << 10;
 pub const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// Time after which a modern group's failed write is repeated.
 pub const STORE_RETRY_MS: i64 = 250;
+/// The least time between two matchings of a group's regular expression against all topics.
+pub const REGEX_MATCH_INTERVAL_MS: i64 = 1000;

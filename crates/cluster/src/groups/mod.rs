@@ -5,6 +5,7 @@ mod api;
 pub mod assignors;
 mod cleanup;
 mod consumer;
+mod consumer_group;
 mod context;
 mod event;
 mod explain;
@@ -35,6 +36,7 @@ pub use crate::machine::{
 pub use crate::state_record::ReplayError;
 pub use api::{Action, Event, GroupConfig, Reply, Request};
 pub use consumer::Owners;
+pub use consumer_group::RegexMatch;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use members::Protocol;
 pub use modern::{Bounded, Refusal, TypeConfig};

@@ -5,6 +5,7 @@ use ottla_protocol::generated::records::group::{GroupMetadataValue, OffsetCommit
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
+use super::consumer_group::Consumer;
 use super::context::Context;
 use super::explain::Cause;
 use super::group::{Group, State};
@@ -13,6 +14,11 @@ use super::offsets::CommittedOffset;
 use super::record::{Key, read_key};
 use super::{Client, GroupShard, ReplayError, Replayed};
 use crate::state_record::read_value;
+
+type ReplayAs = fn(&mut GroupShard, &[u8], Option<&[u8]>) -> Result<Replayed, ReplayError>;
+
+/// Each skips the records of the others.
+const MODERN_TYPES: &[ReplayAs] = &[GroupShard::replay_as::<Consumer>];
 
 impl GroupShard {
     /// Applies one record, the `order`-th of the shard.
@@ -39,7 +45,14 @@ impl GroupShard {
                     None => group.reset_classic(),
                 });
             }
-            Key::Other => return Ok(Replayed::Skipped),
+            Key::Other => {
+                for replay_as in MODERN_TYPES {
+                    if replay_as(self, key, value)? == Replayed::Applied {
+                        return Ok(Replayed::Applied);
+                    }
+                }
+                return Ok(Replayed::Skipped);
+            }
         }
         Ok(Replayed::Applied)
     }

@@ -38,7 +38,7 @@ const TXN_COMMIT_GROUP_NOT_FOUND_SINCE: i16 = 6;
 /// clients can make it use.
 #[derive(Debug)]
 pub struct GroupShard {
-    config: GroupConfig,
+    pub(super) config: GroupConfig,
     pub(super) image: Arc<MetadataImage>,
     /// Counts the changes of image and settings.
     metadata_version: u64,
@@ -338,6 +338,12 @@ impl Machine for GroupShard {
                 let ask =
                     |group: &mut Group, cx: &mut Context<'_>| group.leave(cx, request_id, &request, version);
                 self.dispatch(now, request_id, &request.group_id, out, missing, ask);
+            }
+            Request::ConsumerHeartbeat { mut request, version, new_member_id, matched } => {
+                if version == 0 && request.member_id.is_empty() {
+                    request.member_id = new_member_id;
+                }
+                self.consumer_heartbeat(now, (request_id, client), &request, matched.as_ref(), out);
             }
             Request::Commit { ref request, version } => {
                 self.commit(

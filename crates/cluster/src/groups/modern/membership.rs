@@ -13,7 +13,6 @@ use crate::groups::limits::{ID_BYTES_MAX, MEMBER_BYTES, MODERN_MEMBERS_BYTES_MAX
 use crate::groups::timers::Timer;
 
 pub(in crate::groups) const JOIN_EPOCH: i32 = 0;
-pub(in crate::groups) const LEAVE_EPOCH: i32 = -1;
 /// A static member leaves, and its items are kept for it until its session expires.
 pub(in crate::groups) const STATIC_LEAVE_EPOCH: i32 = -2;
 

@@ -30,7 +30,7 @@ pub use config::{Bounded, TypeConfig};
 pub(super) use counts::Counts;
 pub(super) use hosting::Call;
 pub(super) use member::{Current, Member, Profile};
-pub(super) use membership::{Heartbeat, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+pub(super) use membership::{Heartbeat, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 pub(super) use records::{Key, KeyTags};
 
 use super::context::Context;

@@ -22,6 +22,7 @@ pub(super) fn reply(reply: &Reply) -> String {
         Reply::Sync(r) if r.error_code != 0 => format!("sync {}", code(r.error_code)),
         Reply::Sync(r) => format!("sync [{}]", partitions_text(&r.assignment)),
         Reply::Heartbeat(r) => format!("heartbeat {}", code(r.error_code)),
+        Reply::ConsumerHeartbeat(r) => format!("beat {}", code(r.error_code)),
         Reply::Leave(r) => {
             let members = r.members.iter().map(|m| {
                 let instance = m.group_instance_id.as_ref().map(|i| format!("/{i}")).unwrap_or_default();

@@ -1,0 +1,175 @@
+//! The regular expressions of a group with the topics that match them. Matching is slow and depends on rights, so the driver does it,
+//! without the shard's lock, and passes the result with a heartbeat.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ottla_protocol::generated::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::generated::records::group::{
+    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
+};
+use ottla_protocol::wire::{Reader, Str};
+
+use super::Consumer;
+use crate::groups::limits::{NAME_BYTES, REGEX_MATCH_INTERVAL_MS, SUBSCRIPTION_BYTES_MAX};
+use crate::groups::modern::Counts;
+use crate::groups::{GroupShard, ReplayError, StateRecord};
+use crate::state_record::{read_value, with_version};
+
+pub(super) const REGEX_KEY: i16 = 16;
+
+/// The result of matching what [`GroupShard::regex_to_match`] returned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegexMatch {
+    /// The regular expression.
+    pub regex: Str,
+    /// The topics that match it, and that the member may describe.
+    pub topics: Vec<Str>,
+    /// The index of the metadata image that was used.
+    pub image_index: i64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Regexes {
+    used: Counts,
+    matches: BTreeMap<Str, Matched>,
+    matches_bytes: usize,
+    /// Those whose topics have changed in the present event.
+    changed: BTreeSet<Str>,
+    /// Those that may have lost their last member.
+    released: BTreeSet<Str>,
+}
+
+#[derive(Debug)]
+struct Matched {
+    topics: BTreeSet<Str>,
+    image_index: i64,
+    timestamp_ms: i64,
+}
+
+impl GroupShard {
+    /// The regular expression that has to be matched for this heartbeat: that of its member, if it is new to the group, or if the metadata
+    /// has changed since it was matched.
+    #[must_use]
+    pub fn regex_to_match(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+        image_index: i64,
+        wall_ms: i64,
+    ) -> Option<Str> {
+        let group = self.groups.get(&request.group_id).and_then(|group| group.modern::<Consumer>());
+        let sender = group.and_then(|group| group.sender(&request.member_id, request.instance_id.as_ref()));
+        let regex = request.subscribed_topic_regex.as_ref();
+        let regex = regex.or_else(|| sender?.profile.subscription.regex.as_ref())?;
+        let is_fresh = group.and_then(|group| group.own.regexes.matches.get(regex)).is_some_and(|matched| {
+            let age_ms = wall_ms.saturating_sub(matched.timestamp_ms);
+            matched.image_index >= image_index || (0..REGEX_MATCH_INTERVAL_MS).contains(&age_ms)
+        });
+        (request.member_epoch >= 0 && !regex.is_empty() && !is_fresh).then(|| regex.clone())
+    }
+}
+
+impl Regexes {
+    pub fn held_bytes(&self) -> usize {
+        self.matches_bytes
+    }
+
+    /// A member uses `new` in place of `old`.
+    pub fn replace(&mut self, old: Option<&Str>, new: Option<&Str>) {
+        self.used.replace(old, new);
+        self.released.extend(old.filter(|old| self.matches.contains_key(*old)).cloned());
+    }
+
+    pub fn topics_of(&self, regex: Option<&Str>) -> Option<&BTreeSet<Str>> {
+        Some(&self.matches.get(regex?)?.topics)
+    }
+
+    /// The topics of each expression that is in use.
+    pub fn all_topics(&self) -> impl Iterator<Item = &BTreeSet<Str>> {
+        self.used.names().filter_map(|regex| self.topics_of(Some(regex)))
+    }
+
+    /// By how many bytes the group grows with a match of an expression that is new to it.
+    pub fn growth(&self, new: &RegexMatch) -> usize {
+        if self.matches.contains_key(&new.regex) { 0 } else { bytes_of(&new.regex, &new.topics) }
+    }
+
+    /// Takes a match unless it is of no use, or older than the present one. Returns whether topics have changed.
+    pub fn update(&mut self, new: &RegexMatch, timestamp_ms: i64) -> bool {
+        let old = self.matches.get(&new.regex);
+        if self.used.count(&new.regex) == 0 || old.is_some_and(|old| old.image_index > new.image_index) {
+            return false;
+        }
+        let topics: BTreeSet<_> = new.topics.iter().map(Str::detached).collect();
+        let has_changed = old.is_none_or(|old| old.topics != topics);
+        if has_changed {
+            self.changed.insert(new.regex.detached());
+        }
+        self.set(&new.regex, Some(Matched { topics, image_index: new.image_index, timestamp_ms }));
+        has_changed
+    }
+
+    pub fn take_records(&mut self, group_id: &Str) -> Vec<StateRecord> {
+        for regex in std::mem::take(&mut self.released) {
+            if self.used.count(&regex) == 0 {
+                self.set(&regex, None);
+                self.changed.insert(regex);
+            }
+        }
+        let record = |regex: Str| {
+            // A match that is too large for a record is repeated after loading.
+            let stored =
+                self.matches.get(&regex).filter(|m| bytes_of(&regex, &m.topics) <= SUBSCRIPTION_BYTES_MAX);
+            let value = stored.map(|matched| ConsumerGroupRegularExpressionValue {
+                topics: matched.topics.iter().cloned().collect(),
+                version: matched.image_index,
+                timestamp: matched.timestamp_ms,
+                ..Default::default()
+            });
+            StateRecord { key: key(group_id, &regex), value: value.map(|value| with_version(0, 0, &value)) }
+        };
+        std::mem::take(&mut self.changed).into_iter().map(record).collect()
+    }
+
+    pub fn tombstones(&self, group_id: &Str) -> Vec<StateRecord> {
+        self.matches.keys().map(|regex| StateRecord { key: key(group_id, regex), value: None }).collect()
+    }
+
+    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
+        let mut reader = Reader::new(Bytes::copy_from_slice(key));
+        reader.i16();
+        let regex = ConsumerGroupRegularExpressionKey::read(&mut reader, 0).regular_expression;
+        reader.check()?;
+        let value: Option<ConsumerGroupRegularExpressionValue> = value.map(read_value).transpose()?;
+        let matched = value.map(|value| Matched {
+            topics: value.topics.into_iter().collect(),
+            image_index: value.version,
+            timestamp_ms: value.timestamp,
+        });
+        if matched.is_none() {
+            self.released.remove(&regex);
+        }
+        self.set(&regex, matched);
+        Ok(())
+    }
+
+    fn set(&mut self, regex: &Str, matched: Option<Matched>) {
+        if let Some(old) = self.matches.remove(regex) {
+            self.matches_bytes -= bytes_of(regex, &old.topics);
+        }
+        if let Some(matched) = matched {
+            self.matches_bytes += bytes_of(regex, &matched.topics);
+            self.matches.insert(regex.detached(), matched);
+        }
+    }
+}
+
+fn bytes_of<'a>(regex: &'a Str, topics: impl IntoIterator<Item = &'a Str>) -> usize {
+    topics.into_iter().chain([regex]).map(|name| NAME_BYTES + name.len()).sum()
+}
+
+fn key(group_id: &Str, regex: &Str) -> Bytes {
+    let key =
+        ConsumerGroupRegularExpressionKey { group_id: group_id.clone(), regular_expression: regex.clone() };
+    with_version(REGEX_KEY, 0, &key)
+}
