@@ -1,10 +1,10 @@
 //! Keys of a consumer, share or streams group.
 
-use super::super::Check::{Any, AtLeast};
+use super::super::Check::{Any, AtLeast, OneOf};
 use super::super::Scope::Group;
 use super::super::Status::Honoured;
-use super::super::Type::{Boolean, Int, Text};
-use super::reasons::{NO_OFFLOAD, SHARE, STREAMS};
+use super::super::Type::{Boolean, Int, List, Long, Text};
+use super::reasons::{NO_OFFLOAD, NO_WARMUP, ONE_TASK_ASSIGNOR, SHARE};
 use super::same;
 use crate::config::Key;
 
@@ -54,14 +54,85 @@ pub(super) const GROUP: &[Key] = &[
     Key::new("share.renew.acknowledge.enable", Boolean, Some("true"), Group, Any, SHARE),
     Key::new("share.session.timeout.ms", Int, Some("45000"), Group, Any, SHARE)
         .synonyms(&[same("group.share.session.timeout.ms")]),
-    Key::new("streams.assignment.interval.ms", Int, Some("1000"), Group, Any, STREAMS)
-        .synonyms(&[same("group.streams.assignment.interval.ms")]),
-    Key::new("streams.heartbeat.interval.ms", Int, Some("5000"), Group, Any, STREAMS)
-        .synonyms(&[same("group.streams.heartbeat.interval.ms")]),
-    Key::new("streams.initial.rebalance.delay.ms", Int, Some("3000"), Group, Any, STREAMS)
-        .synonyms(&[same("group.streams.initial.rebalance.delay.ms")]),
-    Key::new("streams.num.standby.replicas", Int, Some("0"), Group, Any, STREAMS)
-        .synonyms(&[same("group.streams.num.standby.replicas")]),
-    Key::new("streams.session.timeout.ms", Int, Some("45000"), Group, Any, STREAMS)
-        .synonyms(&[same("group.streams.session.timeout.ms")]),
+    Key::new(
+        "streams.acceptable.recovery.lag",
+        Long,
+        Some("10000"),
+        Group,
+        AtLeast(0),
+        Honoured(
+            "Told to members of streams groups: the lag up to which a task's state counts as caught up.",
+        ),
+    )
+    .synonyms(&[same("group.streams.acceptable.recovery.lag")]),
+    Key::new(
+        "streams.assignment.interval.ms",
+        Int,
+        Some("1000"),
+        Group,
+        AtLeast(0),
+        Honoured("Minimum time between two assignments of a streams group."),
+    )
+    .synonyms(&[same("group.streams.assignment.interval.ms")]),
+    Key::new("streams.assignor.name", Text, None, Group, OneOf(&["sticky"]), ONE_TASK_ASSIGNOR),
+    Key::new("streams.assignor.offload.enable", Boolean, Some("true"), Group, Any, NO_OFFLOAD)
+        .synonyms(&[same("group.streams.assignor.offload.enable")]),
+    Key::new(
+        "streams.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        Group,
+        AtLeast(1),
+        Honoured("How often the members of a streams group send heartbeats."),
+    )
+    .synonyms(&[same("group.streams.heartbeat.interval.ms")]),
+    Key::new(
+        "streams.initial.rebalance.delay.ms",
+        Int,
+        Some("3000"),
+        Group,
+        AtLeast(0),
+        Honoured("How long the first assignment of an empty streams group waits for further members."),
+    )
+    .synonyms(&[same("group.streams.initial.rebalance.delay.ms")]),
+    Key::new(
+        "streams.num.standby.replicas",
+        Int,
+        Some("0"),
+        Group,
+        AtLeast(0),
+        Honoured("Standby replicas of each task that has state."),
+    )
+    .synonyms(&[same("group.streams.num.standby.replicas")]),
+    Key::new("streams.num.warmup.replicas", Int, Some("2"), Group, AtLeast(0), NO_WARMUP)
+        .synonyms(&[same("group.streams.num.warmup.replicas")]),
+    Key::new(
+        "streams.rack.aware.assignment.tags",
+        List,
+        Some(""),
+        Group,
+        Any,
+        Honoured(
+            "Client tags that members of a streams group are told to set. The assignor does not use them.",
+        ),
+    )
+    .synonyms(&[same("group.streams.rack.aware.assignment.tags")]),
+    Key::new(
+        "streams.session.timeout.ms",
+        Int,
+        Some("45000"),
+        Group,
+        AtLeast(1),
+        Honoured("A member of a streams group is removed after this long without a heartbeat."),
+    )
+    .synonyms(&[same("group.streams.session.timeout.ms")]),
+    Key::new(
+        "streams.task.offset.interval.ms",
+        Int,
+        Some("60000"),
+        Group,
+        AtLeast(1),
+        Honoured("How often the members of a streams group report how far their state has got."),
+    )
+    .synonyms(&[same("group.streams.task.offset.interval.ms")]),
 ];

@@ -28,7 +28,9 @@ pub(super) const NO_PURGATORY: Status =
 pub(super) const NO_QUEUE: Status =
     NotUsed("requests are not queued between threads; queued.max.request.bytes limits their memory");
 pub(super) const NO_THREADS: Status = NotUsed("work runs on one thread per core, there are no such pools");
+pub(super) const NO_WARMUP: Status = NotUsed("the task assignor `sticky` assigns no warm-up tasks");
 pub(super) const OAUTH: Status = NotUsed("OAUTHBEARER is not supported yet");
+pub(super) const ONE_TASK_ASSIGNOR: Status = NotUsed("`sticky` is the only task assignor");
 pub(super) const OWN_DEADLINE: Status = NotUsed(
     "nothing is scanned at intervals: each transaction and each transactional id has its own deadline",
 );
@@ -39,6 +41,5 @@ pub(super) const PATIENT: Status =
 pub(super) const QUOTAS: Status = NotUsed("quotas are not supported yet");
 pub(super) const RAFT: Status = NotUsed("the metadata quorum uses Raft, with its own intervals and sizes");
 pub(super) const SHARE: Status = NotUsed("share groups are not supported");
-pub(super) const STREAMS: Status = NotUsed("the streams group protocol is not supported");
 pub(super) const TIERED: Status = NotUsed("there is no tiered storage");
 pub(super) const TOKENS: Status = NotUsed("delegation tokens are not supported");
