@@ -54,14 +54,17 @@ check: setup ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "lints" 12 cargo clippy --workspace --all-targets --quiet -- -D warnings
 	$(TIMED) "lints of planted bugs" 1 cargo clippy -p ottla-storage -p ottla-cluster -p ottla-sim --features ottla-sim/planted-bugs --quiet -- -D warnings
 	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
+	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
+	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
 	$(TIMED) "generated files" 1 cargo xtask gen --check
 	$(TIMED) "public API" 1 cargo xtask api --check
 	$(TIMED) "house rules" 1 cargo xtask tidy
 	$(TIMED) "manifests" 1 scripts/check-deploy
 
-fix: tools ## format, and apply the fixes that lints suggest
+fix: setup ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
+	.venv/go/bin/gofmt -w integration-tests/clients/go
 
 gen: tools ## write generated code and reference from protocol-spec, the listing of the client crate's API, and docs/configuration.md
 	cargo xtask gen
@@ -102,7 +105,7 @@ cluster-down: ## remove those containers and keep their data: cluster-up goes on
 cluster-delete: ## remove those containers AND ALL THEIR DATA
 	scripts/cluster-up delete
 
-setup: tools ## install what the tests need besides Rust: kcat, and Python clients and promtool in .venv
+setup: tools ## install what the tests need besides Rust: kcat, and clients for Python, Java and Go and promtool in .venv
 	@integration-tests/setup
 
 tools: ; @scripts/tools

@@ -1,6 +1,7 @@
 """member.py CLIENT SETTINGS: a member of a consumer group, controlled by standard input, with its events on standard output.
 
-SETTINGS is JSON: bootstrap, topic, group, strategy, and maybe instance (a static member), session_ms, heartbeat_ms.
+SETTINGS is JSON: bootstrap, topic, group, strategy, and maybe instance (a static member), session_ms, heartbeat_ms, protocol. With the
+protocol `consumer`, which only confluent has, the strategy is the broker's assignor, and the times are the broker's, too.
 Standard input: `close` leaves the group in order; the end of the input does the same. Standard output has one JSON object a line:
 `event` and `at` (the machine's monotonic clock, seconds), and `partitions` of assigned, revoked and lost, `records`
 ([partition, first offset, last offset] each) of got, `text` of failed.
@@ -75,7 +76,7 @@ def confluent():
     passing = {KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS, KafkaError.UNKNOWN_MEMBER_ID, KafkaError._NO_OFFSET,
                KafkaError._WAIT_COORD, KafkaError._TRANSPORT, KafkaError._TIMED_OUT, KafkaError.NOT_COORDINATOR,
                KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.REQUEST_TIMED_OUT,
-               KafkaError._DESTROY, KafkaError._ASSIGNMENT_LOST, KafkaError._STATE}
+               KafkaError._DESTROY, KafkaError._ASSIGNMENT_LOST, KafkaError._STATE, KafkaError.STALE_MEMBER_EPOCH}
 
     got = []
 
@@ -98,10 +99,14 @@ def confluent():
 
     settings = {
         "bootstrap.servers": SETTINGS["bootstrap"], "group.id": SETTINGS["group"], "auto.offset.reset": "earliest",
-        "partition.assignment.strategy": SETTINGS["strategy"], "enable.auto.commit": False, "session.timeout.ms": SESSION_MS,
-        "heartbeat.interval.ms": HEARTBEAT_MS, "fetch.wait.max.ms": 100, "log_level": 3, "reconnect.backoff.max.ms": 200,
+        "enable.auto.commit": False, "fetch.wait.max.ms": 100, "log_level": 3, "reconnect.backoff.max.ms": 200,
         "topic.metadata.refresh.interval.ms": 1000, "error_cb": lambda error: error.fatal() and give_up(str(error)),
     }
+    if SETTINGS.get("protocol") == "consumer":
+        settings |= {"group.protocol": "consumer", "group.remote.assignor": SETTINGS["strategy"]}
+    else:
+        settings |= {"partition.assignment.strategy": SETTINGS["strategy"], "session.timeout.ms": SESSION_MS,
+                     "heartbeat.interval.ms": HEARTBEAT_MS}
     if "instance" in SETTINGS:
         settings["group.instance.id"] = SETTINGS["instance"]
     c = Consumer(settings)

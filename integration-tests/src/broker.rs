@@ -140,6 +140,14 @@ impl Broker {
         BrokerOptions::default().start()
     }
 
+    /// Starts a broker with these settings.
+    pub fn start_with(settings: &[(&str, &str)]) -> Broker {
+        settings
+            .iter()
+            .fold(BrokerOptions::default(), |options, (key, value)| options.set(key, value))
+            .start()
+    }
+
     /// Starts the process again in the same directory and on the same ports, and waits until it is ready.
     pub fn start(&mut self) {
         let began = Instant::now();

@@ -1,8 +1,11 @@
-//! Runs external clients: kcat, and the Python and Java programs, which `make setup` installs into `.venv`.
+//! Runs external clients: kcat, and the Python, Java and Go programs, which `make setup` installs into `.venv`.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+
+/// For a program that only runs for seconds, too short for an optimizing compiler to pay off.
+pub(crate) const BRIEF_JVM_OPTIONS: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// The root of the repository.
 pub fn root() -> PathBuf {
@@ -11,17 +14,31 @@ pub fn root() -> PathBuf {
 
 /// Runs `integration-tests/clients/SCRIPT` in the virtual environment. Panics with its output if it fails.
 pub fn python(script: &str, arguments: &[&str]) -> String {
+    finish(script, python_command(script).args(arguments).stdin(Stdio::null()).output())
+}
+
+/// The command for `integration-tests/clients/SCRIPT` in the virtual environment.
+pub fn python_command(script: &str) -> Command {
     let interpreter = root().join(".venv/bin/python");
     assert!(interpreter.exists(), "{} is missing: make setup", interpreter.display());
-    let path = root().join("integration-tests/clients").join(script);
-    finish(script, Command::new(interpreter).arg(path).args(arguments).stdin(Stdio::null()).output())
+    let mut command = Command::new(interpreter);
+    command.arg(root().join("integration-tests/clients").join(script));
+    command
+}
+
+/// The command for a program of `integration-tests/clients/go`, which uses franz-go.
+pub fn franz(program: &str) -> Command {
+    let path = root().join(".venv/bin/franz");
+    assert!(path.exists(), "{} is missing: make setup", path.display());
+    let mut command = Command::new(path);
+    command.arg(program);
+    command
 }
 
 /// The command for a program of `integration-tests/clients/java`, which uses Java's client.
 pub fn java(program: &str) -> Command {
     let mut command = Command::new("java");
-    // It only runs for seconds, too short for an optimizing compiler to pay off.
-    command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-cp"]);
+    command.args(BRIEF_JVM_OPTIONS).args(["-Xmx256m", "-cp"]);
     command.arg(java_class_path()).arg(program);
     command
 }

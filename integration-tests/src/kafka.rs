@@ -1,4 +1,4 @@
-//! Runs Apache Kafka from the jars that `make setup` fetches, on loopback, so that Ottla can be measured beside it.
+//! Runs Apache Kafka from the jars that `make setup` fetches, on loopback, so that Ottla can be compared with it.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -41,9 +41,19 @@ impl Kafka {
         node
     }
 
+    /// Like [`Kafka::start`], in a JVM that starts with less CPU time, but is not fit for measurements.
+    pub fn start_briefly(settings: &[(&str, &str)]) -> Kafka {
+        let [node] = Kafka::start_nodes(&clients::BRIEF_JVM_OPTIONS, settings);
+        node
+    }
+
     /// Starts nodes with ids from 1 on, and waits until all are ready. They have Kafka's defaults and these settings,
     /// except that internal topics ask for no more replicas than there are nodes.
     pub fn start_cluster<const NODES: usize>(settings: &[(&str, &str)]) -> [Kafka; NODES] {
+        Kafka::start_nodes(&JVM_OPTIONS, settings)
+    }
+
+    fn start_nodes<const NODES: usize>(jvm_options: &[&str], settings: &[(&str, &str)]) -> [Kafka; NODES] {
         let controllers: [SocketAddr; NODES] = std::array::from_fn(|_| free_address());
         let voters: Vec<String> =
             controllers.iter().zip(1..).map(|(address, id)| format!("{id}@{address}")).collect();
@@ -60,12 +70,13 @@ impl Kafka {
         }
         common.extend(settings.iter().map(|(key, value)| format!("{key}={value}")));
         // None is ready before a majority runs.
-        let mut nodes = std::array::from_fn(|index| Kafka::spawn(index + 1, controllers[index], &common));
+        let mut nodes =
+            std::array::from_fn(|index| Kafka::spawn(index + 1, controllers[index], jvm_options, &common));
         nodes.iter_mut().for_each(Kafka::wait_ready);
         nodes
     }
 
-    fn spawn(id: usize, controller: SocketAddr, common: &[String]) -> Kafka {
+    fn spawn(id: usize, controller: SocketAddr, jvm_options: &[&str], common: &[String]) -> Kafka {
         let home = tempfile::Builder::new().prefix("kafka-").tempdir_in(crate::work_directory());
         let home = home.expect("a temporary directory");
         let (properties, log) = (home.path().join("server.properties"), home.path().join("kafka.log"));
@@ -81,7 +92,7 @@ impl Kafka {
 
         let output = File::create(&log).expect("the log opens");
         let mut command = Command::new("java");
-        command.args(JVM_OPTIONS).arg("-cp").arg(clients::root().join(".venv/java/lib/*"));
+        command.args(jvm_options).arg("-cp").arg(clients::root().join(".venv/java/lib/*"));
         command.args(["kafka.Kafka", path]);
         command.stdin(Stdio::null()).stdout(output.try_clone().expect("a second handle")).stderr(output);
         Kafka { address, child: command.spawn().expect("Kafka starts"), log, _home: home }

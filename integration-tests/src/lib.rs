@@ -13,6 +13,7 @@ pub mod healthy;
 pub mod http;
 pub mod kafka;
 pub mod process;
+pub mod program;
 pub mod reference_data;
 pub mod requests;
 pub mod unauthenticated;

@@ -18,4 +18,11 @@ final class Settings {
         Arrays.stream(arguments).skip(from).map(pair -> pair.split("=", 2)).forEach(pair -> settings.put(pair[0], pair[1]));
         return settings;
     }
+
+    /** The same for a share consumer, which refuses `auto.offset.reset`. */
+    static Properties forShareGroup(String[] pairs) {
+        Properties settings = of(pairs, 0);
+        settings.remove("auto.offset.reset");
+        return settings;
+    }
 }

@@ -1,12 +1,12 @@
 //! Kafka's own tools against a cluster with separate coordinators, and the answers that they rely on.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+mod groups;
+
 use std::time::{Duration, Instant};
 
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::cluster::Cluster;
+use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wait::wait_until;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{clients, requests};
@@ -24,27 +24,18 @@ use crate::rd::config_at;
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// The Java process that runs the tools.
-struct Tools {
-    child: Child,
-    lines: Receiver<String>,
-}
+struct Tools(Program);
 
 impl Tools {
     fn start() -> Self {
-        let mut command = clients::java("Tools");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java");
-        let (output, (sender, lines)) = (BufReader::new(child.stdout.take().expect("a pipe")), channel());
-        std::thread::spawn(move || {
-            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-        });
-        Self { child, lines }
+        Self(Program::start(&mut clients::java("Tools")))
     }
 
     /// What is printed up to the first line with `end`.
     fn read_until(&self, end: &str) -> String {
         let (mut said, deadline) = (String::new(), Instant::now() + WAIT_MAX);
         loop {
-            let line = self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+            let line = self.0.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
             let line = line.unwrap_or_else(|error| panic!("no {end:?} ({error}) in:\n{said}"));
             said.extend([&line, "\n"]);
             if line.contains(end) {
@@ -54,8 +45,7 @@ impl Tools {
     }
 
     fn begin(&mut self, command: &str) {
-        writeln!(self.child.stdin.as_mut().expect("a pipe"), "{}", command.replace(' ', "\t"))
-            .expect("it runs");
+        self.0.write_line(&command.replace(' ', "\t"));
     }
 
     /// Runs a command, whose words are separated by spaces, and checks its exit code and a part of its output.
@@ -69,14 +59,6 @@ impl Tools {
     /// Runs a command until its output has this part.
     fn await_part(&mut self, command: &str, part: &str) {
         wait_until(WAIT_MAX, part, || self.run(command, 0, "").contains(part).then_some(()));
-    }
-}
-
-impl Drop for Tools {
-    fn drop(&mut self) {
-        // It may already have ended.
-        self.child.kill().ok();
-        self.child.wait().ok();
     }
 }
 

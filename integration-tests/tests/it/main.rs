@@ -33,6 +33,7 @@ mod restart;
 mod rights;
 mod sdk;
 mod secrets;
+mod share_groups;
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod tls;
 mod upgrade;

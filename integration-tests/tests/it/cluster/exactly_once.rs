@@ -1,19 +1,20 @@
-//! Kafka Streams, Kafka Connect and a copy loop in librdkafka process records exactly once while brokers are killed. Each writes 0, 1, 2
-//! and so on to every partition of a topic of its own, where a reader of committed records has to find just that.
+//! Kafka Streams, Kafka Connect and copy loops in librdkafka and Java process records exactly once while brokers are killed. Each
+//! writes 0, 1, 2 and so on to every partition of a topic of its own, where a reader of committed records has to find just that.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
 use ottla_client_sdk::partition_of_key;
-use ottla_integration_tests::{Cluster, clients, verdict, wait_until};
+use ottla_integration_tests::program::Program;
+use ottla_integration_tests::wire::Connection;
+use ottla_integration_tests::{Cluster, Node, clients, groups, verdict, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Message, Offset, TopicPartitionList};
+use tempfile::TempDir;
 
 use crate::rd::{TIMEOUT, config_at};
 
@@ -24,20 +25,12 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A copy loop that gives no sign of life for this long is replaced.
 const STALL_MAX: Duration = Duration::from_secs(20);
 
-/// Ends the test's programs and threads when it is dropped, also by a failure.
-struct Workers<'a> {
-    programs: Vec<Child>,
-    is_over: &'a AtomicBool,
-}
+/// Ends the test's threads when it is dropped, also by a failure.
+struct Ending<'a>(&'a AtomicBool);
 
-impl Drop for Workers<'_> {
+impl Drop for Ending<'_> {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        for child in &mut self.programs {
-            // It may already have ended.
-            child.kill().ok();
-            child.wait().ok();
-        }
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -48,13 +41,13 @@ struct Reader {
 }
 
 impl Reader {
-    fn start(bootstrap: &str) -> Self {
+    fn start(bootstrap: &str, outputs: &[&str]) -> Self {
         let settings =
             [("group.id", "unused"), ("enable.auto.commit", "false"), ("isolation.level", "read_committed")];
         let consumer: BaseConsumer = config_at(bootstrap, &settings).create().expect("settings");
         let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());
         for (topic, partition) in
-            OUTPUTS.iter().flat_map(|topic| (0..PARTITIONS).map(move |index| (topic, index)))
+            outputs.iter().flat_map(|topic| (0..PARTITIONS).map(move |index| (topic, index)))
         {
             assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
             next.insert(((*topic).to_owned(), partition), 0);
@@ -163,47 +156,118 @@ fn copy(bootstrap: &str, alive: &mpsc::Sender<()>) -> KafkaResult<()> {
     Ok(())
 }
 
-#[test]
-fn every_record_counts_once_whichever_broker_is_killed() {
-    let mut cluster = Cluster::combined(&[
+/// Three brokers with the input and these outputs.
+fn cluster(outputs: &[&str]) -> Cluster {
+    let settings = [
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
         ("offsets.topic.num.partitions", "3"),
         ("transaction.state.log.num.partitions", "3"),
-    ]);
-    let bootstrap = cluster.bootstrap();
-    for topic in OUTPUTS.into_iter().chain([INPUT]) {
-        super::history::create_topic_of(&bootstrap, topic, PARTITIONS);
+        // For members that are killed, or cannot leave because their coordinator is.
+        ("group.consumer.session.timeout.ms", "10000"),
+        ("group.consumer.min.session.timeout.ms", "10000"),
+        ("group.streams.session.timeout.ms", "10000"),
+        ("group.streams.min.session.timeout.ms", "10000"),
+        ("group.streams.num.standby.replicas", "1"),
+    ];
+    let cluster = Cluster::combined(&[&groups::PROMPT[..], &settings].concat());
+    for topic in outputs.iter().chain(&[INPUT]) {
+        super::history::create_topic_of(&cluster.bootstrap(), topic, PARTITIONS);
     }
-    let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).expect("a directory");
-    let start = |program, arguments: &[&str]| {
-        clients::java(program).arg(&bootstrap).args(arguments).stdin(Stdio::piped()).spawn().expect("java")
-    };
+    cluster
+}
+
+/// Runs a test while the input is written.
+fn with_input(bootstrap: &str, test: impl FnOnce()) {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let programs = vec![
-            start("Counting", &[INPUT, OUTPUTS[0], state.path().to_str().expect("UTF-8")]),
-            start("Numbers", &[OUTPUTS[1], &PARTITIONS.to_string()]),
-        ];
-        let mut workers = Workers { programs, is_over: &is_over };
+        let _ending = Ending(&is_over);
+        scope.spawn(|| feed(bootstrap, &is_over));
+        test();
+    });
+}
+
+fn kill_each_broker(cluster: &mut Cluster, reader: &mut Reader) {
+    reader.wait_for_progress();
+    for broker in &mut cluster.brokers {
+        broker.kill();
+        reader.wait_for_progress();
+        broker.start();
+        broker.wait_in_sync();
+    }
+}
+
+/// An instance of Kafka Streams without local state.
+fn counting(bootstrap: &str, setting: &str) -> (Program, TempDir) {
+    let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).expect("a directory");
+    let mut command = clients::java("Counting");
+    (Program::start(command.args([bootstrap, INPUT, OUTPUTS[0]]).arg(state.path()).arg(setting)), state)
+}
+
+#[test]
+fn every_record_counts_once_whichever_broker_is_killed() {
+    let mut cluster = cluster(&OUTPUTS);
+    let bootstrap = cluster.bootstrap();
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _ending = Ending(&is_over);
+        let streams = counting(&bootstrap, "session.timeout.ms=10000");
+        let mut connect =
+            Program::start(clients::java("Numbers").args([&bootstrap, OUTPUTS[1], &PARTITIONS.to_string()]));
         scope.spawn(|| feed(&bootstrap, &is_over));
         scope.spawn(|| supervise_copying(&bootstrap, &is_over));
-        let mut reader = Reader::start(&bootstrap);
-        reader.wait_for_progress();
-        for index in 0..3 {
-            cluster.brokers[index].kill();
-            reader.wait_for_progress();
-            cluster.brokers[index].start();
-            cluster.brokers[index].wait_in_sync();
-        }
+        let mut reader = Reader::start(&bootstrap, &OUTPUTS);
+        kill_each_broker(&mut cluster, &mut reader);
         // Connect's tasks and Streams' store have to go on from what their transactions have stored.
-        writeln!(workers.programs[1].stdin.as_mut().expect("it runs")).expect("it runs");
-        workers.programs[0].kill().expect("own child");
-        workers
-            .programs
-            .push(start("Counting", &[INPUT, OUTPUTS[0], state.path().join("new").to_str().expect("UTF-8")]));
+        connect.write_line("");
+        drop(streams);
+        let _streams = counting(&bootstrap, "session.timeout.ms=10000");
         reader.wait_for_progress();
         reader.wait_for_progress();
         println!("{:?}", reader.next);
+    });
+}
+
+#[test]
+fn with_the_consumer_protocol_every_record_counts_once_while_partitions_move_and_brokers_are_killed() {
+    let mut cluster = cluster(&["copied"]);
+    let bootstrap = cluster.bootstrap();
+    with_input(&bootstrap, || {
+        let _copy = Program::start(clients::java("Copy").args([&bootstrap, INPUT, "copied"]));
+        let mut reader = Reader::start(&bootstrap, &["copied"]);
+        kill_each_broker(&mut cluster, &mut reader);
+        wait_until(WAIT_MAX, "several joins and leaves", || {
+            let describe =
+                |broker: &Node| Connection::open(broker.socket_address()).describe_consumer_group("copy");
+            cluster.brokers.iter().map(describe).find(|group| group.error_code == 0 && group.group_epoch >= 8)
+        });
+        reader.wait_for_progress();
+    });
+}
+
+#[test]
+fn with_the_streams_protocol_a_standby_task_takes_over_and_every_record_counts_once() {
+    let mut cluster = cluster(&OUTPUTS[..1]);
+    let bootstrap = cluster.bootstrap();
+    with_input(&bootstrap, || {
+        let [killed, (survivor, _state)] = [(); 2].map(|()| counting(&bootstrap, "group.protocol=streams"));
+        let mut reader = Reader::start(&bootstrap, &OUTPUTS[..1]);
+        let await_line = |start: &str| {
+            let found = || survivor.lines.try_iter().find(|line| line.starts_with(start));
+            wait_until(WAIT_MAX, &format!("a task to be {start}"), found);
+        };
+        reader.wait_for_progress();
+        await_line("standby");
+        reader.wait_for_progress();
+        survivor.lines.try_iter().for_each(drop);
+        drop(killed);
+        // The next coordinator knows the members and their tasks only from the log.
+        let is_coordinator = |broker: &&mut Node| {
+            Connection::open(broker.socket_address()).committed("counting", INPUT, 1).is_ok()
+        };
+        cluster.brokers.iter_mut().find(is_coordinator).expect("a coordinator").kill();
+        await_line("promoted");
+        reader.wait_for_progress();
+        reader.wait_for_progress();
     });
 }

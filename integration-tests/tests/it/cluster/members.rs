@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::verdict;
+use ottla_integration_tests::{verdict, wait_until};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
@@ -21,12 +21,35 @@ pub struct Member {
 
 impl Member {
     pub fn join(bootstrap: &str, topic: &str) -> Member {
+        Member::join_with(bootstrap, topic, ("session.timeout.ms", "6000"))
+    }
+
+    /// Leaves the group, and returns the offsets that it has committed.
+    pub fn leave(self) -> BTreeMap<i32, i64> {
+        self.committed
+    }
+
+    /// Joins with the consumer protocol, and checks that each partition continues at exactly these offsets.
+    pub fn resume(bootstrap: &str, topic: &str, committed: BTreeMap<i32, i64>) -> Member {
+        let member = Member::join_with(bootstrap, topic, ("group.protocol", "consumer"));
+        let mut first = BTreeMap::new();
+        wait_until(WAIT, "a record of each partition", || {
+            while let Some(Ok(message)) = member.consumer.poll(Duration::ZERO) {
+                first.entry(message.partition()).or_insert(message.offset());
+            }
+            (first.len() == committed.len()).then_some(())
+        });
+        verdict::remembered(|| assert_eq!(first, committed));
+        Member { committed, ..member }
+    }
+
+    fn join_with(bootstrap: &str, topic: &str, (key, value): (&str, &str)) -> Member {
         let consumer: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", bootstrap)
             .set("group.id", "readers")
             .set("auto.offset.reset", "earliest")
             .set("enable.auto.commit", "false")
-            .set("session.timeout.ms", "6000")
+            .set(key, value)
             .set("reconnect.backoff.max.ms", "500")
             .create()
             .expect("settings that librdkafka knows");

@@ -11,7 +11,7 @@ use crate::rd;
 const PARTITIONS: i32 = 6;
 
 /// All partitions that the member has ever given up.
-fn revoked(member: &Member) -> BTreeSet<i32> {
+pub fn revoked(member: &Member) -> BTreeSet<i32> {
     let lists = member.event_log.read().into_iter().filter_map(|event| match event.kind {
         EventKind::Revoked(list) | EventKind::Lost(list) => Some(list),
         _ => None,

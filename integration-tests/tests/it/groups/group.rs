@@ -100,9 +100,7 @@ impl Group {
             if found != sizes || !all.into_iter().eq(0..self.partitions) {
                 return None;
             }
-            let described = connection.describe_group(&self.name);
-            let stable = described.error_code == 0 && &*described.group_state == "Stable";
-            (stable && described.members.len() == sizes.len()).then_some(())
+            (connection.stable_members(&self.name)? == sizes.len()).then_some(())
         });
     }
 

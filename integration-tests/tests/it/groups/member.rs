@@ -1,4 +1,4 @@
-//! A group member with any of the supported clients: a Python or Java process, or librdkafka on a thread of this
+//! A group member with any of the supported clients: a Python, Java or Go process, or librdkafka on a thread of this
 //! process. Each reports its events with times of the machine's monotonic clock, which is the same for all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +25,18 @@ pub enum Client {
     KafkaPython,
     Aiokafka,
     Java,
+    FranzGo,
+}
+
+/// The value of `group.protocol`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Protocol {
+    Classic,
+    Consumer,
 }
 
 impl Client {
+    /// Those that have the strategies `range` and `roundrobin`.
     pub const ALL: [Client; 5] =
         [Client::Librdkafka, Client::Confluent, Client::KafkaPython, Client::Aiokafka, Client::Java];
 
@@ -37,6 +46,7 @@ impl Client {
             Client::Librdkafka | Client::Confluent => &["range", "roundrobin", "cooperative-sticky"],
             Client::KafkaPython | Client::Java => &["range", "roundrobin", "sticky", "cooperative-sticky"],
             Client::Aiokafka => &["range", "roundrobin", "sticky"],
+            Client::FranzGo => &["range", "cooperative-sticky"],
         }
     }
 
@@ -48,8 +58,11 @@ impl Client {
             Client::KafkaPython => "kafka-python",
             Client::Aiokafka => "aiokafka",
             Client::Java => return java(bootstrap, settings),
+            Client::FranzGo => return with_json(clients::franz("member"), bootstrap, settings),
         };
-        python(script_name, bootstrap, settings)
+        let mut python = clients::python_command("member.py");
+        python.arg(script_name);
+        with_json(python, bootstrap, settings)
     }
 }
 
@@ -59,6 +72,8 @@ pub struct Settings {
     pub client: Client,
     pub topic: String,
     pub group: String,
+    pub protocol: Protocol,
+    /// With the consumer protocol, the broker's assignor.
     pub strategy: String,
     pub instance: Option<String>,
     pub session_ms: u32,
@@ -70,10 +85,17 @@ impl Settings {
             client,
             topic: topic.to_owned(),
             group: group.to_owned(),
+            protocol: Protocol::Classic,
             strategy: strategy.to_owned(),
             instance: None,
             session_ms: 30_000,
         }
+    }
+
+    pub fn consumer_protocol(mut self, assignor: &str) -> Settings {
+        assert!(matches!(self.client, Client::Confluent | Client::Java | Client::FranzGo));
+        (self.protocol, self.strategy) = (Protocol::Consumer, assignor.to_owned());
+        self
     }
 
     pub fn instance(mut self, id: &str) -> Settings {
@@ -345,27 +367,31 @@ impl Drop for Member {
     }
 }
 
-fn python(client: &str, bootstrap: &str, settings: &Settings) -> Command {
+/// Adds the settings as `member.py` takes them.
+fn with_json(mut command: Command, bootstrap: &str, settings: &Settings) -> Command {
     let mut told = serde_json::json!({
         "bootstrap": bootstrap,
         "topic": settings.topic,
         "group": settings.group,
+        "protocol": format!("{:?}", settings.protocol).to_lowercase(),
         "strategy": settings.strategy,
         "session_ms": settings.session_ms,
     });
     if let Some(instance) = &settings.instance {
         told["instance"] = instance.as_str().into();
     }
-    let interpreter = clients::root().join(".venv/bin/python");
-    assert!(interpreter.exists(), "{} is missing: make setup", interpreter.display());
-    let mut command = Command::new(interpreter);
-    command
-        .arg(clients::root().join("integration-tests/clients/member.py"))
-        .args([client, &told.to_string()]);
+    command.arg(told.to_string());
     command
 }
 
-fn java(bootstrap: &str, settings: &Settings) -> Command {
+/// The settings of Java's client that belong to the protocol.
+fn java_protocol(settings: &Settings) -> Vec<String> {
+    if settings.protocol == Protocol::Consumer {
+        return vec![
+            "group.protocol=consumer".to_owned(),
+            format!("group.remote.assignor={}", settings.strategy),
+        ];
+    }
     let assignor = match settings.strategy.as_str() {
         "range" => "RangeAssignor",
         "roundrobin" => "RoundRobinAssignor",
@@ -373,13 +399,18 @@ fn java(bootstrap: &str, settings: &Settings) -> Command {
         "cooperative-sticky" => "CooperativeStickyAssignor",
         other => panic!("Java's client has no strategy {other}"),
     };
-    let mut command = clients::java("Member");
-    command.arg(&settings.topic).args([
-        format!("bootstrap.servers={bootstrap}"),
-        format!("group.id={}", settings.group),
+    vec![
         format!("partition.assignment.strategy=org.apache.kafka.clients.consumer.{assignor}"),
         format!("session.timeout.ms={}", settings.session_ms),
         "heartbeat.interval.ms=300".to_owned(),
+    ]
+}
+
+fn java(bootstrap: &str, settings: &Settings) -> Command {
+    let mut command = clients::java("Member");
+    command.arg(&settings.topic).args(java_protocol(settings)).args([
+        format!("bootstrap.servers={bootstrap}"),
+        format!("group.id={}", settings.group),
         "fetch.max.wait.ms=100".to_owned(),
         "metadata.max.age.ms=1000".to_owned(),
         "enable.auto.commit=false".to_owned(),

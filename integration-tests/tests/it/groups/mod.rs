@@ -2,6 +2,7 @@
 
 mod admin;
 mod churn;
+mod consumer_protocol;
 mod cooperative;
 pub mod group;
 mod large_group;
