@@ -1,12 +1,12 @@
 //! Writes with three replicas.
 
-use crate::java::Java;
+use crate::loads::Loads;
 use crate::report::{Better, Report, number};
 use crate::turns::{Pair, sync_disk};
 use crate::{Options, load};
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, mut java) = (Pair::clusters(options), Java::start());
+    let (pair, mut java) = (Pair::clusters(options), Loads::java());
     // Three compilers share the machine, so the first warming is long.
     for (topic, partitions, warm_ms) in [("few", 6, 20_000), ("many", 200, 3_000)] {
         pair.create_topic(topic, partitions);

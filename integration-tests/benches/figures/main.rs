@@ -6,9 +6,10 @@ mod ceilings;
 mod chart;
 mod cluster;
 mod failover;
-mod java;
+mod groups;
 mod latency;
 mod load;
+mod loads;
 mod partitions;
 mod process;
 mod produce;
@@ -32,13 +33,14 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 8] = [
+const PAGE_PARTS: [Part; 9] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
     ("slow-disk", slow_disk::figures),
     ("cluster-cost", cluster::figures),
     ("transactions", transactions::figures),
+    ("groups", groups::figures),
     ("process", process::figures),
     ("scale", scale::figures),
 ];

@@ -1,15 +1,15 @@
 //! Small writes to many partitions, with Java's producer, which puts many partitions into one request.
 
 use crate::Options;
-use crate::java::Java;
 use crate::load::RECORD_BYTES;
+use crate::loads::Loads;
 use crate::report::{Better, Report};
 use crate::turns::Pair;
 
 const TOPIC: &str = "many";
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, mut java) = (Pair::single(options), Java::start());
+    let (pair, mut java) = (Pair::single(options), Loads::java());
     pair.create_topic(TOPIC, if options.quick { 100 } else { 1_000 });
     pair.warm(15_000, |side, length| java.run::<2>("flood", side, TOPIC, length));
     pair.warm(3_000, |side, length| java.run::<1>("round", side, TOPIC, length));

@@ -1,6 +1,6 @@
 //! Writes large batches with librdkafka and reads them again, beside Kafka and beside the ceilings of the machine.
 
-use crate::java::Java;
+use crate::loads::Loads;
 use crate::report::{Better, Report, number};
 use crate::turns::{Pair, sync_disk};
 use crate::{Options, ceilings, load};
@@ -17,7 +17,7 @@ pub fn figures(options: &Options, report: &mut Report) {
     report.beside_kafka("librdkafka, 6 partitions: MB/s", written, Better::Higher);
     report.beside_kafka("librdkafka, 6 partitions: broker CPU, s/GB", write_cpu, Better::Lower);
 
-    let mut java = Java::start();
+    let mut java = Loads::java();
     pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));
     let [read, read_cpu] =
         pair.measure(1_000, |side, length| side.cost(|| java.run("read", side, TOPIC, length)));

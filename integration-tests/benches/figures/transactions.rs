@@ -1,14 +1,14 @@
 //! Commits a second, and how soon a commit is read.
 
 use crate::Options;
-use crate::java::Java;
+use crate::loads::Loads;
 use crate::report::{Better, Report};
 use crate::turns::Pair;
 
 const PARTITIONS: i32 = 10;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, mut java) = (Pair::single(options), Java::start());
+    let (pair, mut java) = (Pair::single(options), Loads::java());
     for (name, load, topic, warm_ms, better) in [
         ("transactions, 50 producers: commits/s", "commits 50", "many", 15_000, Better::Higher),
         ("transactions, 1 producer: commits/s", "commits 1", "one", 1_000, Better::Higher),

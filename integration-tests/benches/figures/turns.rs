@@ -44,7 +44,12 @@ pub struct Pair<'a> {
 impl<'a> Pair<'a> {
     /// One broker each, with its defaults.
     pub fn single(options: &'a Options) -> Self {
-        let (ottla, kafka) = (Broker::start_default(), Kafka::start(&[]));
+        Self::single_with(options, &[])
+    }
+
+    /// One broker each, with these settings.
+    pub fn single_with(options: &'a Options, settings: &[(&str, &str)]) -> Self {
+        let (ottla, kafka) = (Broker::start_with(settings), Kafka::start(settings));
         let sides = [
             Side { address: ottla.address(), pids: vec![ottla.pid()] },
             Side { address: kafka.address(), pids: vec![kafka.pid()] },

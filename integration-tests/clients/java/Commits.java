@@ -107,7 +107,7 @@ final class Commits {
         return System.nanoTime();
     }
 
-    private static <T> List<T> together(List<Callable<T>> tasks) throws Exception {
+    static <T> List<T> together(List<Callable<T>> tasks) throws Exception {
         List<T> results = new ArrayList<>();
         for (Future<T> result : THREADS.invokeAll(tasks)) {
             results.add(result.get());

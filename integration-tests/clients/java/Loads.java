@@ -15,7 +15,8 @@ import org.apache.kafka.common.TopicPartition;
 
 /**
  * The loads of the benchmark. Each line of the input is one measurement, `BOOTSTRAP TOPIC MILLISECONDS LOAD`, and gets one line with its
- * figures. LOAD is `flood`, `round`, `read`, `commits PRODUCERS` or `delay`.
+ * figures. LOAD is `flood`, `round`, `read`, `commits PRODUCERS`, `delay`, `fill RECORDS` or `queue MEMBERS RECORDS`, where
+ * RECORDS are those of each partition.
  */
 public final class Loads {
     private static final byte[] VALUE = new byte[1024];
@@ -79,6 +80,8 @@ public final class Loads {
                 case "read" -> read(load);
                 case "commits" -> Double.toString(Commits.rate(Integer.parseInt(words[4]), load));
                 case "delay" -> Double.toString(Commits.delay(load));
+                case "fill" -> fill(Long.parseLong(words[4]), load);
+                case "queue" -> Double.toString(Queue.rate(Integer.parseInt(words[4]), Long.parseLong(words[5]), load));
                 default -> throw new IllegalArgumentException(line);
             });
         }
@@ -94,6 +97,18 @@ public final class Loads {
             }
             writer.flush();
             return bytes + " " + (System.nanoTime() - began) / 1e9;
+        }
+    }
+
+    /** Writes so many small records to each partition. Has no figures. */
+    private static String fill(long recordsEach, Load load) {
+        try (Writer writer = new Writer(load.settings(), load.topic)) {
+            // A new writer has written the first.
+            for (long written = 1; written < recordsEach; written++) {
+                writer.sendToEach();
+            }
+            writer.flush();
+            return "";
         }
     }
 

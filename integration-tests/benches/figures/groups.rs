@@ -1,0 +1,54 @@
+//! What it costs when one of 200 members joins a consumer group, and how fast a share group works off a queue.
+
+use std::time::{Duration, Instant};
+
+use ottla_integration_tests::groups;
+
+use crate::Options;
+use crate::loads::Loads;
+use crate::report::{Better, Report};
+use crate::turns::{Pair, Side};
+
+/// Two for each member of `joins.go`.
+const CROWD_PARTITIONS: i32 = 400;
+const QUEUE_PARTITIONS: i32 = 4;
+/// The records in each partition of the queue.
+const QUEUE_RECORDS: u64 = 400_000;
+
+pub fn figures(options: &Options, report: &mut Report) {
+    let pair = Pair::single_with(options, &groups::PROMPT);
+    queue(options, &pair, report);
+    joins(&pair, report);
+}
+
+fn queue(options: &Options, pair: &Pair<'_>, report: &mut Report) {
+    let (mut java, records) = (Loads::java(), options.scaled(QUEUE_RECORDS));
+    pair.create_topic("queue", QUEUE_PARTITIONS);
+    pair.warm(0, |side, length| java.run::<0>(&format!("fill {records}"), side, "queue", length));
+    let mut work = |side: &Side, length| java.run(&format!("queue 8 {records}"), side, "queue", length);
+    pair.warm(8_000, &mut work);
+    let [rate] = pair.measure(1_000, work);
+    report.beside_kafka("Java, 8 share consumers: acknowledged records/s", rate, Better::Higher);
+}
+
+fn joins(pair: &Pair<'_>, report: &mut Report) {
+    let mut franz = Loads::joins();
+    pair.create_topic("crowd", CROWD_PARTITIONS);
+    // Returns the load's figure, and the broker's milliseconds of CPU a second.
+    let mut join = |load: &str, side: &Side, length| {
+        let [] = franz.run("gather", side, "crowd", Duration::ZERO);
+        let (began, before) = (Instant::now(), side.cpu_s());
+        let [figure] = franz.run(load, side, "crowd", length);
+        [figure, (side.cpu_s() - before) * 1e3 / began.elapsed().as_secs_f64()]
+    };
+    pair.warm(5_000, |side, length| join("pause", side, length));
+    let [pause, _] = pair.measure(1_000, |side, length| join("pause", side, length));
+    let [settled, cpu] = pair.measure(1_000, |side, length| join("join", side, length));
+    for (name, figures) in [
+        ("longest gap between the others' records, ms", pause),
+        ("time to settle, ms", settled),
+        ("broker CPU, ms/s", cpu),
+    ] {
+        report.beside_kafka(&format!("one of 200 members joins: {name}"), figures, Better::Lower);
+    }
+}
