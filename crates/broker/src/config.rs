@@ -29,6 +29,7 @@ use ottla_process::config::{
     sasl, tls,
 };
 use ottla_protocol::generated::create_topics::CreatableTopic;
+use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::ListenerLimits;
 use replication::ReplicationConfig;
 use transactions::TransactionsConfig;
@@ -196,7 +197,7 @@ impl BrokerConfig {
             scrub_interval: r.millis("ottla.scrub.interval.ms"),
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
-            groups: groups::read(&r),
+            groups: groups::read(&r, BrokerId(node_id))?,
             transactions: transactions::read(&r),
             http_listener: http_listener(&r)?,
             log_format: log_format(&r),

@@ -153,12 +153,12 @@ pub(crate) const TRANSACTION_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Log lines per `LOG_PAUSE` of the transport about transactions that time out, and as many about markers that cannot be written.
 pub(crate) const TRANSACTION_LINES_MAX: u32 = 20;
 
-/// Longest regular expression for transactional ids in ListTransactions.
-pub(crate) const ID_PATTERN_BYTES_MAX: usize = 4096;
+/// Longest regular expression, for transactional ids in ListTransactions or for a consumer's topics.
+pub(crate) const PATTERN_BYTES_MAX: usize = 4096;
 /// Memory that it may take when it is compiled.
-pub(crate) const ID_PATTERN_COMPILED_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// How long one request may compare ids with it.
-pub(crate) const ID_PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
+pub(crate) const PATTERN_COMPILED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// How long one request may compare names with it.
+pub(crate) const PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
 
 /// How long the leader of a partition waits for the commit of a marker. Later requests of the coordinator's connection are handled
 /// meanwhile, but their responses wait.

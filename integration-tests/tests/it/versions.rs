@@ -2,6 +2,7 @@
 //! the right content.
 
 mod administration;
+mod consumer_groups;
 mod groups;
 mod transactions;
 
@@ -155,6 +156,7 @@ fn every_advertised_version_is_served() {
     configs(&mut fixture);
     cluster(&mut fixture, &topic);
     groups::groups(&mut fixture, &topic);
+    consumer_groups::consumer_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
     transactions::transactions(&mut fixture);
     assert_eq!(fixture.tried, wanted, "each advertised API was tried in each version");

@@ -8,6 +8,7 @@ pub(crate) mod guard;
 pub(crate) mod guards;
 pub(crate) mod leaders;
 pub(crate) mod old_clients;
+mod pattern;
 pub(crate) mod records;
 pub(crate) mod request;
 pub(crate) mod security;

@@ -2,16 +2,21 @@
 
 use std::time::Duration;
 
-use ottla_cluster::groups::GroupConfig;
+use ottla_cluster::config::Layers;
+use ottla_cluster::groups::assignors::Assignor;
+use ottla_cluster::groups::{Bounded, GroupConfig, TypeConfig};
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::Compression;
 
-use super::Reader;
+use super::{ConfigError, Reader};
 
 /// `group.*` and `offsets.*`, except those with which the controller creates `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupsConfig {
     /// Settings of the groups' state machine.
     pub machine: GroupConfig,
+    /// `group.coordinator.rebalance.protocols`.
+    pub rebalance_protocols: Vec<String>,
     /// `ottla.groups.bytes.max`, for all groups of this broker.
     pub bytes_max: usize,
     /// `offsets.topic.compression.codec`.
@@ -26,7 +31,9 @@ pub(crate) struct GroupsConfig {
 
 const MS_PER_MINUTE: i64 = 60_000;
 
-pub(super) fn read(r: &Reader<'_>) -> GroupsConfig {
+pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, ConfigError> {
+    let defaults = Layers { fixed: &r.fixed(), ..Layers::default() }.validate_group_defaults();
+    defaults.map_err(|(key, error)| r.bad(&key, error.0, "change it, or the settings that limit it"))?;
     let machine = GroupConfig {
         initial_rebalance_delay_ms: r.number("group.initial.rebalance.delay.ms"),
         session_timeout_ms_min: r.number("group.min.session.timeout.ms"),
@@ -34,10 +41,15 @@ pub(super) fn read(r: &Reader<'_>) -> GroupsConfig {
         size_max: r.number("group.max.size"),
         offset_metadata_bytes_max: usize::try_from(r.number::<i32>("offset.metadata.max.bytes")).unwrap_or(0),
         offsets_retention_ms: r.number::<i64>("offsets.retention.minutes").saturating_mul(MS_PER_MINUTE),
-        ..GroupConfig::default()
+        broker,
+        consumer: type_config(r, "consumer"),
+        consumer_assignors: consumer_assignors(r)?,
+        share: type_config(r, "share"),
+        streams: type_config(r, "streams"),
     };
-    GroupsConfig {
+    Ok(GroupsConfig {
         machine,
+        rebalance_protocols: r.list("group.coordinator.rebalance.protocols"),
         bytes_max: r.number("ottla.groups.bytes.max"),
         compression: match r.number::<i32>("offsets.topic.compression.codec") {
             1 => Compression::Gzip(-1),
@@ -49,12 +61,47 @@ pub(super) fn read(r: &Reader<'_>) -> GroupsConfig {
         commit_timeout: r.millis("offsets.commit.timeout.ms"),
         load_buffer_bytes: r.number("offsets.load.buffer.size"),
         retention_check_interval: r.millis("offsets.retention.check.interval.ms"),
+    })
+}
+
+/// `group.TYPE.*`, as far as all types have them.
+fn type_config(r: &Reader<'_>, group_type: &str) -> TypeConfig {
+    let bounded = |name: &str| {
+        let number = |bound: &str| r.number(&format!("group.{group_type}.{bound}{name}"));
+        Bounded { default: number(""), min: number("min."), max: number("max.") }
+    };
+    TypeConfig {
+        session_timeout_ms: bounded("session.timeout.ms"),
+        heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
+        assignment_interval_ms: bounded("assignment.interval.ms"),
+        size_max: usize::try_from(r.number::<i32>(&format!("group.{group_type}.max.size"))).unwrap_or(0),
     }
+}
+
+fn consumer_assignors(r: &Reader<'_>) -> Result<Vec<Assignor>, ConfigError> {
+    let key = "group.consumer.assignors";
+    let assignors: Vec<_> = r.list(key).iter().filter_map(|name| Assignor::named(name)).collect();
+    if assignors.is_empty() {
+        return Err(r.bad(key, "consumer groups need an assignor", "name uniform, range or both"));
+    }
+    Ok(assignors)
 }
 
 #[cfg(test)]
 mod tests {
     use crate::config::{BrokerConfig, StaticSettings};
+
+    #[test]
+    fn settings_that_no_group_could_work_with_are_refused() {
+        for (setting, why) in [
+            ("group.consumer.session.timeout.ms=6000", "in the range 45000 to 60000"),
+            ("group.consumer.assignors=", "need an assignor"),
+        ] {
+            let settings = StaticSettings::gather(None, [], &[setting.to_owned()]).unwrap();
+            let refusal = BrokerConfig::from_settings(settings).map(drop).unwrap_err().to_string();
+            assert!(refusal.contains(why), "{refusal}");
+        }
+    }
 
     #[test]
     fn retention_is_counted_in_minutes() {

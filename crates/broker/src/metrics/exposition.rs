@@ -126,6 +126,11 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let now = look(&metrics.groups);
     let groups = now.groups.iter().map(|(state, count)| (state, signed(*count)));
     gauges(e, "groups", "Groups that this broker coordinates, by state", "state", groups)?;
+    let help = "Groups that this broker coordinates, by type and state";
+    let mut family = e.encode_descriptor("groups_by_type", help, None, MetricType::Gauge)?;
+    for (&(group_type, state), count) in &now.by_type {
+        family.encode_family(&[("type", group_type), ("state", state)])?.encode_gauge(&signed(*count))?;
+    }
     let members = now.members.iter().map(|(group, members)| (label(group), signed(*members)));
     gauges(e, "group_members", "Members of groups that this broker coordinates", "group", members)?;
     gauge(e, "group_offsets", "Committed offsets, one for each group and partition", now.offsets)?;
@@ -279,6 +284,7 @@ mod tests {
             unstable_records: 4,
         });
         metrics.set_groups(|| GroupsView {
+            by_type: [(("share", "Stable"), 3)].into(),
             members: vec![("g".into(), 2)],
             committed: vec![CommittedView { group: "g".into(), topic: "t".into(), index: 7, offset: 40 }],
             ..GroupsView::default()
@@ -311,6 +317,7 @@ mod tests {
             "ottla_follower_lag_records{broker=\"2\"} 8",
             "ottla_group_committed_offset{group=\"g\",topic=\"t\",partition=\"7\"} 40",
             "ottla_group_members{group=\"g\"} 2",
+            "ottla_groups_by_type{type=\"share\",state=\"Stable\"} 3",
             "ottla_partition_transaction_oldest_open_seconds 7",
             "ottla_unstable_records 4",
             "ottla_isr_shrinks_total 1",

@@ -24,6 +24,8 @@ pub(crate) struct CommittedView {
 pub(crate) struct GroupsView {
     /// Groups by state.
     pub groups: BTreeMap<String, u64>,
+    /// Groups by type and state.
+    pub by_type: BTreeMap<(&'static str, &'static str), u64>,
     /// Members by group, for at most `METRICS_SERIES_MAX` groups.
     pub members: Vec<(String, u64)>,
     /// Number of committed offsets, one for each group and partition.
@@ -39,6 +41,7 @@ pub(crate) struct GroupsView {
 impl GroupsView {
     pub(crate) fn add(&mut self, group: GroupSummary<'_>) {
         *self.groups.entry(group.state().to_owned()).or_default() += 1;
+        *self.by_type.entry((group.group_type(), group.state())).or_default() += 1;
         if self.members.len() < METRICS_SERIES_MAX {
             self.members.push((group.id().to_string(), group.members_count() as u64));
         }

@@ -1,4 +1,4 @@
-//! The consumer groups that this broker coordinates: one shard for each partition of `__consumer_offsets` that it leads. The decisions are
+//! The groups that this broker coordinates: one shard for each partition of `__consumer_offsets` that it leads. The decisions are
 //! made by `ottla_cluster::groups`; this module has their memory, log lines and metrics, and passes requests on.
 
 use std::error::Error;
@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::groups::{
     Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request,
 };
@@ -16,7 +17,9 @@ use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::wire::Str;
 use ottla_transport::server::LogGate;
+use tokio::sync::watch;
 
 use super::memory::SharedMemory;
 use super::placement::{older_partition_of, partition_of};
@@ -35,6 +38,7 @@ pub(crate) type Groups = Shards<GroupHost>;
 /// State that the groups of all shards share.
 pub(crate) struct GroupHost {
     config: GroupsConfig,
+    images: watch::Receiver<Arc<MetadataImage>>,
     metrics: Arc<Metrics>,
     memory: SharedMemory,
     /// Limits log lines about rebalances.
@@ -48,10 +52,13 @@ impl Host for GroupHost {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     fn machine(&self, _epoch: LeaderEpoch) -> GroupShard {
-        GroupShard::new(self.config.machine.clone())
+        let mut machine = GroupShard::new(self.config.machine.clone());
+        machine.set_image(self.images.borrow().clone());
+        machine
     }
 
     fn before_request(&self, machine: &mut GroupShard, client: &Client) {
+        machine.set_image(self.images.borrow().clone());
         machine.set_bytes_max(self.memory.bytes_max_of(machine.held_bytes(), Some(client)));
     }
 
@@ -106,6 +113,7 @@ impl Groups {
     /// See [`Shards::of`].
     pub(crate) fn new(
         config: GroupsConfig,
+        images: watch::Receiver<Arc<MetadataImage>>,
         logs: Arc<Logs>,
         metrics: Arc<Metrics>,
         lifecycle: Arc<Lifecycle>,
@@ -113,8 +121,23 @@ impl Groups {
         let GroupsConfig { compression, load_buffer_bytes, .. } = config;
         let memory = SharedMemory::new(config.bytes_max);
         let gate = || Mutex::new(LogGate::new(GROUP_LINES_MAX));
-        let host = GroupHost { config, metrics, memory, rebalance_lines: gate(), failure_lines: gate() };
+        let host =
+            GroupHost { config, images, metrics, memory, rebalance_lines: gate(), failure_lines: gate() };
         Self::of(host, compression, load_buffer_bytes, logs, lifecycle)
+    }
+
+    /// Checks that groups of this type are served: `consumer`, `share` or `streams`. `Err` is the text for UNSUPPORTED_VERSION.
+    pub(crate) fn check_type(&self, image: &MetadataImage, group_type: &str) -> Result<(), Str> {
+        // As in Kafka, share groups depend on the feature alone.
+        let protocols = &self.context.host.config.rebalance_protocols;
+        let why = if image.feature(OTTLA_FEATURE) < GROUP_TYPES_LEVEL {
+            format!("need {OTTLA_FEATURE} {GROUP_TYPES_LEVEL}: finalize it with `ottla cluster upgrade`")
+        } else if group_type != "share" && !protocols.iter().any(|protocol| protocol == group_type) {
+            "are turned off by group.coordinator.rebalance.protocols".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(format!("Groups of the type {group_type} {why}.").into())
     }
 
     /// Counts the groups of all shards.

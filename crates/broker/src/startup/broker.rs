@@ -324,8 +324,13 @@ pub(crate) fn assemble(
     let replication =
         Replication::new(config.replication, me, listener, credentials, outbox, controller.images());
     replication.set_broker_epoch(lifecycle.epoch());
-    let groups =
-        Arc::new(Groups::new(config.groups.clone(), logs.clone(), metrics.clone(), lifecycle.clone()));
+    let groups = Arc::new(Groups::new(
+        config.groups.clone(),
+        controller.images(),
+        logs.clone(),
+        metrics.clone(),
+        lifecycle.clone(),
+    ));
     let (transactions, attempts) =
         Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
     let transactions = Arc::new(transactions);

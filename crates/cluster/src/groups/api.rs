@@ -10,6 +10,7 @@ use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupRespon
 use ottla_protocol::generated::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::generated::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
 use super::assignors::Assignor;
@@ -37,6 +38,8 @@ pub struct GroupConfig {
     pub offset_metadata_bytes_max: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// This broker, for the settings that are changed while it runs.
+    pub broker: BrokerId,
     /// `group.consumer.*`.
     pub consumer: TypeConfig,
     /// `group.consumer.assignors`; the first is the default.
@@ -56,6 +59,7 @@ impl Default for GroupConfig {
             size_max: i32::MAX as usize,
             offset_metadata_bytes_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
+            broker: BrokerId(0),
             consumer: TypeConfig::default(),
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             share: TypeConfig { size_max: 200, ..TypeConfig::default() },

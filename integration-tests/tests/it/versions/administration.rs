@@ -67,7 +67,7 @@ pub(super) fn administration(fixture: &mut Fixture, topic: &Topic) {
         |_| {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
-                max_version_level: 5,
+                max_version_level: 6,
                 ..Default::default()
             };
             UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }

@@ -1,7 +1,6 @@
 //! ListTransactions: lists the transactional ids that this broker coordinates.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use ottla_cluster::transactions::{State, TransactionView};
 use ottla_protocol::generated::ErrorCode;
@@ -9,11 +8,10 @@ use ottla_protocol::generated::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use ottla_protocol::wire::Str;
-use regex::{Regex, RegexBuilder};
 
+use crate::api::pattern::Pattern;
 use crate::api::request::Context;
 use crate::clock::now_ms;
-use crate::limits::{ID_PATTERN_BYTES_MAX, ID_PATTERN_COMPILED_BYTES_MAX, ID_PATTERN_MATCHING_MAX};
 use crate::shards::transactions::Transactions;
 
 /// Answers with the ids that pass all filters, sorted. A state that is not known matches nothing.
@@ -35,7 +33,7 @@ fn list(
 ) -> Result<Vec<TransactionState>, ErrorCode> {
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
     let pattern =
-        pattern.map(|pattern| compile(pattern).ok_or(ErrorCode::InvalidRegularExpression)).transpose()?;
+        pattern.map(Pattern::compile).transpose().map_err(|_why| ErrorCode::InvalidRegularExpression)?;
     // Sets, because a request may contain any number of filters, and each id is compared with them.
     let states: BTreeSet<&str> = request.state_filters.iter().map(Str::as_str).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
@@ -63,32 +61,8 @@ fn list(
         }
     }
     if let Some(pattern) = pattern {
-        listed = matching(listed, &pattern)?;
+        listed = pattern.filter(listed, |entry| &entry.transactional_id).ok_or(ErrorCode::RequestTimedOut)?;
     }
     listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     Ok(listed)
-}
-
-/// The expression that matches whole ids (KIP-1152); `None` if it is invalid or too large.
-fn compile(pattern: &str) -> Option<Regex> {
-    if pattern.len() > ID_PATTERN_BYTES_MAX {
-        return None;
-    }
-    let build = |text: &str| RegexBuilder::new(text).size_limit(ID_PATTERN_COMPILED_BYTES_MAX).build().ok();
-    // By itself first: `a)(b` would be valid in parentheses.
-    build(pattern).and_then(|_| build(&format!(r"\A(?:{pattern})\z")))
-}
-
-/// No lock is held here: the time is linear, but in the length of the ids times the size of the pattern.
-fn matching(listed: Vec<TransactionState>, pattern: &Regex) -> Result<Vec<TransactionState>, ErrorCode> {
-    let (began, mut matched) = (Instant::now(), Vec::new());
-    for entry in listed {
-        if began.elapsed() > ID_PATTERN_MATCHING_MAX {
-            return Err(ErrorCode::RequestTimedOut);
-        }
-        if pattern.is_match(&entry.transactional_id) {
-            matched.push(entry);
-        }
-    }
-    Ok(matched)
 }

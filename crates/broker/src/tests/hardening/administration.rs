@@ -149,13 +149,22 @@ async fn features_are_shown_and_finalized() {
     let shown: ApiVersionsResponse = broker.client.call(&versions_for("tests", "1"), 3).await.unwrap();
     let supported: Vec<_> =
         shown.supported_features.iter().map(|f| (f.name.as_str(), f.min_version, f.max_version)).collect();
-    assert_eq!(supported, [("ottla.version", 1, 5)]);
+    assert_eq!(supported, [("ottla.version", 1, 6)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
-    assert_eq!(finalized, [("ottla.version", 5), ("transaction.version", 2)]);
+    assert_eq!(
+        finalized,
+        [
+            ("ottla.version", 6),
+            ("group.version", 1),
+            ("share.version", 2),
+            ("streams.version", 1),
+            ("transaction.version", 2)
+        ]
+    );
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
-        for (level, expected) in [(5, NONE), (6, code(InvalidUpdateVersion))] {
+        for (level, expected) in [(6, NONE), (7, code(InvalidUpdateVersion))] {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
                 max_version_level: level,

@@ -49,6 +49,7 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::WriteTxnMarkers, (Cluster, ClusterAction)),
     (ApiKey::WriteTxnMarkers, (Cluster, Alter)),
     // It is for what is not asked here, such as followers and topics that are made, or for more in an answer.
+    (ApiKey::ConsumerGroupDescribe, (Topic, Describe)),
     (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
     (ApiKey::DescribeTransactions, (Topic, Describe)),
     (ApiKey::ExplainGroups, (Topic, Describe)),

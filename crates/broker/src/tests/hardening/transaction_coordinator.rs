@@ -26,7 +26,7 @@ use ottla_protocol::ids::ProducerId;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
 
-use crate::limits::{ID_PATTERN_BYTES_MAX, SUMMARIES_AT_ONCE_MAX};
+use crate::limits::{PATTERN_BYTES_MAX, SUMMARIES_AT_ONCE_MAX};
 use crate::metrics::exposition;
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, log_in};
@@ -405,7 +405,7 @@ async fn a_listing_has_the_ids_that_pass_all_filters() {
     for (pattern, count) in [("", 3), ("pay-.", 2), ("pay", 0), (r"pay|\w+-\d", 2), ("(?i)PAY-1", 1)] {
         assert_eq!(list(client, like(pattern)).await.map(|ids| ids.len()), Ok(count), "{pattern}");
     }
-    for pattern in ["(", "a)(b", "((a{100}){100}){100}", &"a".repeat(ID_PATTERN_BYTES_MAX + 1)] {
+    for pattern in ["(", "a)(b", "((a{100}){100}){100}", &"a".repeat(PATTERN_BYTES_MAX + 1)] {
         assert_eq!(list(client, like(pattern)).await, Err(InvalidRegularExpression), "{pattern}");
     }
     broker.stop().await;

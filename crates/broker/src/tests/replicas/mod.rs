@@ -2,6 +2,7 @@
 
 mod cluster;
 mod failover;
+mod group_types;
 mod groups;
 mod handlers;
 mod journal;

@@ -113,7 +113,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Some("600000"),
         ReadOnly,
         Any,
-        NotUsed("regular expressions are matched again whenever topics or access rights have changed"),
+        NotUsed("regular expressions are matched again after topics or access rights have changed"),
     ),
     Key::new(
         "group.consumer.session.timeout.ms",

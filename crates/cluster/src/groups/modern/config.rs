@@ -61,10 +61,16 @@ impl Settings {
     pub fn of<T: GroupType>(cx: &Context<'_>, group_id: &str) -> Self {
         let (config, own) = (T::config(cx.config), cx.image.config(&Resource::Group(group_id.to_owned())));
         let value = |setting: Bounded, name: &str| setting.of(own, &format!("{}.{name}", T::NAME));
+        // Of the broker's settings only this one can be changed while it runs: for all brokers, and for this one.
+        let name = format!("group.{}.assignment.interval.ms", T::NAME);
+        let mut assignment_interval_ms = config.assignment_interval_ms;
+        for resource in [Resource::Brokers, Resource::Broker(cx.config.broker)] {
+            assignment_interval_ms.default = assignment_interval_ms.of(cx.image.config(&resource), &name);
+        }
         Self {
             session_timeout_ms: value(config.session_timeout_ms, "session.timeout.ms"),
             heartbeat_interval_ms: value(config.heartbeat_interval_ms, "heartbeat.interval.ms"),
-            assignment_interval_ms: value(config.assignment_interval_ms, "assignment.interval.ms"),
+            assignment_interval_ms: value(assignment_interval_ms, "assignment.interval.ms"),
         }
     }
 }

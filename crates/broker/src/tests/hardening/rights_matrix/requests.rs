@@ -253,6 +253,19 @@ async fn groups(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix
+        .each(never, |_, target| consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
+            group_id: target.name.clone(),
+            subscribed_topic_names: Some(vec![target.name.clone()]),
+            ..Default::default()
+        })
+        .await;
+    matrix
+        .each(never, |_, target| consumer_group_describe::ConsumerGroupDescribeRequest {
+            group_ids: vec![target.name.clone()],
+            ..Default::default()
+        })
+        .await;
+    matrix
         .each(never, |_, target| leave_group::LeaveGroupRequest {
             group_id: target.name.clone(),
             ..Default::default()

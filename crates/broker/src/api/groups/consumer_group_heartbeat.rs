@@ -1,0 +1,115 @@
+//! ConsumerGroupHeartbeat: a member of a consumer group joins, stays or leaves (KIP-848). Its regular expression is matched here, with its
+//! rights and without the shard's lock, whenever the group's result is out of date.
+
+use std::sync::Arc;
+
+use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_cluster::groups::{Client, RegexMatch, Reply, Request};
+use ottla_cluster::image::MetadataImage;
+use ottla_process::random;
+use ottla_protocol::generated::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::wire::Str;
+use ottla_transport::server::{self, ConnectionInfo};
+
+use crate::api::pattern::Pattern;
+use crate::api::request::{RawRequest, with_internal_topic};
+use crate::api::state::State;
+use crate::clock::now_ms;
+use crate::handler_response::HandlerResponse;
+use crate::security::authorization::Right;
+use crate::shards;
+use crate::shards::groups::unexpected_reply;
+
+type Response = ConsumerGroupHeartbeatResponse;
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
+    let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.rights);
+    raw.respond(|context, request: ConsumerGroupHeartbeatRequest| {
+        let state = &context.state;
+        if let Err(why) = state.groups.check_type(&state.image(), "consumer") {
+            return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
+        }
+        let (connection, version) = (context.connection.clone(), context.version);
+        with_internal_topic(state, OFFSETS_TOPIC, move |state| {
+            Heartbeat { state: state.clone(), connection, rights, client, request, version }.handle()
+        })
+    })
+}
+
+pub(crate) fn failed(code: ErrorCode, error_message: Option<Str>) -> Response {
+    Response { error_code: code.code(), error_message, ..Default::default() }
+}
+
+struct Heartbeat {
+    state: Arc<State>,
+    connection: Arc<ConnectionInfo>,
+    rights: &'static [Right],
+    client: Client,
+    request: ConsumerGroupHeartbeatRequest,
+    version: i16,
+}
+
+impl Heartbeat {
+    fn handle(self) -> HandlerResponse<Response> {
+        let image = self.state.image();
+        let outdated = self.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
+            shard.read(|machine| machine.regex_to_match(&self.request, image.index(), now_ms()))
+        });
+        let regex = match outdated {
+            Ok(Some(regex)) => regex,
+            // An expression that need not be matched is one that the group has, and so is valid.
+            Ok(None) => return self.ask(None),
+            Err(code) => return HandlerResponse::Now(failed(code, None)),
+        };
+        // Held, so that the member's next heartbeat does not overtake this one.
+        HandlerResponse::Held(Box::pin(async move {
+            let permit = self.state.work_queues.requests.acquire(self.connection.client()).await;
+            match permit.run_blocking(move || (self.matched(&image, regex), self)).await {
+                (Ok(matched), heartbeat) => heartbeat.ask(Some(matched)).ready().await,
+                (Err((code, why)), _) => failed(code, Some(why.into())),
+            }
+        }))
+    }
+
+    /// The topics that match, and that the member may describe.
+    fn matched(&self, image: &Arc<MetadataImage>, regex: Str) -> Result<RegexMatch, (ErrorCode, String)> {
+        let pattern = Pattern::compile(&regex).map_err(|why| {
+            let why = format!("SubscribedTopicRegex is not a valid regular expression: {why}.");
+            (ErrorCode::InvalidRegularExpression, why)
+        })?;
+        let api = ApiKey::ConsumerGroupHeartbeat;
+        let access = self.state.authorization.access(&self.connection, api, self.rights, || image.clone());
+        let names =
+            pattern.filter(image.topics().map(|topic| &*topic.name), |name| name).ok_or_else(|| {
+                // The broker may just be busy: clients try again after this error.
+                (
+                    ErrorCode::CoordinatorLoadInProgress,
+                    "Matching SubscribedTopicRegex has taken too long.".to_owned(),
+                )
+            })?;
+        let is_visible = |name: &&str| {
+            access
+                .as_ref()
+                .is_none_or(|access| access.sees(Operation::Describe, ResourceType::Topic, Some(name)))
+        };
+        let topics = names.into_iter().filter(is_visible).map(Str::from).collect();
+        Ok(RegexMatch { regex, topics, image_index: image.index() })
+    }
+
+    fn ask(self, matched: Option<RegexMatch>) -> HandlerResponse<Response> {
+        let Self { state, client, request, version, .. } = self;
+        let group_id = request.group_id.clone();
+        let new_member_id =
+            if request.member_id.is_empty() { random::id().to_string().into() } else { Str::default() };
+        let request = Request::ConsumerHeartbeat { request, version, new_member_id, matched };
+        state.groups.ask_to_store(&state.image(), &group_id, &client, request).map(|reply| match reply {
+            Ok(Reply::ConsumerHeartbeat(response)) => response,
+            Ok(other) => unexpected_reply("ConsumerGroupHeartbeat", &other),
+            Err(code) => failed(code, None),
+        })
+    }
+}
