@@ -108,6 +108,8 @@ pub(crate) struct BrokerConfig {
     pub groups: GroupsConfig,
     /// `transaction*`.
     pub transactions: TransactionsConfig,
+    /// `share.coordinator.load.buffer.size`.
+    pub share_state_load_buffer_bytes: usize,
     /// `ottla.http.listener`.
     pub http_listener: HttpListener,
     /// `ottla.log.format`.
@@ -199,6 +201,7 @@ impl BrokerConfig {
             replication: replication::read(&r),
             groups: groups::read(&r, BrokerId(node_id))?,
             transactions: transactions::read(&r),
+            share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),
             http_listener: http_listener(&r)?,
             log_format: log_format(&r),
             fixed: Arc::new(r.fixed()),

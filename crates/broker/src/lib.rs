@@ -5,7 +5,11 @@ mod startup;
 
 mod api;
 
+mod share;
+
 mod transactions;
+
+mod peers;
 
 mod shards;
 

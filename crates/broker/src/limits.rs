@@ -164,13 +164,26 @@ pub(crate) const PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
 /// meanwhile, but their responses wait.
 pub(crate) const MARKER_COMMIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long a marker or a verification waits for another broker, from the time that it is queued. Above [`MARKER_COMMIT_MAX`].
+/// Memory for the stored state of share partitions, beyond which no new ones are initialized.
+pub(crate) const SHARE_STATE_BYTES_MAX: usize = 256 << 20;
+
+/// How long a share coordinator waits for the commit of a write. Below [`PEER_ANSWER_MAX`].
+pub(crate) const SHARE_STATE_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long a share coordinator is asked again while it moves or loads, and the first pause, which doubles.
+pub(crate) const SHARE_STATE_RETRY_MAX: Duration = Duration::from_secs(10);
+pub(crate) const SHARE_STATE_RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// How often share coordinators look for the state of topics whose deletion they have missed.
+pub(crate) const SHARE_STATE_SWEEP_PERIOD: Duration = Duration::from_secs(300);
+
+/// How long a request waits for another broker, from the time that it is queued. Above [`MARKER_COMMIT_MAX`].
 pub(crate) const PEER_ANSWER_MAX: Duration = Duration::from_secs(8);
 
-/// Markers or verifications that wait for one connection to another broker. More fail at once, and are retried.
+/// Items that wait for one connection to another broker. More fail at once, and are retried.
 pub(crate) const PEER_QUEUE_MAX: usize = 10_000;
 
-/// Nothing more is added to a request with markers or verifications once it has this size.
+/// Nothing more is added to a request to another broker once it has this size.
 pub(crate) const PEER_BATCH_BYTES: usize = REQUEST_BYTES_INLINE_MAX / 2;
 
 /// Such requests that are not answered yet, on one connection. What comes meanwhile goes out together.

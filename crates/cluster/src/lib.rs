@@ -12,6 +12,7 @@ pub mod limits;
 pub mod machine;
 pub mod planted;
 pub mod replica;
+pub mod share;
 mod state_record;
 #[cfg(test)]
 mod testing;

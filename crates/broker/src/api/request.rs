@@ -138,7 +138,8 @@ impl RawRequest<'_> {
         let is_stale = state.controller.is_isolated()
             && (key != ApiKey::OffsetFetch && leader::has_stale_leaders(&state.partitions.topics)
                 || key != ApiKey::Metadata && state.groups.are_isolated()
-                || key == ApiKey::FindCoordinator && state.transactions.are_isolated());
+                || key == ApiKey::FindCoordinator
+                    && (state.transactions.are_isolated() || state.share_states.are_isolated()));
         if is_stale {
             Err("this broker is isolated, and its metadata is out of date".to_owned())
         } else {

@@ -15,13 +15,15 @@ use crate::membership::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
 use crate::partitions::Partitions;
 use crate::partitions::replication::leader::Followers;
+use crate::peers::Peers;
 use crate::security::authentication::Authentication;
 use crate::security::authorization::Authorization;
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
+use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
+use crate::share::persister::Persister;
 use crate::transactions::markers::LocalMarkers;
-use crate::transactions::peers::Peers;
 use crate::transactions::verification::Verifier;
 
 /// The broker's parts, as handlers use them.
@@ -47,7 +49,11 @@ pub(crate) struct State {
     pub verifier: Arc<Verifier>,
     /// Ends transactions in the partitions that this broker leads.
     pub markers: Arc<LocalMarkers>,
-    /// The tasks that ask other brokers about transactions.
+    /// Share partitions whose state this broker stores.
+    pub share_states: Arc<ShareStates>,
+    /// Asks the coordinators of share partitions.
+    pub share_persister: Arc<Persister>,
+    /// The tasks that ask other brokers.
     pub peers: Arc<Peers>,
     /// Fetch sessions of followers.
     pub followers: Arc<Followers>,

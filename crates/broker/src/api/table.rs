@@ -22,7 +22,7 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_transport::server::Reply;
 
 use super::request::{RawRequest, hold_next_requests};
-use super::{cluster, groups, records, security, topics, transactions};
+use super::{cluster, groups, records, security, share_state, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
@@ -36,7 +36,7 @@ pub(crate) struct Api {
     pub serve: Serve,
 }
 
-type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
+pub(crate) type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
 
 /// When a request may occupy a thread for long, and has to wait for its client's turn on another thread than its connection's.
 #[derive(Clone, Copy)]
@@ -140,6 +140,11 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
     row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),
     row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()),
+    row(ApiKey::InitializeShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::INITIALIZE),
+    row(ApiKey::ReadShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::READ),
+    row(ApiKey::WriteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::WRITE),
+    row(ApiKey::DeleteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::DELETE),
+    row(ApiKey::ReadShareGroupStateSummary, &[(Cluster, ClusterAction)], LARGE, share_state::SUMMARIZE),
     row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
 ];

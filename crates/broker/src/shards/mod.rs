@@ -7,6 +7,7 @@ mod load;
 mod memory;
 pub(crate) mod placement;
 mod shard;
+pub(crate) mod share_state;
 mod store;
 pub(crate) mod transactions;
 

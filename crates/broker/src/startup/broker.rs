@@ -27,7 +27,7 @@ use crate::config::BrokerConfig;
 use crate::config::effective::DynamicConfig;
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
-use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX};
+use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, SHARE_STATE_SWEEP_PERIOD};
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
 use crate::membership::producer_ids::ProducerIds;
@@ -39,19 +39,21 @@ use crate::partitions::reconciler::Reconciler;
 use crate::partitions::replication::Replication;
 use crate::partitions::topics::Topics;
 use crate::partitions::{disk_monitor, maintenance, recovery};
+use crate::peers::Peers;
 use crate::security::authentication::{Authentication, ReservedNames};
 use crate::security::authorization;
 use crate::security::authorization::Authorization;
 use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
 use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
+use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
+use crate::share::persister::Persister;
 use crate::shell::Shell;
 use crate::startup::joining::{BoundListeners, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
 use crate::transactions::markers::{self, LocalMarkers};
-use crate::transactions::peers::Peers;
 use crate::transactions::verification::Verifier;
 use ottla_process::audit::{AUDIT_PERIOD, Audit};
 use ottla_process::shutdown::Reason;
@@ -146,6 +148,7 @@ impl Broker {
         tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
         state.groups.start();
         state.transactions.start();
+        state.share_states.start();
         assignments.update(&image, &MetadataDelta::everything(&image));
 
         let listener_parts = ListenerParts {
@@ -183,6 +186,12 @@ impl Broker {
             &state.groups,
             &stop,
             Groups::expire,
+        ));
+        tasks.push(maintenance::every(
+            SHARE_STATE_SWEEP_PERIOD,
+            &state.share_persister,
+            &stop,
+            Persister::remove_deleted_topics,
         ));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
@@ -282,6 +291,7 @@ impl Broker {
         self.stop.cancel();
         self.state.groups.stop();
         self.state.transactions.stop();
+        self.state.share_states.stop();
         self.state.partitions.replication.stop();
         self.state.peers.stop().await;
         self.state.partitions.replication.stopped().await;
@@ -295,6 +305,7 @@ impl Broker {
         }
         self.state.groups.stopped().await;
         self.state.transactions.stopped().await;
+        self.state.share_states.stopped().await;
         self.state.authorization.audit.end_period();
         let (state, epoch, coordinator) = (self.state, self.lifecycle.epoch(), self.coordinator);
         let closed = tokio::task::spawn_blocking(move || state.partitions.close(epoch));
@@ -334,12 +345,13 @@ pub(crate) fn assemble(
     let (transactions, attempts) =
         Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
     let transactions = Arc::new(transactions);
+    let share_states = Arc::new(ShareStates::new(config, logs.clone(), lifecycle.clone()));
     let topics = Arc::new(Topics::default());
     let reconciler = Reconciler::new(
         config.clone(),
         topics.clone(),
         observer.clone(),
-        vec![groups.clone(), transactions.clone()],
+        vec![groups.clone(), transactions.clone(), share_states.clone()],
         replication.clone(),
     );
     let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
@@ -357,7 +369,11 @@ pub(crate) fn assemble(
     let peers = Peers::new(partitions.replication.clone());
     let markers = Arc::new(LocalMarkers { partitions: partitions.clone(), groups: groups.clone() });
     markers::start(me, markers.clone(), transactions.clone(), controller.clone(), &peers, attempts);
+    let share_persister =
+        Persister::new(partitions.clone(), controller.clone(), share_states.clone(), &peers);
     let state = State {
+        share_states,
+        share_persister,
         verifier: Verifier::new(me, transactions.clone(), peers.clone()),
         markers,
         peers,

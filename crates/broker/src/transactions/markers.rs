@@ -21,12 +21,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::outcomes::Outcomes;
-use super::peers::{Item, Peers, Queues};
 use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
 use crate::limits::MARKER_COMMIT_MAX;
 use crate::membership::controller_client::ControllerClient;
 use crate::partitions;
+use crate::peers::{Item, Peers, Queues};
 use crate::shards::groups::Groups;
 use crate::shards::transactions::{Transactions, are_served, coordinator_of, exists};
 
@@ -214,6 +214,7 @@ fn writable(marker: Marker, partitions: &Partitions) -> WritableTxnMarker {
 impl Item for WritableTxnMarker {
     type Request = WriteTxnMarkersRequest;
     type Response = WriteTxnMarkersResponse;
+    type Outcome = Outcomes;
     const API: ApiKey = ApiKey::WriteTxnMarkers;
     const VERSION: i16 = 2;
     const PURPOSE: &'static str = "markers";
@@ -231,6 +232,10 @@ impl Item for WritableTxnMarker {
 
     fn request(markers: Vec<Self>) -> WriteTxnMarkersRequest {
         WriteTxnMarkersRequest { markers, ..Default::default() }
+    }
+
+    fn unanswered() -> Outcomes {
+        Outcomes::unanswered()
     }
 
     fn outcomes(response: WriteTxnMarkersResponse) -> Result<Vec<Outcomes>, ErrorCode> {

@@ -3,5 +3,4 @@
 
 pub(crate) mod markers;
 mod outcomes;
-pub(crate) mod peers;
 pub(crate) mod verification;

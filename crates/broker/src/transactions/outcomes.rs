@@ -7,7 +7,7 @@ use ottla_protocol::wire::Str;
 
 /// An outcome for every partition.
 #[derive(Debug)]
-pub(super) struct Outcomes {
+pub(crate) struct Outcomes {
     named: BTreeMap<Str, BTreeMap<i32, ErrorCode>>,
     others: ErrorCode,
 }

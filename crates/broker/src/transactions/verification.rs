@@ -18,10 +18,10 @@ use ottla_protocol::wire::Str;
 use tokio::time::Instant;
 
 use super::outcomes::Outcomes;
-use super::peers::{Item, Peers, Queues};
 use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{VERIFICATION_CONNECTIONS, VERIFICATION_RETRY_MAX, VERIFICATION_RETRY_PAUSE};
+use crate::peers::{Item, Peers, Queues};
 use crate::shards::transactions::{Transactions, coordinator_of, unexpected_reply};
 
 /// What a partition's append needs, or why there must be none. `Ok(None)`: the transaction is open there already.
@@ -172,6 +172,7 @@ impl Question {
 impl Item for AddPartitionsToTxnTransaction {
     type Request = AddPartitionsToTxnRequest;
     type Response = AddPartitionsToTxnResponse;
+    type Outcome = Outcomes;
     const API: ApiKey = ApiKey::AddPartitionsToTxn;
     const VERSION: i16 = 5;
     const PURPOSE: &'static str = "verifier";
@@ -187,6 +188,10 @@ impl Item for AddPartitionsToTxnTransaction {
 
     fn request(transactions: Vec<Self>) -> AddPartitionsToTxnRequest {
         AddPartitionsToTxnRequest { transactions, ..Default::default() }
+    }
+
+    fn unanswered() -> Outcomes {
+        Outcomes::unanswered()
     }
 
     fn outcomes(response: AddPartitionsToTxnResponse) -> Result<Vec<Outcomes>, ErrorCode> {

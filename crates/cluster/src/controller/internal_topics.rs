@@ -6,7 +6,7 @@ use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 use super::placement::active_count;
-use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, TRANSACTIONS_TOPIC};
+use super::{Controller, INTERNAL_TOPICS, OFFSETS_TOPIC, Refusal, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
@@ -23,8 +23,12 @@ pub struct InternalTopicSettings {
 
 impl Controller<'_> {
     /// The internal topics that are in use, with the controller's settings for them.
-    pub(super) fn internal_topics(&self) -> [(&'static str, InternalTopicSettings); 2] {
-        [(OFFSETS_TOPIC, self.settings.offsets_topic), (TRANSACTIONS_TOPIC, self.settings.transactions_topic)]
+    pub(super) fn internal_topics(&self) -> [(&'static str, InternalTopicSettings); 3] {
+        [
+            (OFFSETS_TOPIC, self.settings.offsets_topic),
+            (TRANSACTIONS_TOPIC, self.settings.transactions_topic),
+            (SHARE_STATE_TOPIC, self.settings.share_state_topic),
+        ]
     }
 
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as
@@ -35,14 +39,20 @@ impl Controller<'_> {
         request: &AutoCreateTopicsRequest,
     ) -> Option<CreatableTopic> {
         let (name, settings) = self.internal_topics().into_iter().find(|(known, _)| *known == name)?;
-        let (partitions, factor, segment_bytes) = if name == OFFSETS_TOPIC {
-            (request.offsets_partitions, request.offsets_replication_factor, request.offsets_segment_bytes)
-        } else {
-            (
+        let (partitions, factor, segment_bytes, min_isr) = match name {
+            OFFSETS_TOPIC => (
+                request.offsets_partitions,
+                request.offsets_replication_factor,
+                request.offsets_segment_bytes,
+                -1,
+            ),
+            TRANSACTIONS_TOPIC => (
                 request.transactions_partitions,
                 request.transactions_replication_factor,
                 request.transactions_segment_bytes,
-            )
+                request.transactions_min_isr,
+            ),
+            _ => (-1, -1, -1, -1),
         };
         let asked_or = |asked: i32, own| if asked > 0 { asked } else { own };
         let segment_bytes = asked_or(segment_bytes, settings.segment_bytes);
@@ -57,7 +67,7 @@ impl Controller<'_> {
             ("ottla.durability", "durable".to_owned()),
         ];
         if let Some(own) = settings.min_isr {
-            configs.push(("min.insync.replicas", asked_or(request.transactions_min_isr, own).to_string()));
+            configs.push(("min.insync.replicas", asked_or(min_isr, own).to_string()));
             // A decision that is lost could be made again, and the other way.
             configs.push(("unclean.leader.election.enable", "false".to_owned()));
         }

@@ -52,7 +52,8 @@ pub use partition_change::{FULL_DIRECTORY, LOST_DIRECTORY};
 pub use soft_state::{RECONNECT_MS, SoftState};
 pub use tick::TickEvent;
 pub use topic_name::{
-    INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, validate_topic_name,
+    INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+    validate_topic_name,
 };
 
 /// The result of a request: the records to commit, and the response to the client.
@@ -95,6 +96,8 @@ pub struct Settings {
     pub offsets_topic: InternalTopicSettings,
     /// `transaction.state.log.*`
     pub transactions_topic: InternalTopicSettings,
+    /// `share.coordinator.state.topic.*`.
+    pub share_state_topic: InternalTopicSettings,
     /// The features that this controller knows.
     pub features: Features,
     /// The static configuration values.
@@ -130,6 +133,16 @@ impl Settings {
                 replication_factor: value("transaction.state.log.replication.factor").parse().unwrap_or(3),
                 segment_bytes: value("transaction.state.log.segment.bytes").parse().unwrap_or(100 << 20),
                 min_isr: Some(value("transaction.state.log.min.isr").parse().unwrap_or(2)),
+            },
+            share_state_topic: InternalTopicSettings {
+                num_partitions: value("share.coordinator.state.topic.num.partitions").parse().unwrap_or(50),
+                replication_factor: value("share.coordinator.state.topic.replication.factor")
+                    .parse()
+                    .unwrap_or(3),
+                segment_bytes: value("share.coordinator.state.topic.segment.bytes")
+                    .parse()
+                    .unwrap_or(100 << 20),
+                min_isr: Some(value("share.coordinator.state.topic.min.isr").parse().unwrap_or(2)),
             },
             features: Features::known(),
             fixed,

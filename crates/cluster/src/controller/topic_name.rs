@@ -8,8 +8,10 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic that stores transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// The topic that stores the state of share partitions.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// Topics that hold the state of groups and transactions.
-pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 /// Checks a name by Kafka's rules: ASCII letters, digits, `.`, `_` and `-`, at most 249, not `.` or `..`.
 ///

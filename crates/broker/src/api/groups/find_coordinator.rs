@@ -1,8 +1,8 @@
-//! FindCoordinator: names the broker that coordinates a group or a transactional id.
+//! FindCoordinator: names the broker that coordinates a group, a transactional id or a share partition.
 
 use std::collections::HashSet;
 
-use ottla_cluster::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{
@@ -17,10 +17,12 @@ use crate::api::request::RawRequest;
 use crate::api::request::with_internal_topic;
 use crate::api::state::{NodeEndpoint, State};
 use crate::handler_response::HandlerResponse;
-use crate::shards::{groups, transactions};
+use crate::shards::{groups, share_state, transactions};
 
 /// First version with several keys in a request.
 const BATCHED_SINCE: i16 = 4;
+/// First version with keys of share partitions.
+const SHARE_SINCE: i16 = 6;
 /// Key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -45,6 +47,9 @@ pub(crate) fn handle(
         GROUP => (OFFSETS_TOPIC, groups::partition_in),
         TRANSACTION if transactions::are_served(&state.image()) => {
             (TRANSACTIONS_TOPIC, transactions::partition_in)
+        }
+        SHARE if version >= SHARE_SINCE && share_state::are_served(&state.image()) => {
+            (SHARE_STATE_TOPIC, share_state::partition_in)
         }
         key_type => {
             let (code, text) = why_not(key_type, version);
@@ -75,7 +80,13 @@ fn why_not(key_type: i8, version: i16) -> (ErrorCode, &'static str) {
                 "transactions need a higher level of ottla.version: upgrade all nodes, then run `ottla cluster upgrade`",
             )
         }
-        SHARE => (ErrorCode::InvalidRequest, "share groups are not supported"),
+        SHARE if version < SHARE_SINCE => {
+            (ErrorCode::InvalidRequest, "keys of share partitions need version 6 of FindCoordinator")
+        }
+        SHARE => (
+            ErrorCode::InvalidRequest,
+            "share groups need a higher level of ottla.version: upgrade all nodes, then run `ottla cluster upgrade`",
+        ),
         _ => (ErrorCode::InvalidRequest, "the key type must be 0 (group), 1 (transaction) or 2 (share)"),
     }
 }
@@ -109,6 +120,13 @@ fn find(
     (topic, partition_in): Placement,
     key: Str,
 ) -> Coordinator {
+    if topic == SHARE_STATE_TOPIC && !share_state::is_coordinator_key(&key) {
+        return refused(
+            key,
+            ErrorCode::InvalidRequest,
+            Some("the key of a share partition is GROUP:TOPIC_ID:PARTITION"),
+        );
+    }
     let unavailable = |key| refused(key, ErrorCode::CoordinatorNotAvailable, None);
     let Some(topic) = image.topic_by_name(topic) else { return unavailable(key) };
     let number = partition_in(topic, &key);

@@ -396,6 +396,7 @@ impl Node {
         state.partitions.images.clone().wait_for(|image| image.index() >= reached).await.unwrap();
         state.groups.start();
         state.transactions.start();
+        state.share_states.start();
         state.partitions.replication.start(metadata.clone(), state.partitions.topics.clone());
         metadata.heartbeat(id, epoch);
         Self { id, epoch, lifecycle, state, address, files, server, feeding, stop }
@@ -416,6 +417,7 @@ impl Node {
         self.feeding.abort();
         self.state.groups.stop();
         self.state.transactions.stop();
+        self.state.share_states.stop();
         self.state.partitions.replication.stop();
         self.state.peers.stop().await;
         self.state.partitions.replication.stopped().await;
@@ -424,6 +426,7 @@ impl Node {
         }
         self.state.groups.stopped().await;
         self.state.transactions.stopped().await;
+        self.state.share_states.stopped().await;
         let (state, epoch) = (self.state, self.epoch);
         tokio::task::spawn_blocking(move || state.partitions.close(epoch)).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Requests to other brokers about transactions. Each use has its own queues, connections and tasks, which are made when a broker is first
+//! Requests to other brokers, about transactions and share groups. Each use has its own queues, connections and tasks, which are made when a broker is first
 //! asked. What waits in a queue goes out as one request, and a request does not wait for the responses to earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,30 +15,39 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::outcomes::Outcomes;
 use crate::limits::{PEER_ANSWER_MAX, PEER_BATCH_BYTES, PEER_QUEUE_MAX, PEER_REQUESTS_MAX};
 use crate::partitions::replication::Replication;
 use crate::partitions::replication::connection::{decoded, encoded, renewal};
 
-/// The part of a request that is about one transaction.
-pub(super) trait Item: Sized + Send + Sync + 'static {
+/// The part of a request that is about one transaction or partition.
+pub(crate) trait Item: Sized + Send + Sync + 'static {
     type Request: Message;
     type Response: Message;
+    type Outcome: Send;
     const API: ApiKey;
     const VERSION: i16;
     /// For the client id, and for the log.
     const PURPOSE: &'static str;
 
     /// Which of the connections to a broker carries it. Items of one connection arrive in order, but are also answered in order.
-    fn connection(&self) -> i64;
+    fn connection(&self) -> i64 {
+        0
+    }
     /// Roughly what it adds to a request.
     fn size_bytes(&self) -> usize;
+    /// Whether one request can have both. Items for which it cannot may overtake each other.
+    fn shares_request_with(&self, _other: &Self) -> bool {
+        true
+    }
+    /// There is at least one item.
     fn request(items: Vec<Self>) -> Self::Request;
     /// One for each item, in their order; or why the whole request was refused.
-    fn outcomes(response: Self::Response) -> Result<Vec<Outcomes>, ErrorCode>;
+    fn outcomes(response: Self::Response) -> Result<Vec<Self::Outcome>, ErrorCode>;
+    /// The outcome if nothing is heard.
+    fn unanswered() -> Self::Outcome;
 }
 
-/// The way to other brokers, and the owner of this layer's tasks.
+/// The way to other brokers, and the owner of the tasks that wait for them.
 pub(crate) struct Peers {
     /// It knows the addresses, and how brokers identify themselves.
     replication: Arc<Replication>,
@@ -55,7 +64,7 @@ impl Peers {
     }
 
     /// Runs `task` until the stop, which drops it wherever it waits.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 
@@ -68,7 +77,7 @@ impl Peers {
 }
 
 /// The queues of one use.
-pub(super) struct Queues<I> {
+pub(crate) struct Queues<I: Item> {
     peers: Arc<Peers>,
     /// By broker and [`Item::connection`]. Guards nothing else.
     queues: Mutex<BTreeMap<(BrokerId, i64), Queue<I>>>,
@@ -77,18 +86,18 @@ pub(super) struct Queues<I> {
 type Queue<I> = mpsc::Sender<Queued<I>>;
 
 /// Dropping it tells the asker that there is no answer.
-struct Queued<I> {
+struct Queued<I: Item> {
     item: I,
-    asker: oneshot::Sender<Outcomes>,
+    asker: oneshot::Sender<I::Outcome>,
 }
 
 impl<I: Item> Queues<I> {
-    pub(super) fn new(peers: Arc<Peers>) -> Self {
+    pub(crate) fn new(peers: Arc<Peers>) -> Self {
         Self { peers, queues: Mutex::default() }
     }
 
     /// Queues the item at once. The future is ready within [`PEER_ANSWER_MAX`]; an item that was not sent by then never is.
-    pub(super) fn ask(&self, broker: BrokerId, item: I) -> impl Future<Output = Outcomes> + use<I> {
+    pub(crate) fn ask(&self, broker: BrokerId, item: I) -> impl Future<Output = I::Outcome> + use<I> {
         let (asker, answer) = oneshot::channel();
         let mut queues = self.queues.lock().expect("no code panics while it holds the queues");
         let queue = queues.entry((broker, item.connection())).or_insert_with(|| {
@@ -102,21 +111,19 @@ impl<I: Item> Queues<I> {
         // If the queue is full, or its task has stopped, the item is dropped.
         queue.try_send(Queued { item, asker }).ok();
         let deadline = Instant::now() + PEER_ANSWER_MAX;
-        async move {
-            timeout_at(deadline, answer).await.ok().and_then(Result::ok).unwrap_or_else(Outcomes::unanswered)
-        }
+        async move { timeout_at(deadline, answer).await.ok().and_then(Result::ok).unwrap_or_else(I::unanswered) }
     }
 }
 
 /// State of the task that empties a queue.
-struct Link<I> {
+struct Link<I: Item> {
     replication: Arc<Replication>,
     broker: BrokerId,
     queue: mpsc::Receiver<Queued<I>>,
     /// With the time to replace it, if its login expires.
     connection: Option<(Client, Option<Instant>)>,
     /// Requests that are not answered yet, the oldest first, and who waits for their items.
-    sent: VecDeque<(PendingResponse, Vec<oneshot::Sender<Outcomes>>)>,
+    sent: VecDeque<(PendingResponse, Vec<oneshot::Sender<I::Outcome>>)>,
     is_failing: bool,
 }
 
@@ -149,7 +156,7 @@ impl<I: Item> Link<I> {
                 self.sent.clear();
                 if !std::mem::replace(&mut self.is_failing, true) {
                     let (broker, purpose) = (self.broker.0, I::PURPOSE);
-                    tracing::warn!(broker, purpose, %why, "cannot ask a broker about transactions; retrying");
+                    tracing::warn!(broker, purpose, %why, "cannot ask another broker; retrying");
                 }
             }
         }
@@ -166,12 +173,18 @@ impl<I: Item> Link<I> {
             batch.push(next);
         }
         self.connect().await?;
-        let awaited = batch.into_iter().filter(|queued| !queued.asker.is_closed());
-        let (items, askers): (Vec<_>, Vec<_>) = awaited.map(|queued| (queued.item, queued.asker)).unzip();
-        let Some((client, _)) = self.connection.as_ref().filter(|_| !items.is_empty()) else { return Ok(()) };
-        let body = encoded(&I::request(items), I::VERSION)?;
-        let written = timeout(PEER_ANSWER_MAX, client.send(I::API, I::VERSION, &body)).await;
-        self.sent.push_back((written.unwrap_or(Err(ClientError::Timeout(PEER_ANSWER_MAX)))?, askers));
+        batch.retain(|queued| !queued.asker.is_closed());
+        let Some((client, _)) = &self.connection else { return Ok(()) };
+        while !batch.is_empty() {
+            let first = batch.remove(0);
+            let others: Vec<_> =
+                batch.extract_if(.., |queued| queued.item.shares_request_with(&first.item)).collect();
+            let (items, askers): (Vec<_>, Vec<_>) =
+                std::iter::once(first).chain(others).map(|queued| (queued.item, queued.asker)).unzip();
+            let body = encoded(&I::request(items), I::VERSION)?;
+            let written = timeout(PEER_ANSWER_MAX, client.send(I::API, I::VERSION, &body)).await;
+            self.sent.push_back((written.unwrap_or(Err(ClientError::Timeout(PEER_ANSWER_MAX)))?, askers));
+        }
         Ok(())
     }
 
@@ -208,11 +221,7 @@ impl<I: Item> Link<I> {
             asker.send(outcomes).ok();
         }
         if std::mem::take(&mut self.is_failing) {
-            tracing::info!(
-                broker = self.broker.0,
-                purpose = I::PURPOSE,
-                "a broker answers about transactions again"
-            );
+            tracing::info!(broker = self.broker.0, purpose = I::PURPOSE, "a broker answers again");
         }
         Ok(())
     }

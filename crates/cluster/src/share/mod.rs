@@ -1,0 +1,7 @@
+//! Share partitions (KIP-932): which records of a partition a share group has dealt with. The partition's leader decides that, and a
+//! coordinator stores it.
+
+pub mod state;
+mod stored;
+
+pub use stored::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
