@@ -49,6 +49,10 @@ impl<'a> Words<'a> {
         self.all.get(key).copied()
     }
 
+    pub fn pairs(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.all.iter().map(|(key, value)| (*key, *value))
+    }
+
     pub fn str(&self, key: &str) -> Str {
         self.text(key).unwrap_or_default().into()
     }

@@ -1,6 +1,7 @@
 //! Scripts for group shards. `#n` is the n-th request. Writes are committed immediately unless the script says `hold`.
 
 mod cleanup;
+mod consumer_groups;
 mod expiry;
 mod explain;
 mod joining;
@@ -10,6 +11,7 @@ mod log;
 mod notation;
 mod offsets;
 mod random;
+pub(super) mod random_modern;
 mod random_offsets;
 mod rebalancing;
 mod shard;
@@ -17,9 +19,11 @@ mod show;
 mod sizes;
 mod static_members;
 mod storing;
+pub(super) mod topics;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::generated::ErrorCode;
@@ -107,6 +111,17 @@ impl Script {
         let show = Show { shard: &self.shard };
         match verb {
             "set" => self.set(words),
+            "topic" | "setting" => {
+                let mut image = Arc::clone(&self.shard.image);
+                if verb == "topic" {
+                    topics::set_topic(&mut image, words.subject, words.number("partitions", 1));
+                } else {
+                    words.pairs().for_each(|(name, value)| {
+                        topics::set_group_setting(&mut image, words.subject, name, value)
+                    });
+                }
+                self.shard.set_image(image);
+            }
             "hold" => self.holds = true,
             "tell" => self.tells = true,
             "at" => self.advance(words.subject.parse().expect("milliseconds"), out),
@@ -143,6 +158,7 @@ impl Script {
         let config = &mut self.config;
         config.initial_rebalance_delay_ms = words.number("delay", config.initial_rebalance_delay_ms);
         config.size_max = words.number("size", config.size_max);
+        config.consumer.size_max = config.size_max;
         config.offset_metadata_bytes_max = words.number("metadata", config.offset_metadata_bytes_max);
         config.offsets_retention_ms = words.number("retention", config.offsets_retention_ms);
         self.shard.set_config(config.clone());
@@ -174,6 +190,7 @@ impl Script {
                 generation_id,
                 ..HeartbeatRequest::default()
             }),
+            "beat" => consumer_groups::request(words, &self.shard, self.now().wall_ms),
             "leave" => Request::Leave { request: leave(words), version },
             "commit" if producer.id != ProducerId::NONE => {
                 Request::CommitInTransaction { request: commit(words), version, producer }
@@ -240,7 +257,9 @@ impl Script {
     /// Loads the shard anew. Unfinished writes are lost, and so are the requests that wait for them.
     fn restart(&mut self, out: &mut Vec<String>) {
         self.in_flight.clear();
+        let image = Arc::clone(&self.shard.image);
         self.shard = log::replayed(&self.log, &self.config);
+        self.shard.set_image(image);
         let actions = self.shard.loaded(self.now());
         self.take(actions, out);
     }
@@ -376,5 +395,12 @@ fn fetch(words: &Words<'_>) -> OffsetFetchRequestGroup {
         });
         asked.collect()
     });
-    OffsetFetchRequestGroup { group_id: words.subject.into(), topics, ..OffsetFetchRequestGroup::default() }
+    let (member_id, member_epoch) = (words.text("id").map(Str::from), words.number("gen", -1));
+    OffsetFetchRequestGroup {
+        group_id: words.subject.into(),
+        member_id,
+        member_epoch,
+        topics,
+        ..OffsetFetchRequestGroup::default()
+    }
 }

@@ -29,7 +29,8 @@ fn records_that_cannot_be_read_are_errors_and_other_keys_are_not() {
     let newer = [&[0, 9], &value[2..]].concat();
     let error = shard.replay(&log[0].key, Some(&newer), None).unwrap_err();
     assert_eq!(error.to_string(), "OffsetCommitValue has version 9, this broker knows up to 4");
-    assert_eq!(shard.replay(&[0, 3, 0, 1, b'g'], Some(&[1]), None), Ok(Replayed::Skipped));
+    assert!(matches!(shard.replay(&[0, 3, 0, 1, b'g'], Some(&[1]), None), Err(ReplayError::Malformed(_))));
+    assert_eq!(shard.replay(&[0, 99, 0, 1, b'g'], Some(&[1]), None), Ok(Replayed::Skipped));
     assert_eq!(shard.groups_count(), 0);
 }
 

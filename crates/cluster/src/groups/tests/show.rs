@@ -6,6 +6,7 @@ use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::generated::records::group::{GroupMetadataValue, OffsetCommitValue};
 use ottla_protocol::ids::Uuid;
 
+use super::consumer_groups;
 use super::log::Entry;
 use super::notation::{partitions_text, topics_text};
 use crate::groups::record::{Key, read_key};
@@ -22,7 +23,7 @@ pub(super) fn reply(reply: &Reply) -> String {
         Reply::Sync(r) if r.error_code != 0 => format!("sync {}", code(r.error_code)),
         Reply::Sync(r) => format!("sync [{}]", partitions_text(&r.assignment)),
         Reply::Heartbeat(r) => format!("heartbeat {}", code(r.error_code)),
-        Reply::ConsumerHeartbeat(r) => format!("beat {}", code(r.error_code)),
+        Reply::ConsumerHeartbeat(r) => consumer_groups::show_reply(r),
         Reply::Leave(r) => {
             let members = r.members.iter().map(|m| {
                 let instance = m.group_instance_id.as_ref().map(|i| format!("/{i}")).unwrap_or_default();
@@ -78,7 +79,7 @@ pub(super) fn entry(entry: &Entry) -> String {
 
 fn record(record: &StateRecord) -> String {
     match read_key(&record.key).expect("our own key") {
-        Key::Other => "store other".to_owned(),
+        Key::Other => consumer_groups::show_record(record).unwrap_or_else(|| "store other".to_owned()),
         Key::Offset { group_id, key: (topic, partition) } => match &record.value {
             None => format!("store {group_id} {topic}-{partition} gone"),
             Some(value) => {
@@ -119,6 +120,9 @@ impl Show<'_> {
         require_stable: bool,
     ) -> Vec<String> {
         let mut response = self.shard.fetch_offsets(group, |_| topic_id, require_stable);
+        if response.error_code != 0 {
+            return vec![code(response.error_code).to_owned()];
+        }
         if require_stable {
             self.shard.mark_unstable(&mut response);
         }
