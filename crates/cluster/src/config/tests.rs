@@ -28,15 +28,15 @@ fn tables_are_sorted_and_their_defaults_valid() {
 
 #[test]
 fn every_key_of_kafka_is_there_once() {
-    assert_eq!(topic_keys().count(), 35, "34 of Kafka and ottla.durability");
-    assert_eq!(group_keys().count(), 24);
+    assert_eq!(topic_keys().count(), 36, "35 of Kafka and ottla.durability");
+    assert_eq!(group_keys().count(), 26);
     let names: std::collections::BTreeSet<_> = broker_keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker_keys().len());
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
 /// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer and eleven of Ottla's own.
-const BROKER_COUNT: usize = 368;
+const BROKER_COUNT: usize = 370;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {

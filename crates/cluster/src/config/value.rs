@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::key::{Key, Status, Type};
+use crate::share::settings::OffsetReset;
 
 /// The values that a key accepts, beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,10 @@ pub enum Check {
     ThrottledReplicas,
     /// Pairs of address or host name and count: `10.0.0.1:100,[::1]:5`.
     HostCounts,
+    /// `earliest`, `latest`, or `by_duration:` and a duration.
+    OffsetReset,
+    /// A name that does not begin like those of internal topics.
+    DeadLetterTopic,
 }
 
 /// An invalid value of a key, or a key that does not exist.
@@ -69,6 +74,12 @@ impl Key {
             Check::Lists(words) => self.check_list(value, words),
             Check::ThrottledReplicas => self.require(is_throttled_replicas(value), value, || {
                 "Must be the literal '*' or a list of pairs partition:broker".to_owned()
+            }),
+            Check::OffsetReset => self.require(OffsetReset::parse(value).is_some(), value, || {
+                "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS.>'.".to_owned()
+            }),
+            Check::DeadLetterTopic => self.require(!value.starts_with("__"), value, || {
+                "DLQ topic name must not start with '__'".to_owned()
             }),
             Check::HostCounts => {
                 parse_host_counts(value).map(drop).or_else(|why| self.require(false, value, || why))

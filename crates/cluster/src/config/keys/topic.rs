@@ -65,6 +65,14 @@ pub(super) const TOPIC: &[Key] = &[
     )
         .synonyms(&[same("log.cleaner.delete.retention.ms")]),
     Key::new(
+        "errors.deadletterqueue.group.enable",
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Whether share groups may write dead letters to this topic."),
+    ),
+    Key::new(
         "file.delete.delay.ms",
         Long,
         Some("60000"),
