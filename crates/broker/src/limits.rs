@@ -295,6 +295,25 @@ pub(crate) const OLD_CLIENTS_MAX: usize = 100;
 /// Most bytes of their ids in a line.
 pub(crate) const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
 
+/// Memory of all share sessions.
+pub(crate) const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;
+/// Memory for the deliveries to all share groups. Without more, records that were never delivered have to wait.
+pub(crate) const SHARE_PARTITIONS_BYTES_MAX: usize = 256 << 20;
+/// The deliveries of a partition to a share group are dropped from memory after this time without locks and requests.
+pub(crate) const SHARE_PARTITION_IDLE_MS: i64 = 60_000;
+/// How often share partitions are checked for locks that have expired.
+pub(crate) const SHARE_SWEEP_PERIOD: Duration = Duration::from_millis(500);
+/// Bytes of one partition in a response to ShareFetch, unless a single batch is larger.
+pub(crate) const SHARE_READ_BYTES_MAX: usize = 4 << 20;
+/// Records of a share partition that are written to the dead-letter topic in one go.
+pub(crate) const DEAD_LETTERS_AT_ONCE: i64 = 2000;
+/// Size of a batch of dead letters, however large a topic allows them to be.
+pub(crate) const DEAD_LETTER_BATCH_BYTES_MAX: usize = 16 << 20;
+/// Attempts to write a batch of dead letters. The pauses between them add up to 25 seconds, which outlasts a failover.
+pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: u32 = 9;
+/// Threads that may read records for dead letters simultaneously.
+pub(crate) const DEAD_LETTER_READERS_MAX: usize = 2;
+
 /// Most log files that may be open simultaneously.
 pub(crate) fn descriptor_capacity() -> usize {
     (ottla_process::runner::descriptors_max() / DESCRIPTOR_SHARE).clamp(64, 100_000)

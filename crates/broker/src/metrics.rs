@@ -4,6 +4,7 @@
 pub(crate) mod cluster;
 pub(crate) mod exposition;
 pub(crate) mod groups;
+pub(crate) mod share;
 pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
@@ -167,6 +168,8 @@ pub(crate) struct Metrics {
     pub group_rebalances: Counter,
     /// Time of loading one partition of `__consumer_offsets`.
     pub group_load: LatencyHistogram,
+    /// Deliveries to share groups.
+    pub share: share::ShareMetrics,
     /// Transactions that this broker coordinates.
     pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
@@ -205,6 +208,7 @@ impl Metrics {
             cleaner: CleanerMetrics::default(),
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),
+            share: share::ShareMetrics::default(),
             transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),
             network: Mutex::new(None),

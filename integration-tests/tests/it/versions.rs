@@ -4,6 +4,7 @@
 mod administration;
 mod consumer_groups;
 mod groups;
+mod share_fetch;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -101,6 +102,8 @@ const SERVED: &[(i16, i16, i16)] = &[
     (66, 0, 2),
     (74, 0, 1),
     (75, 0, 0),
+    (78, 1, 2),
+    (79, 1, 2),
     (80, 0, 1),
     (81, 0, 0),
     (1000, 0, 1),
@@ -159,6 +162,7 @@ fn every_advertised_version_is_served() {
     consumer_groups::consumer_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
     transactions::transactions(&mut fixture);
+    share_fetch::share_fetch(&mut fixture, &topic);
     assert_eq!(fixture.tried, wanted, "each advertised API was tried in each version");
 }
 

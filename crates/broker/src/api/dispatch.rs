@@ -106,6 +106,7 @@ impl Service for Dispatch {
     fn closed(&self, connection: &Arc<ConnectionInfo>) {
         self.state.authentication.closed(connection);
         self.state.authorization.closed(connection);
+        self.state.share_partitions.closed(connection);
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {

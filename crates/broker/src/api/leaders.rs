@@ -102,6 +102,12 @@ impl<'a> CurrentLeaders<'a> {
         Some(led)
     }
 
+    /// Id and epoch from [`CurrentLeaders::find`], or -1 for both, for responses that always have these fields.
+    pub(crate) fn find_by_id(&mut self, topic_id: &Uuid, index: i32, error_code: i16) -> (i32, i32) {
+        let led = self.image.topic_by_id(topic_id).and_then(|topic| self.find(topic, index, error_code));
+        led.map_or((-1, -1), |led| (led.leader.0, led.epoch.0))
+    }
+
     /// The collected leaders' addresses, each once.
     pub(crate) fn into_nodes(self) -> impl Iterator<Item = NodeEndpoint> {
         self.nodes.into_values()

@@ -22,6 +22,7 @@ use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
 use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
+use crate::share::cache::SharePartitions;
 use crate::share::persister::Persister;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::verification::Verifier;
@@ -59,6 +60,8 @@ pub(crate) struct State {
     pub followers: Arc<Followers>,
     /// Incremental fetch sessions of consumers.
     pub sessions: FetchSessions,
+    /// Sessions of share consumers, and the deliveries to their groups.
+    pub share_partitions: Arc<SharePartitions>,
     /// Batches of idempotent producers that arrived before their partition existed here.
     pub early_batches: EarlyBatches,
     /// Clients whose protocol is too old.

@@ -62,6 +62,8 @@ const TABLE: &[Api] = &[
     // Batches of records have limits of their own.
     row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve),
     row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve),
+    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, records::share_fetch::serve),
+    row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, records::share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements.
     row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve),
     row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),

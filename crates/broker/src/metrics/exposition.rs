@@ -45,6 +45,7 @@ impl Collector for BrokerCollector {
         cleaner(e, &self.0.cleaner)?;
         log_sizes(e, &self.0)?;
         groups(e, &self.0)?;
+        self.0.share.encode(e)?;
         super::transactions::encode(e, &self.0)?;
         if let Some(quorum) = look(&self.0.quorum) {
             quorum.encode(e)?;

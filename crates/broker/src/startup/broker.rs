@@ -27,7 +27,7 @@ use crate::config::BrokerConfig;
 use crate::config::effective::DynamicConfig;
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
-use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, SHARE_STATE_SWEEP_PERIOD};
+use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD};
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
 use crate::membership::producer_ids::ProducerIds;
@@ -48,6 +48,7 @@ use crate::security::listener_security::ListenerSecurity;
 use crate::shards::groups::Groups;
 use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
+use crate::share::cache::SharePartitions;
 use crate::share::persister::Persister;
 use crate::shell::Shell;
 use crate::startup::joining::{BoundListeners, credentials, join};
@@ -192,6 +193,12 @@ impl Broker {
             &state.share_persister,
             &stop,
             Persister::remove_deleted_topics,
+        ));
+        tasks.push(maintenance::every(
+            SHARE_SWEEP_PERIOD,
+            &state.share_partitions,
+            &stop,
+            SharePartitions::sweep,
         ));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
@@ -371,6 +378,8 @@ pub(crate) fn assemble(
     markers::start(me, markers.clone(), transactions.clone(), controller.clone(), &peers, attempts);
     let share_persister =
         Persister::new(partitions.clone(), controller.clone(), share_states.clone(), &peers);
+    let share_partitions =
+        SharePartitions::new(partitions.clone(), share_persister.clone(), peers.clone(), controller.clone());
     let state = State {
         share_states,
         share_persister,
@@ -382,6 +391,7 @@ pub(crate) fn assemble(
         transactions,
         followers: Arc::default(),
         sessions: FetchSessions::new(slots, config.by_memory(FETCH_SESSIONS_BYTES_MAX), first_session_id()),
+        share_partitions,
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),
         work_queues: WorkQueues::default(),

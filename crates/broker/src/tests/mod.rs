@@ -5,6 +5,7 @@
 mod authorization;
 mod hardening;
 mod replicas;
+mod share;
 mod transactions;
 #[path = "../../../../integration-tests/src/verdict.rs"]
 mod verdict;

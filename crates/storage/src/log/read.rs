@@ -45,6 +45,16 @@ impl LogSlice {
         self.has_more
     }
 
+    /// The part of the slice at these positions, which are between batches.
+    #[must_use]
+    pub fn narrowed(self, bytes: std::ops::Range<usize>) -> Self {
+        assert!(bytes.start <= bytes.end && bytes.end <= self.len_bytes, "a part is inside its slice");
+        let (position, len_bytes) = (self.position + bytes.start as u64, bytes.len());
+        // A part of the copy would keep all of it in memory.
+        let copy = self.copy.as_ref().map(|copy| Bytes::copy_from_slice(&copy[bytes]));
+        Self { copy, position, len_bytes, ..self }
+    }
+
     /// The slice of a reader that could have had more.
     pub(super) fn with_more(self) -> Self {
         Self { has_more: true, ..self }

@@ -463,7 +463,7 @@ impl FetchWait {
 }
 
 /// Whether a retry would get the same error.
-fn is_lasting(code: ErrorCode) -> bool {
+pub(super) fn is_lasting(code: ErrorCode) -> bool {
     use ErrorCode::{
         TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition, UnsupportedCompressionType,
     };
@@ -513,7 +513,7 @@ fn answer(
 
 /// Finds a topic and checks the client's right to read it. By name, a topic without that right is refused whether it exists or not. By id,
 /// the error reveals whether it exists, but ids cannot be guessed.
-fn find_topic(
+pub(super) fn find_topic(
     state: &State,
     image: &MetadataImage,
     access: Option<&Access>,

@@ -12,3 +12,5 @@ pub(crate) mod produce;
 pub(crate) mod produce_old;
 mod produce_transactional;
 pub(crate) mod report_durable;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;

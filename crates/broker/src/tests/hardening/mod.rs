@@ -18,6 +18,7 @@ mod journal;
 mod logins;
 mod rights;
 mod rights_matrix;
+mod share_fetch;
 mod slow_disks;
 mod static_keys;
 pub mod support;

@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use crate::api::guard::Guarded;
 use ottla_cluster::acl::CLUSTER_NAME;
 use ottla_cluster::acl::Operation::{
-    Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Write,
+    Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
 use ottla_cluster::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::generated::ErrorCode::{
@@ -59,6 +59,8 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::Metadata, (Topic, Create)),
     (ApiKey::Metadata, (Cluster, Create)),
     (ApiKey::Metadata, (Cluster, Describe)),
+    // It takes a session to get that far: see the tests of share fetches.
+    (ApiKey::ShareAcknowledge, (Topic, Read)),
 ];
 
 /// What a request is about.

@@ -295,9 +295,13 @@ impl TestBroker {
 
     /// Sets a key of a topic (resource type 2) or, with an empty name, of all brokers (4).
     pub async fn configure(&self, topic: &str, name: &str, value: &str) {
+        self.configure_resource(if topic.is_empty() { 4 } else { 2 }, topic, name, value).await;
+    }
+
+    pub async fn configure_resource(&self, resource_type: i8, resource: &str, name: &str, value: &str) {
         let resource = AlterConfigsResource {
-            resource_type: if topic.is_empty() { 4 } else { 2 },
-            resource_name: topic.into(),
+            resource_type,
+            resource_name: resource.into(),
             configs: vec![AlterableConfig {
                 name: name.into(),
                 config_operation: 0,

@@ -36,7 +36,7 @@ async fn started(own: &[&str]) -> TestBroker {
     TestBroker::start_with(&FaultyFiles::new(), &[&SECURED, own].concat()).await
 }
 
-async fn init(coordinator: &Client) -> TestProducer {
+pub async fn init(coordinator: &Client) -> TestProducer {
     let request = InitProducerIdRequest {
         transactional_id: Some("id".into()),
         transaction_timeout_ms: 600_000,

@@ -35,6 +35,9 @@ use ottla_protocol::generated::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::generated::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use ottla_protocol::generated::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
@@ -188,6 +191,17 @@ impl Metadata {
         let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
         let response = self.decide(|controller, _, _, context| controller.create_topics(&request, context));
         assert_eq!(response.topics[0].error_code, 0);
+    }
+
+    /// Sets a key of a topic (resource type 2) or a group (32).
+    pub fn configure(&self, resource_type: i8, resource: &str, name: &str, value: &str) {
+        let config = AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+        let (resource_name, configs) = (resource.into(), vec![config]);
+        let resources =
+            vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let response = self.decide(|controller, _, _, _| controller.incremental_alter_configs(&request));
+        assert_eq!(response.responses[0].error_message, None);
     }
 
     /// A level of `ottla.version`. The cluster begins without one.

@@ -11,6 +11,7 @@ mod lifecycle;
 mod replication;
 mod settings;
 mod shards;
+mod share_fetch;
 pub mod support;
 mod transaction_coordinator;
 mod transactions;

@@ -17,6 +17,7 @@ const fn always(_version: i16) -> bool {
 /// Asks all of it. What deletes the target comes last.
 pub(super) async fn ask(matrix: &mut Matrix<'_>) {
     records(matrix).await;
+    share_records(matrix).await;
     transactions(matrix).await;
     markers(matrix).await;
     transaction_coordinator(matrix).await;
@@ -57,6 +58,32 @@ async fn transactions(matrix: &mut Matrix<'_>) {
         .each(never, |_, target| init_producer_id::InitProducerIdRequest {
             transactional_id: Some(target.name.clone()),
             ..Default::default()
+        })
+        .await;
+}
+
+async fn share_records(matrix: &mut Matrix<'_>) {
+    matrix
+        .each_answered::<_, share_fetch::ShareFetchResponse>(never, |_, target| {
+            share_fetch::ShareFetchRequest {
+                group_id: Some(target.name.clone()),
+                member_id: Some("member".into()),
+                max_records: 1,
+                topics: vec![share_fetch::FetchTopic {
+                    topic_id: target.id,
+                    partitions: vec![share_fetch::FetchPartition::default()],
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }
+        })
+        .await;
+    matrix
+        .each_answered::<_, share_acknowledge::ShareAcknowledgeResponse>(never, |_, target| {
+            share_acknowledge::ShareAcknowledgeRequest {
+                group_id: Some(target.name.clone()),
+                ..Default::default()
+            }
         })
         .await;
 }

@@ -1,0 +1,320 @@
+//! Handles ShareFetch: applies its acknowledgements, locks records for the member while those are being stored, and waits if there are none.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use ottla_cluster::share::settings::ShareSettings;
+use ottla_partition::Partition;
+use ottla_partition::read::ReadLimits;
+use ottla_partition::wait::Waiter;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::share_fetch::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest, ShareFetchResponse,
+    ShareFetchableTopicResponse,
+};
+use ottla_protocol::wire::Records;
+use ottla_storage::log::LogSlice;
+use ottla_transport::server::Reply;
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::leaders::CurrentLeaders;
+use crate::api::records::fetch::is_lasting;
+use crate::api::records::share_acknowledge::{
+    Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
+};
+use crate::api::request::{RawRequest, decode};
+use crate::disks::slow::ReadTurn;
+use crate::disks::syncs::together;
+use crate::limits::SHARE_READ_BYTES_MAX;
+use crate::share::deliveries::{Acquired, Deliveries, Wanted};
+use crate::share::sessions::{OPENING_EPOCH, PartitionId, Round, SessionRequest};
+
+/// The values of `ShareAcquireMode` (KIP-1206).
+const BATCH_OPTIMIZED: i8 = 0;
+const RECORD_LIMIT: i8 = 1;
+
+/// A fetch in progress.
+struct ShareFetch {
+    requester: Requester,
+    session: Round,
+    epoch: i32,
+    settings: Arc<ShareSettings>,
+    records_max: i64,
+    is_strict: bool,
+    min_bytes: usize,
+    max_bytes: usize,
+    deadline: Instant,
+}
+
+/// The partitions that have records or an error.
+type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let requester = Requester::new(&raw);
+    let RawRequest { state, call, connection, reader, .. } = raw;
+    let request: ShareFetchRequest = decode(reader, call.version)?;
+    // A consumer whose login expires while it waits must not get records that arrive after that.
+    let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
+        .min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));
+    let deadline = Instant::now() + max_wait;
+    Ok(match handle(requester, &request, deadline) {
+        Ok((mut fetch, acknowledged)) => Reply::long_poll(async move {
+            let parts = fetch.acquire().await;
+            let (response, slices) = fetch.respond(parts, acknowledged.stored().await);
+            call.spliced(&response, slices)
+        }),
+        Err(Refusal { code, text }) => {
+            let response =
+                ShareFetchResponse { error_code: code.code(), error_message: text, ..Default::default() };
+            if code != ErrorCode::ShareSessionLimitReached {
+                return Ok(call.reply(&response));
+            }
+            // Clients ask again without a pause.
+            Reply::long_poll(async move {
+                tokio::time::sleep_until(deadline).await;
+                call.frame(&response)
+            })
+        }
+    })
+}
+
+fn handle(
+    requester: Requester,
+    request: &ShareFetchRequest,
+    deadline: Instant,
+) -> Result<(ShareFetch, Acknowledged), Refusal> {
+    let (group_id, member_id) = requester.admit(request.group_id.as_ref(), request.member_id.as_ref())?;
+    let (share, epoch) = (&requester.state.share_partitions, request.share_session_epoch);
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| ((topic.topic_id, partition.partition_index), partition))
+    });
+    let batches = partitions.clone().flat_map(|(id, partition)| {
+        let batches = partition.acknowledgement_batches.iter();
+        batches.map(move |it| (id, (it.first_offset, it.last_offset, &it.acknowledge_types[..])))
+    });
+    let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
+    if limits.iter().any(|limit| *limit < 0) {
+        return Err(Refusal::invalid("a limit of the request is negative"));
+    }
+    if request.is_renew_ack && limits != [0; 4] {
+        return Err(Refusal::invalid("a request that renews locks must not fetch: its limits must be 0"));
+    }
+    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
+        return Err(Refusal::invalid("unknown acquire mode"));
+    }
+    if epoch == OPENING_EPOCH && batches.clone().next().is_some() {
+        return Err(Refusal::invalid("the request that opens a session must not acknowledge records"));
+    }
+    let forgotten = request.forgotten_topics_data.iter();
+    let session = share.sessions.advance(SessionRequest {
+        connection: &requester.connection,
+        group_id,
+        member_id,
+        epoch,
+        named: partitions.map(|(id, _)| id).collect(),
+        forgotten: forgotten
+            .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
+            .collect(),
+    })?;
+    share.revalidate(group_id, &session.added);
+    let settings = share.settings(&requester.image, group_id);
+    let acknowledging = Acknowledging { epoch, may_renew: request.is_renew_ack, batches };
+    let acknowledged = requester.acknowledge(&session.member, &settings, acknowledging);
+    let max_bytes =
+        (request.max_bytes.unsigned_abs() as usize).min(requester.state.config.fetch_max_bytes as usize);
+    let fetch = ShareFetch {
+        requester,
+        session,
+        epoch,
+        settings,
+        records_max: request.max_records.into(),
+        is_strict: request.share_acquire_mode == RECORD_LIMIT,
+        min_bytes: (request.min_bytes.unsigned_abs() as usize).min(max_bytes),
+        max_bytes,
+        deadline,
+    };
+    Ok((fetch, acknowledged))
+}
+
+impl ShareFetch {
+    /// Tries until there are records, or an error that the client should act on, or the time is over.
+    async fn acquire(&mut self) -> Parts {
+        if self.records_max == 0 || self.max_bytes == 0 || self.session.partitions.is_empty() {
+            return Parts::new();
+        }
+        loop {
+            let (waiter, is_last) =
+                (Waiter::new(), Instant::now() >= self.deadline || self.session.member.is_gone());
+            if !self.follow_metadata() {
+                return Parts::new();
+            }
+            let (found, mut turn) = (self.resolve(), ReadTurn::default());
+            let logs = &self.requester.state.partitions.logs;
+            let replicas = || found.iter().filter_map(|(_, partition)| partition.as_ref().ok());
+            let turn = poll_fn(|context| turn.poll(context, logs, replicas())).await;
+            // Reads may request syncs.
+            let parts = together(|| self.read(found, &waiter, is_last));
+            drop(turn);
+            // If errors that stay were answered immediately each time, clients would retry without a pause.
+            let is_urgent = |code| match code {
+                ErrorCode::UnknownServerError => false,
+                code => self.epoch == OPENING_EPOCH || !is_lasting(code),
+            };
+            if is_last || parts.values().any(|part| part.as_ref().err().is_none_or(|code| is_urgent(*code))) {
+                return parts;
+            }
+            drop(parts);
+            let woken =
+                poll_fn(
+                    |context| {
+                        if waiter.poll_woken(context.waker()) { Poll::Ready(()) } else { Poll::Pending }
+                    },
+                );
+            // At the deadline there is one more attempt.
+            timeout_at(self.deadline, woken).await.ok();
+            // A long run of aborted records wakes it at once, again and again.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Takes over settings and rights that have changed while it waited. Returns false if the client may not read in its group anymore.
+    fn follow_metadata(&mut self) -> bool {
+        let (requester, group_id) = (&self.requester, &self.session.member.group_id);
+        let image = requester.state.image();
+        if Arc::ptr_eq(&image, &requester.image) {
+            return true;
+        }
+        self.settings = requester.state.share_partitions.settings(&image, group_id);
+        let access =
+            requester.access.as_ref().map(|access| access.renewed(&image).unwrap_or_else(|| access.clone()));
+        let (state, connection) = (requester.state.clone(), requester.connection.clone());
+        self.requester = Requester { state, connection, image, access };
+        self.requester.may_read_group(group_id)
+    }
+
+    /// The session's partitions. Each request begins with another one, so that none is starved.
+    fn resolve(&self) -> Vec<(PartitionId, Result<Arc<Partition>, ErrorCode>)> {
+        let mut found: Vec<_> =
+            self.session.partitions.iter().map(|id| (*id, self.requester.partition(*id))).collect();
+        let first = self.epoch.unsigned_abs() as usize % found.len();
+        found.rotate_left(first);
+        found
+    }
+
+    fn read(
+        &self,
+        found: Vec<(PartitionId, Result<Arc<Partition>, ErrorCode>)>,
+        waiter: &Arc<Waiter>,
+        is_last: bool,
+    ) -> Parts {
+        let (state, member, settings) = (&self.requester.state, &*self.session.member, &self.settings);
+        let client = self.requester.connection.client();
+        let open =
+            |id, partition: &Result<Arc<Partition>, ErrorCode>| -> Result<Arc<Deliveries>, ErrorCode> {
+                let partition = partition.as_ref().map_err(|code| *code)?;
+                state.share_partitions.find_or_add(&member.group_id, id, partition, settings, &client)
+            };
+        let limits =
+            ReadLimits { max_bytes: self.max_bytes.min(SHARE_READ_BYTES_MAX), at_least_one_batch: true };
+        let mut wanted = Wanted {
+            member,
+            settings,
+            records_max: self.records_max,
+            is_strict: self.is_strict,
+            limits,
+            waiter,
+        };
+        let mut parts = Parts::new();
+        // Records are locked only when the response is sent.
+        if self.min_bytes > 1 && !is_last {
+            let mut bytes = 0_usize;
+            for (id, partition) in &found {
+                match open(*id, partition).and_then(|deliveries| deliveries.available_bytes(wanted)) {
+                    Ok(more) => bytes = bytes.saturating_add(more),
+                    Err(code) => drop(parts.insert(*id, Err(code))),
+                }
+            }
+            if bytes < self.min_bytes {
+                return parts;
+            }
+        }
+        let (mut bytes_left, mut slices_left) = (self.max_bytes, state.partitions.logs.files_of_reply_max());
+        for (id, partition) in &found {
+            let part = open(*id, partition).and_then(|deliveries| deliveries.acquire(wanted));
+            if let Ok(Some(Acquired { deliveries, slice })) = &part {
+                wanted.records_max -=
+                    deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+                bytes_left = bytes_left.saturating_sub(slice.len_bytes());
+                slices_left = slices_left.saturating_sub(1);
+                wanted.limits =
+                    ReadLimits { max_bytes: bytes_left.min(SHARE_READ_BYTES_MAX), at_least_one_batch: false };
+            }
+            parts.extend(part.transpose().map(|part| (*id, part)));
+            if wanted.records_max <= 0 || bytes_left == 0 || slices_left == 0 {
+                break;
+            }
+        }
+        parts
+    }
+
+    fn respond(
+        &self,
+        mut parts: Parts,
+        mut acknowledged: BTreeMap<PartitionId, Refusal>,
+    ) -> (ShareFetchResponse, Vec<LogSlice>) {
+        let (state, image) = (&self.requester.state, self.requester.state.image());
+        let mut leaders = CurrentLeaders::new(state, &image, self.requester.connection.listener());
+        let mut ids: Vec<_> =
+            parts.keys().chain(acknowledged.keys()).chain(&self.session.added).copied().collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let (mut responses, mut slices) = (Vec::<ShareFetchableTopicResponse>::new(), Vec::new());
+        for id @ (topic_id, partition_index) in ids {
+            let mut data =
+                PartitionData { partition_index, records: Records::Spliced(0), ..Default::default() };
+            match parts.remove(&id) {
+                Some(Ok(Acquired { deliveries, slice })) => {
+                    state.metrics.fetched_bytes.add(slice.len_bytes() as u64);
+                    let (records, slice) = slice.into_records();
+                    data.records = records;
+                    slices.extend(slice);
+                    let acquired = deliveries.into_iter().map(|it| AcquiredRecords {
+                        first_offset: it.offsets.start,
+                        last_offset: it.offsets.end - 1,
+                        delivery_count: it.delivery_count,
+                        ..Default::default()
+                    });
+                    data.acquired_records = acquired.collect();
+                }
+                Some(Err(code)) => data.error_code = code.code(),
+                None => {}
+            }
+            if let Some(Refusal { code, text }) = acknowledged.remove(&id) {
+                (data.acknowledge_error_code, data.acknowledge_error_message) = (code.code(), text);
+            }
+            let (leader_id, leader_epoch) = leaders.find_by_id(&topic_id, partition_index, data.error_code);
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            if responses.last().is_none_or(|topic| topic.topic_id != topic_id) {
+                responses.push(ShareFetchableTopicResponse { topic_id, ..Default::default() });
+            }
+            responses.last_mut().expect("the first partition makes one").partitions.push(data);
+        }
+        let nodes = leaders.into_nodes().map(|node| NodeEndpoint {
+            node_id: node.id.0,
+            host: node.host.into(),
+            port: node.port,
+            rack: node.rack.map(Into::into),
+            ..Default::default()
+        });
+        let response = ShareFetchResponse {
+            acquisition_lock_timeout_ms: lock_timeout_ms(&self.settings),
+            responses,
+            node_endpoints: nodes.collect(),
+            ..Default::default()
+        };
+        (response, slices)
+    }
+}

@@ -1,0 +1,278 @@
+//! Share consumers at one broker: locks, sessions, restarts, transactions, dead letters and rights.
+
+use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::share_fetch::{AcknowledgementBatch, ShareFetchRequest};
+use ottla_protocol::ids::Uuid;
+use ottla_protocol::records::Compression;
+use ottla_storage::files::faulty::{FaultyFiles, Survival};
+use ottla_transport::client::Client;
+
+use crate::clock::now_ms;
+use crate::tests::hardening::rights::{self, allow, disallow, log_in};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, batch_of, until};
+use crate::tests::hardening::transaction_traffic::init;
+use crate::tests::share::{
+    ACCEPT, GROUP, REJECT, RELEASE, RENEW, ShareConsumer, acquired, initialize, shown,
+};
+
+const SETTINGS: [&str; 3] = [
+    "share.coordinator.state.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "group.share.min.record.lock.duration.ms=1000",
+];
+
+/// A broker with the topic `jobs`.
+struct Queue {
+    broker: TestBroker,
+    topic_id: Uuid,
+}
+
+impl Queue {
+    async fn start(start_offset: i64, settings: &[(&str, &str)]) -> Self {
+        Self::on(TestBroker::start_with(&FaultyFiles::new(), &SETTINGS).await, start_offset, settings).await
+    }
+
+    async fn on(broker: TestBroker, start_offset: i64, settings: &[(&str, &str)]) -> Self {
+        assert_eq!(broker.create("jobs", 1, &[]).await, NONE);
+        let topic_id = broker.topic_id("jobs").await;
+        for (name, value) in settings {
+            broker.configure_resource(32, GROUP, name, value).await;
+        }
+        initialize(&broker.client, topic_id, 1, start_offset).await;
+        Self { broker, topic_id }
+    }
+
+    async fn produce(&self, batch: Vec<u8>) {
+        assert_eq!(self.broker.produce("jobs", batch, -1).await.0, NONE);
+    }
+
+    async fn consumer(&self, id: &str) -> ShareConsumer {
+        let client = Client::connect(self.broker.broker.addresses()[0]).await.unwrap();
+        ShareConsumer::new(client, id, self.topic_id)
+    }
+
+    /// The broker after a loss of power.
+    async fn crashed(self) -> Self {
+        let files =
+            self.broker.files.crash_image(self.broker.files.operation_count(), Survival::SyncedOnly, 0);
+        self.broker.stop().await;
+        Self { broker: TestBroker::start_with(&files, &SETTINGS).await, topic_id: self.topic_id }
+    }
+
+    async fn dead_letters(&self, topic: &str, count: usize) -> Vec<String> {
+        let read = || async { shown(&self.broker.fetch(topic, 0).await.records) };
+        until("the dead letters", || async { read().await.len() >= count }).await;
+        read().await
+    }
+}
+
+fn values(values: &[&str]) -> Vec<u8> {
+    batch_of(&values.iter().map(|value| (now_ms(), *value)).collect::<Vec<_>>(), Compression::Lz4)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_get_different_records_and_only_the_batches_that_hold_them() {
+    let queue = Queue::start(0, &[]).await;
+    for batch in [["a", "b"], ["c", "d"], ["e", "f"]] {
+        queue.produce(values(&batch)).await;
+    }
+    let (mut first, mut second) = (queue.consumer("first").await, queue.consumer("second").await);
+    assert_eq!(first.fetch(1).await, [(0..2, 1)]);
+    let strict = ShareFetchRequest { share_acquire_mode: 1, ..second.request(1, 20_000) };
+    let data = second.send(&strict).await.unwrap();
+    assert_eq!((acquired(&data), shown(&data.records).concat()), (vec![(2..3, 1)], "cd".to_owned()));
+    assert_eq!(second.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::InvalidRecordState);
+
+    let mut request = first.request(100, 20_000);
+    let batch = AcknowledgementBatch {
+        last_offset: 1,
+        acknowledge_types: vec![ACCEPT, RELEASE],
+        ..Default::default()
+    };
+    request.topics[0].partitions[0].acknowledgement_batches.push(batch);
+    let data = first.send(&request).await.unwrap();
+    assert_eq!((data.acknowledge_error_code, acquired(&data)), (NONE, vec![(1..2, 2), (3..6, 1)]));
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_fetch_gets_records_that_arrive_are_released_or_are_left_behind() {
+    let queue = Queue::start(0, &[("share.record.lock.duration.ms", "60000")]).await;
+    let (mut first, mut second) = (queue.consumer("first").await, queue.consumer("second").await);
+    first.gets_nothing().await;
+    second.gets_nothing().await;
+    let started = std::time::Instant::now();
+    assert_eq!(tokio::join!(first.fetch(10), queue.produce(batch(3))).0, [(0..3, 1)]);
+    assert_eq!(tokio::join!(second.fetch(10), first.acknowledge(0..1, &[RELEASE])).0, [(0..1, 2)]);
+    assert_eq!(tokio::join!(second.fetch(10), async { drop(first) }).0, [(1..3, 2)]);
+    assert!(started.elapsed().as_secs() < 20, "a fetch has found its records only at its deadline");
+
+    second.epoch = -1;
+    assert_eq!(second.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::None);
+    assert_eq!(queue.consumer("third").await.fetch(10).await, [(1..3, 3)]);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_expire() {
+    let queue = Queue::start(0, &[("share.record.lock.duration.ms", "1000")]).await;
+    queue.produce(batch(2)).await;
+    let (mut slow, mut other) = (queue.consumer("slow").await, queue.consumer("other").await);
+    assert_eq!(slow.fetch(10).await, [(0..2, 1)]);
+    assert_eq!(other.fetch(10).await, [(0..2, 2)]);
+    assert_eq!(slow.acknowledge(0..2, &[RENEW]).await, ErrorCode::InvalidRecordState);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_must_follow_their_session() {
+    let queue = Queue::start(0, &[]).await;
+    let mut consumer = queue.consumer("member").await;
+    assert_eq!(consumer.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(consumer.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::ShareSessionNotFound);
+    consumer.epoch = 0;
+    queue.produce(batch(1)).await;
+    assert_eq!(consumer.fetch(1).await, [(0..1, 1)]);
+    consumer.epoch = 7;
+    assert_eq!(consumer.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::InvalidShareSessionEpoch);
+    consumer.epoch = 0;
+    consumer.gets_nothing().await;
+    assert_eq!(consumer.acknowledge(0..1, &[RENEW]).await, ErrorCode::None, "a new session keeps the locks");
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_loss_of_power_what_was_acknowledged_stays_away_and_the_rest_comes_again() {
+    let queue = Queue::start(-1, &[]).await;
+    queue.produce(batch(5)).await;
+    let mut consumer = queue.consumer("member").await;
+    // The group begins at the latest offset, whenever that is looked up.
+    let first = loop {
+        queue.produce(batch(4)).await;
+        let request = consumer.request(4, 100);
+        if let [(offsets, 1)] = &acquired(&consumer.send(&request).await.unwrap())[..] {
+            break offsets.start;
+        }
+        assert!(consumer.epoch < 200, "no records arrive");
+    };
+    assert!(first >= 9, "{first}");
+    let queue = queue.crashed().await;
+    let mut consumer = queue.consumer("member").await;
+    assert_eq!(consumer.fetch(4).await, [(first..first + 4, 1)]);
+    assert_eq!(consumer.acknowledge(first + 1..first + 4, &[ACCEPT, RELEASE, REJECT]).await, ErrorCode::None);
+    let queue = queue.crashed().await;
+    let again = queue.consumer("member").await.fetch(2).await;
+    assert_eq!(again, [(first..first + 1, 1), (first + 2..first + 3, 2)]);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_begins_by_duration_follows_a_reset_and_passes_deleted_records() {
+    let queue = Queue::start(-1, &[("share.auto.offset.reset", "by_duration:PT1H")]).await;
+    queue.produce(batch_of(&[(now_ms() - 7_200_000, "old"), (now_ms(), "new")], Compression::None)).await;
+    let mut consumer = queue.consumer("before").await;
+    assert_eq!(consumer.fetch(10).await, [(1..2, 1)]);
+    assert_eq!(consumer.acknowledge(1..2, &[ACCEPT]).await, ErrorCode::None);
+    initialize(&queue.broker.client, queue.topic_id, 2, 0).await;
+    assert_eq!(queue.consumer("after").await.fetch(10).await, [(0..2, 1)]);
+
+    queue.produce(batch(3)).await;
+    assert_eq!(queue.broker.delete_records("jobs", 3).await, (NONE, 3));
+    assert_eq!(consumer.fetch(10).await, [(3..5, 1)]);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_and_aborted_transactions_are_hidden_from_a_share_group_with_read_committed() {
+    let queue = Queue::start(0, &[("share.isolation.level", "read_committed")]).await;
+    let (client, mut consumer) = (&queue.broker.client, queue.consumer("member").await);
+    let producer = init(client).await;
+    producer.send(client, client, "jobs", 0, "aborted").await;
+    consumer.gets_nothing().await;
+    let producer = producer.end(client, false).await;
+    producer.send(client, client, "jobs", 0, "committed").await;
+    consumer.gets_nothing().await;
+    producer.end(client, true).await;
+    let request = consumer.request(10, 20_000);
+    let data = consumer.send(&request).await.unwrap();
+    assert_eq!((acquired(&data), shown(&data.records)), (vec![(2..3, 1)], vec!["committed".to_owned()]));
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_and_exhausted_records_become_dead_letters() {
+    let settings = [
+        ("errors.deadletterqueue.topic.name", "dlq.jobs"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+        ("share.delivery.count.limit", "2"),
+    ];
+    let queue = Queue::start(0, &settings).await;
+    let small = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "400")];
+    assert_eq!(queue.broker.create("dlq.jobs", 1, &small).await, NONE);
+    queue.produce(values(&["good", "bad", &"long".repeat(100), "hard"])).await;
+    let mut consumer = queue.consumer("member").await;
+    consumer.fetch(10).await;
+    assert_eq!(consumer.acknowledge(0..4, &[ACCEPT, REJECT, REJECT, RELEASE]).await, ErrorCode::None);
+    assert_eq!(consumer.fetch(10).await, [(3..4, 2)]);
+    assert_eq!(consumer.acknowledge(3..4, &[RELEASE]).await, ErrorCode::None);
+    let expected = [
+        "bad jobs 0 1 workers 1 Offset rejected by client.",
+        "- jobs 0 2 workers 1 Offset rejected by client.",
+        "hard jobs 0 3 workers 2 Offset delivery count exceeded the threshold.",
+    ];
+    assert_eq!(queue.dead_letters("dlq.jobs", 3).await, expected);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_go_only_to_topics_that_are_meant_for_them() {
+    let queue = Queue::start(0, &[]).await;
+    assert_eq!(
+        queue.broker.create("payments", 1, &[("errors.deadletterqueue.group.enable", "true")]).await,
+        NONE
+    );
+    assert_eq!(queue.broker.create("dlq.closed", 1, &[]).await, NONE);
+    queue.produce(batch(4)).await;
+    let mut consumer = queue.consumer("member").await;
+    consumer.fetch(10).await;
+    let failed = &queue.broker.shell.metrics.share.dead_letters_failed;
+    for (offset, topic) in (0..).zip(["payments", "dlq.closed", "dlq.missing"]) {
+        queue.broker.configure_resource(32, GROUP, "errors.deadletterqueue.topic.name", topic).await;
+        assert_eq!(consumer.acknowledge(offset..offset + 1, &[REJECT]).await, ErrorCode::None);
+        until(topic, || async { failed.get() == offset.unsigned_abs() + 1 }).await;
+    }
+    queue.broker.configure("", "errors.deadletterqueue.auto.create.topics.enable", "true").await;
+    assert_eq!(consumer.acknowledge(3..4, &[REJECT]).await, ErrorCode::None);
+    assert_eq!(
+        queue.dead_letters("dlq.missing", 1).await,
+        ["- jobs 0 3 workers 1 Offset rejected by client."]
+    );
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn share_consumers_need_the_rights_to_group_and_topic_for_each_request() {
+    let queue = Queue::on(rights::started(&SETTINGS).await, 0, &[]).await;
+    let broker = &queue.broker;
+    queue.produce(batch(2)).await;
+    let mut alice = ShareConsumer::new(log_in(broker, "alice").await, "alice", queue.topic_id);
+    allow(broker, "alice", Operation::Read, ResourceType::Group, GROUP).await;
+    let request = alice.request(10, 20_000);
+    assert_eq!(alice.send(&request).await.err(), Some(ErrorCode::TopicAuthorizationFailed));
+    allow(broker, "alice", Operation::Read, ResourceType::Topic, "jobs").await;
+    assert_eq!(alice.fetch(10).await, [(0..2, 1)]);
+
+    let request = alice.request(10, 1000);
+    let (waited, ()) = tokio::join!(alice.send(&request), async {
+        disallow(broker, "alice").await;
+        queue.produce(batch(1)).await;
+    });
+    assert_eq!(acquired(&waited.unwrap_or_default()), [], "the rights were lost while it waited");
+    assert_eq!(alice.acknowledge(0..2, &[ACCEPT]).await, ErrorCode::GroupAuthorizationFailed);
+    allow(broker, "alice", Operation::Read, ResourceType::Group, GROUP).await;
+    alice.epoch = -1;
+    assert_eq!(alice.acknowledge(0..2, &[ACCEPT]).await, ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(queue.consumer("other").await.fetch(10).await, [(0..2, 2), (2..3, 1)]);
+    queue.broker.stop().await;
+}
