@@ -1,14 +1,18 @@
 //! The inputs and outputs of a shard: requests, replies, actions, records and settings.
 
+use std::sync::Arc;
+
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
+use ottla_protocol::generated::create_topics::CreatableTopic;
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse};
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_protocol::generated::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::generated::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ottla_protocol::generated::streams_group_heartbeat::StreamsGroupHeartbeatResponse;
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
@@ -20,6 +24,7 @@ pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
 use super::modern::TypeConfig;
+use super::streams_group::{StreamsConfig, StreamsHeartbeat};
 use super::sync::assigned_bytes;
 use crate::transactions::{Marker, Producer};
 
@@ -48,6 +53,8 @@ pub struct GroupConfig {
     pub share: TypeConfig,
     /// `group.streams.*`.
     pub streams: TypeConfig,
+    /// The rest of `group.streams.*`.
+    pub streams_tasks: StreamsConfig,
 }
 
 impl Default for GroupConfig {
@@ -64,6 +71,7 @@ impl Default for GroupConfig {
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             share: TypeConfig { size_max: 200, ..TypeConfig::default() },
             streams: TypeConfig::default(),
+            streams_tasks: StreamsConfig::default(),
         }
     }
 }
@@ -109,6 +117,8 @@ pub enum Request {
         /// The result for what [`GroupShard::regex_to_match`](super::GroupShard::regex_to_match) has returned.
         matched: Option<RegexMatch>,
     },
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(Box<StreamsHeartbeat>),
     /// OffsetCommit. Topics have names, and ids where known; partitions that do not exist have been removed.
     Commit {
         /// The remaining request.
@@ -163,6 +173,12 @@ pub enum Reply {
     Leave(LeaveGroupResponse),
     /// To [`Request::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// To [`Request::StreamsHeartbeat`].
+    StreamsHeartbeat {
+        response: Box<StreamsGroupHeartbeatResponse>,
+        /// The internal topics that the driver has to create for the member.
+        missing_topics: Arc<[CreatableTopic]>,
+    },
     /// To [`Request::Commit`] and [`Request::CommitInTransaction`]; topics and partitions in the order of the request.
     Commit(OffsetCommitResponse),
     /// To [`Request::EndTransaction`].

@@ -87,3 +87,15 @@ pub const QUEUED_BYTES_MAX: usize = 16 << 20;
 pub const STORE_RETRY_MS: i64 = 250;
 /// The least time between two matchings of a group's regular expression against all topics.
 pub const REGEX_MATCH_INTERVAL_MS: i64 = 1000;
+/// Approximate size of a streams group's topology, which has to fit into one record.
+pub const TOPOLOGY_BYTES_MAX: usize = 768 << 10;
+/// Approximate size of a name or a setting in a topology, without its text.
+pub const TOPOLOGY_PART_BYTES: usize = 64;
+/// Bytes of a subtopology's id, which each record of tasks repeats. Kafka Streams uses small numbers.
+pub const SUBTOPOLOGY_ID_BYTES_MAX: usize = 64;
+/// Active tasks of one streams group. A single member may get all of them, and its record has to fit into a batch.
+pub const TASKS_MAX: usize = 50_000;
+/// Partitions that the active tasks of one streams group read. Members are told all of them for interactive queries.
+pub const TASK_PARTITIONS_MAX: usize = 250_000;
+/// Client tags of a streams group's member. Kafka Streams allows five for assignment.
+pub const CLIENT_TAGS_MAX: usize = 100;

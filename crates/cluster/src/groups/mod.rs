@@ -25,6 +25,7 @@ mod replay;
 mod retention;
 mod shard;
 mod static_members;
+pub mod streams_group;
 mod sync;
 mod timers;
 mod transactions;

@@ -345,6 +345,7 @@ impl Machine for GroupShard {
                 }
                 self.consumer_heartbeat(now, (request_id, client), &request, matched.as_ref(), out);
             }
+            Request::StreamsHeartbeat(beat) => self.streams_heartbeat(now, request_id, client, *beat, out),
             Request::Commit { ref request, version } => {
                 self.commit(
                     now,

@@ -24,6 +24,7 @@ pub(super) fn reply(reply: &Reply) -> String {
         Reply::Sync(r) => format!("sync [{}]", partitions_text(&r.assignment)),
         Reply::Heartbeat(r) => format!("heartbeat {}", code(r.error_code)),
         Reply::ConsumerHeartbeat(r) => consumer_groups::show_reply(r),
+        Reply::StreamsHeartbeat { response, .. } => format!("beat {}", code(response.error_code)),
         Reply::Leave(r) => {
             let members = r.members.iter().map(|m| {
                 let instance = m.group_instance_id.as_ref().map(|i| format!("/{i}")).unwrap_or_default();
