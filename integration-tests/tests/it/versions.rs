@@ -5,6 +5,7 @@ mod administration;
 mod consumer_groups;
 mod groups;
 mod share_fetch;
+mod streams_groups;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -106,6 +107,8 @@ const SERVED: &[(i16, i16, i16)] = &[
     (79, 1, 2),
     (80, 0, 1),
     (81, 0, 0),
+    (88, 0, 1),
+    (89, 0, 1),
     (1000, 0, 1),
     (1010, 0, 0),
     (1011, 0, 0),
@@ -160,6 +163,7 @@ fn every_advertised_version_is_served() {
     cluster(&mut fixture, &topic);
     groups::groups(&mut fixture, &topic);
     consumer_groups::consumer_groups(&mut fixture, &topic);
+    streams_groups::streams_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
     transactions::transactions(&mut fixture);
     share_fetch::share_fetch(&mut fixture, &topic);

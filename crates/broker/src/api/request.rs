@@ -21,6 +21,7 @@ use crate::security::authorization::Right;
 use crate::shards;
 
 /// What a handler gets beside its request.
+#[derive(Clone)]
 pub(crate) struct Context {
     pub state: Arc<State>,
     pub connection: Arc<ConnectionInfo>,

@@ -147,6 +147,10 @@ const TABLE: &[Api] = &[
     row(ApiKey::WriteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::WRITE),
     row(ApiKey::DeleteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::DELETE),
     row(ApiKey::ReadShareGroupStateSummary, &[(Cluster, ClusterAction)], LARGE, share_state::SUMMARIZE),
+    row(ApiKey::StreamsGroupHeartbeat, &[(Group, Read), (Topic, Describe), (Topic, Create), (Cluster, Create)],
+        LARGE, groups::streams_group_heartbeat::serve),
+    row(ApiKey::StreamsGroupDescribe, &[(Group, Describe), (Topic, Describe)],
+        Always, |raw| raw.via_group(groups::streams_group_describe::handle)),
     row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
 ];

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_cluster::config::Layers;
 use ottla_cluster::groups::assignors::Assignor;
+use ottla_cluster::groups::streams_group::StreamsConfig;
 use ottla_cluster::groups::{Bounded, GroupConfig, TypeConfig};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::Compression;
@@ -46,6 +47,7 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         consumer_assignors: consumer_assignors(r)?,
         share: type_config(r, "share"),
         streams: type_config(r, "streams"),
+        streams_tasks: streams_config(r),
     };
     Ok(GroupsConfig {
         machine,
@@ -75,6 +77,24 @@ fn type_config(r: &Reader<'_>, group_type: &str) -> TypeConfig {
         heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
         assignment_interval_ms: bounded("assignment.interval.ms"),
         size_max: usize::try_from(r.number::<i32>(&format!("group.{group_type}.max.size"))).unwrap_or(0),
+    }
+}
+
+fn streams_config(r: &Reader<'_>) -> StreamsConfig {
+    StreamsConfig {
+        initial_rebalance_delay_ms: r.number("group.streams.initial.rebalance.delay.ms"),
+        standby_replicas: Bounded {
+            default: r.number("group.streams.num.standby.replicas"),
+            min: 0,
+            max: r.number("group.streams.max.standby.replicas"),
+        },
+        task_offset_interval_ms: Bounded {
+            default: r.number("group.streams.task.offset.interval.ms"),
+            min: r.number("group.streams.min.task.offset.interval.ms"),
+            max: i32::MAX,
+        },
+        acceptable_recovery_lag: r.number("group.streams.acceptable.recovery.lag"),
+        required_tags: r.list("group.streams.rack.aware.assignment.tags").join(","),
     }
 }
 

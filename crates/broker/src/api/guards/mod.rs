@@ -7,5 +7,6 @@ mod consumer_groups;
 mod groups;
 mod offsets;
 mod records;
+mod streams_groups;
 mod topics;
 mod transactions;

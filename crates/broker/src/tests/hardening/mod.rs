@@ -21,6 +21,7 @@ mod rights_matrix;
 mod share_fetch;
 mod slow_disks;
 mod static_keys;
+pub mod streams_groups;
 pub mod support;
 mod transaction_coordinator;
 mod transaction_traffic;

@@ -59,6 +59,9 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::Metadata, (Topic, Create)),
     (ApiKey::Metadata, (Cluster, Create)),
     (ApiKey::Metadata, (Cluster, Describe)),
+    (ApiKey::StreamsGroupDescribe, (Topic, Describe)),
+    (ApiKey::StreamsGroupHeartbeat, (Topic, Create)),
+    (ApiKey::StreamsGroupHeartbeat, (Cluster, Create)),
     // It takes a session to get that far: see the tests of share fetches.
     (ApiKey::ShareAcknowledge, (Topic, Read)),
 ];

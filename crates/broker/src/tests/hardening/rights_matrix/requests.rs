@@ -23,6 +23,7 @@ pub(super) async fn ask(matrix: &mut Matrix<'_>) {
     transaction_coordinator(matrix).await;
     topics(matrix).await;
     groups(matrix).await;
+    streams_groups(matrix).await;
     offsets(matrix).await;
     configs(matrix).await;
     cluster(matrix).await;
@@ -311,6 +312,26 @@ async fn groups(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix.each(always, |_, _| list_groups::ListGroupsRequest::default()).await;
+}
+
+async fn streams_groups(matrix: &mut Matrix<'_>) {
+    matrix
+        .each(never, |_, target| {
+            use streams_group_heartbeat::*;
+            let part = Subtopology { source_topics: vec![target.name.clone()], ..Default::default() };
+            StreamsGroupHeartbeatRequest {
+                group_id: target.name.clone(),
+                topology: Some(Topology { subtopologies: vec![part], ..Default::default() }),
+                ..Default::default()
+            }
+        })
+        .await;
+    matrix
+        .each(never, |_, target| streams_group_describe::StreamsGroupDescribeRequest {
+            group_ids: vec![target.name.clone()],
+            ..Default::default()
+        })
+        .await;
 }
 
 async fn offsets(matrix: &mut Matrix<'_>) {
