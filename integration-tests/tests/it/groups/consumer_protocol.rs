@@ -1,7 +1,7 @@
 //! Groups of the consumer protocol (KIP-848) with third-party clients, and live groups that change their protocol.
 
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, groups, verdict};
+use ottla_integration_tests::{Broker, groups, verdict, wait_until};
 
 use super::cooperative::revoked;
 use super::group::Group;
@@ -86,6 +86,13 @@ fn static_members_keep_their_ranges_over_restarts_of_members_and_broker() {
     }
     broker.kill();
     broker.start();
+    // Members do not repeat a commit that has failed, so the load has to go on until all have their coordinator again.
+    let mut connection = Connection::open(broker.address());
+    let mut committed = || connection.committed("static", TOPIC, PARTITIONS).ok();
+    let loaded = wait_until(rd::TIMEOUT, "the offsets", &mut committed);
+    wait_until(rd::TIMEOUT, "a commit of each partition", || {
+        committed()?.iter().zip(&loaded).all(|(now, loaded)| now > loaded).then_some(())
+    });
     group.wait_until_stable(&broker, &[2, 2, 2]);
     group.consume(&broker, &load.finish(&broker));
     verdict::remembered(|| assert_eq!((owned(&group), epoch(&broker)), before));
