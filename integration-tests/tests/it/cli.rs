@@ -2,6 +2,7 @@
 
 mod cluster;
 mod consume;
+mod group_types;
 mod security;
 mod transactions;
 

@@ -33,11 +33,11 @@ fn settings_of_every_kind_are_changed_and_listed() {
         let listed = admin.list_config_resources().await.expect("a list");
         assert!(listed.contains(&topic), "{listed:?}");
 
-        // A group has settings, none of which have an effect on the classic protocol.
         let group = Resource::Group("readers".to_owned());
-        let entries = admin.describe_configs(&group).await.expect("settings");
-        let change = ConfigChange::Set(entries[0].key.clone(), "1".to_owned());
-        let refused = admin.alter_configs(&group, &[change]).await.expect_err("no effect");
+        let session = |ms: &str| [ConfigChange::Set("consumer.session.timeout.ms".to_owned(), ms.to_owned())];
+        admin.alter_configs(&group, &session("50000")).await.expect("altered");
+        assert_eq!(value(&group, "consumer.session.timeout.ms").await.as_deref(), Some("50000"));
+        let refused = admin.alter_configs(&group, &session("1")).await.expect_err("below the minimum");
         assert_eq!(refused.code(), Some(ErrorCode::InvalidConfig), "{refused}");
         assert!(refused.to_string().starts_with("group readers"), "{refused}");
     });
