@@ -71,12 +71,20 @@ pub(crate) struct Committer {
     pub generation: i32,
     pub member: Str,
     pub instance: Option<Str>,
+    /// How often the member has given up partitions.
+    pub revocations: u64,
 }
 
 impl Committer {
     /// An administrator. Groups accept such commits only while they have no members.
     pub fn without_membership(group: &str) -> Committer {
-        Committer { group: Str::from(group), generation: -1, member: Str::default(), instance: None }
+        Committer {
+            group: Str::from(group),
+            generation: -1,
+            member: Str::default(),
+            instance: None,
+            revocations: 0,
+        }
     }
 }
 
@@ -182,6 +190,8 @@ fn is_of_group(error: &Error) -> bool {
                 Code::UnknownMemberId
                     | Code::IllegalGeneration
                     | Code::RebalanceInProgress
+                    | Code::StaleMemberEpoch
+                    | Code::FencedMemberEpoch
                     | Code::FencedInstanceId
                     | Code::GroupAuthorizationFailed
                     | Code::InvalidGroupId

@@ -296,6 +296,8 @@ impl Error {
                     | ErrorCode::UnknownMemberId
                     | ErrorCode::IllegalGeneration
                     | ErrorCode::RebalanceInProgress
+                    | ErrorCode::StaleMemberEpoch
+                    | ErrorCode::FencedMemberEpoch
             )
         )
     }
@@ -489,13 +491,25 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NonEmptyGroup => "stop the group's members first",
         ErrorCode::TransactionalIdNotFound => "no producer has used the id, or it has expired: check it",
         ErrorCode::GroupIdNotFound => "the group does not exist: check its id",
-        ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
+        ErrorCode::UnknownMemberId
+        | ErrorCode::IllegalGeneration
+        | ErrorCode::RebalanceInProgress
+        | ErrorCode::StaleMemberEpoch
+        | ErrorCode::FencedMemberEpoch => {
             "the group has reassigned the partitions: continue with the current assignment"
         }
-        ErrorCode::FencedInstanceId => {
+        ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => {
             "another member joined with the same instance id: give each member its own"
         }
         ErrorCode::InconsistentGroupProtocol => "use an assignor that all members of the group support",
+        ErrorCode::UnsupportedAssignor => "choose one of the brokers' group.consumer.assignors",
+        ErrorCode::InvalidRegularExpression => "correct the pattern, which has the syntax of RE2",
+        ErrorCode::InvalidRecordState => {
+            "a record is no longer locked for this member: acknowledge or renew records sooner, or fetch fewer"
+        }
+        ErrorCode::ShareSessionNotFound | ErrorCode::InvalidShareSessionEpoch => {
+            "the session with the broker has ended, and with it the locks: continue with the next records"
+        }
         ErrorCode::OutOfOrderSequenceNumber => "records before it were lost: check the broker's log",
         ErrorCode::InvalidTransactionTimeout => {
             "choose a timeout of at most the brokers' transaction.max.timeout.ms"

@@ -1,7 +1,7 @@
 //! A client for Ottla, Apache Kafka and other brokers that speak the Kafka protocol.
 //!
 //! Start with a [`Client`]. It creates [`Producer`]s, [`TransactionalProducer`]s, [`Consumer`]s, members of consumer
-//! groups ([`GroupConsumer`]) and an [`Admin`].
+//! groups ([`GroupConsumer`]) and of share groups ([`ShareConsumer`]), and an [`Admin`].
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), ottla_client_sdk::Error> {
@@ -41,6 +41,7 @@ mod consumer;
 mod coordinator;
 mod error;
 mod group;
+mod heartbeats;
 mod metadata;
 mod offsets;
 mod partitioner;
@@ -48,6 +49,7 @@ mod producer;
 mod properties;
 mod record;
 mod retry;
+mod share;
 mod tls;
 
 pub use admin::{
@@ -60,7 +62,7 @@ pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;
 pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, StartAt};
 pub use error::Error;
-pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, RebalanceListener};
+pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, GroupProtocol, RebalanceListener};
 pub use metadata::{Broker, Partition, Topic};
 pub use offsets::{FoundOffset, Position, TopicPartition};
 pub use ottla_protocol::acl::{Operation, PatternType, Permission, ResourceType};
@@ -76,6 +78,7 @@ pub use producer::{
     TransactionalProducer,
 };
 pub use record::Record;
+pub use share::{ShareConsumer, ShareOptions, ShareRecord};
 pub use tls::Tls;
 
 // Makes doc tests compile the README's code.

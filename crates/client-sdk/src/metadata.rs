@@ -134,6 +134,11 @@ impl ClusterMetadata {
         (known.since.elapsed() <= age_max).then(|| known.topic.clone())
     }
 
+    /// The names of the known topics.
+    pub fn names_by_id(&self) -> HashMap<Uuid, Str> {
+        self.topics.iter().map(|(name, known)| (known.topic.id, name.clone())).collect()
+    }
+
     /// Updates the leader of a partition, as reported by a broker that was taken for the leader (KIP-951). False when
     /// the partition is not known, or when a later leader epoch is.
     pub fn set_leader(&mut self, topic: &str, partition: i32, leader: i32, leader_epoch: i32) -> bool {

@@ -21,7 +21,7 @@ const CONTROL_ABORT: [u8; 2] = [0, 0];
 
 /// The batches of one partition from one fetch.
 #[derive(Debug)]
-pub(super) struct FetchedBatches {
+pub(crate) struct FetchedBatches {
     pub topic: Str,
     pub partition: i32,
     /// The partition's version when the fetch was sent. Data from before a seek has an old version, and is not

@@ -15,6 +15,7 @@ pub use options::{ConsumerOptions, Isolation, StartAt};
 pub use record::ConsumerRecord;
 
 pub(crate) use assignment::not_assigned;
+pub(crate) use decode::FetchedBatches;
 pub(crate) use hold::{Hold, Outcome};
 pub(crate) use progress::Start;
 
@@ -34,7 +35,6 @@ use crate::committed::{self, Committer, OffsetAndEpoch};
 use crate::error::Error;
 use crate::offsets::{Position, TopicPartition};
 use assignment::{Assignment, NextItem};
-use decode::FetchedBatches;
 use progress::Progress;
 
 /// Reads partitions that you assign yourself ([`GroupConsumer`](crate::GroupConsumer) shares them with other members).

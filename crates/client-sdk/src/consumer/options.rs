@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::group::GroupOptions;
 use crate::retry::TIMEOUT_MAX;
+use crate::share::ShareOptions;
 
 use super::Consumer;
 
@@ -114,6 +115,12 @@ impl ConsumerOptions {
     /// Options of a member of a consumer group. The group assigns the partitions.
     pub fn group(self, id: &str) -> GroupOptions {
         GroupOptions::new(self, id)
+    }
+
+    /// Options of a member of a share group. Of the options here, `wait_max`, `min_bytes`, `fetch_bytes` and
+    /// `check_crcs` apply to it.
+    pub fn share_group(self, id: &str) -> ShareOptions {
+        ShareOptions::new(self, id)
     }
 
     /// Starts a consumer without a group, to which you assign partitions yourself.

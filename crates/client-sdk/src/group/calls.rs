@@ -37,7 +37,7 @@ const PROTOCOL_TYPE: &str = "consumer";
 /// JoinGroup is answered once the slowest member has joined; the broker may take this much longer.
 const JOIN_MARGIN: Duration = Duration::from_secs(10);
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 

@@ -6,6 +6,7 @@
 //! when the program requests the next record.
 
 mod leader;
+mod reconcile;
 mod start_positions;
 
 use std::collections::BTreeMap;
@@ -21,16 +22,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::assignor::Assignments;
 use super::membership::{self, Subscription};
-use super::options::GroupOptions;
+use super::options::{GroupOptions, GroupProtocol};
 use super::{GroupHandle, calls};
 use crate::connection::Connection;
 use crate::coordinator;
 use crate::error::{Error, code_of};
+use crate::heartbeats::{Heartbeats, LEAVE_MAX};
 use crate::offsets::TopicPartition;
 use crate::retry::{Backoff, DENIED_PAUSE, FailureStreak, Retries};
 
-/// Time limit of LeaveGroup. Without an answer the member is removed when its session ends.
-const LEAVE_MAX: Duration = Duration::from_secs(5);
 /// How often to check whether a silent broker still is the coordinator, since it may take minutes to answer JoinGroup.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
@@ -53,6 +53,8 @@ struct Member {
     coordinator: Option<i32>,
     /// For JoinGroup and SyncGroup, which wait in the broker.
     connection: Option<Connection>,
+    /// While it is in the group with the consumer protocol.
+    heartbeats: Option<Heartbeats>,
     owned: Vec<TopicPartition>,
     /// Other assigned partitions, whose committed offset this member is not authorized to read.
     unauthorized: Vec<TopicPartition>,
@@ -80,6 +82,7 @@ impl Member {
             handle,
             coordinator: None,
             connection: None,
+            heartbeats: None,
             owned: Vec::new(),
             unauthorized: Vec::new(),
             counts: BTreeMap::new(),
@@ -95,7 +98,11 @@ impl Member {
     async fn run(&mut self) {
         let mut backoff = Backoff::default();
         loop {
-            match self.run_generation().await {
+            let ended = match self.options.protocol {
+                GroupProtocol::Classic => self.run_generation().await,
+                GroupProtocol::Consumer => self.run_assignment().await,
+            };
+            match ended {
                 Ok(()) => backoff = Backoff::default(),
                 Err(error) => {
                     self.handle_error(error).await;
@@ -130,13 +137,18 @@ impl Member {
         Ok(broker)
     }
 
-    async fn join(&mut self) -> Result<JoinGroupResponse, Error> {
+    async fn count_subscribed(&mut self) -> Result<(), Error> {
         match self.with_heartbeats(self.handle.client.ensure_topics(&self.options.topics)).await {
             // The other topics are read all the same.
             Err(error @ Error::Topic { .. }) => self.report_missing(Duration::ZERO, error),
             seen => seen?,
         }
         self.counts = self.counted(&self.options.topics);
+        Ok(())
+    }
+
+    async fn join(&mut self) -> Result<JoinGroupResponse, Error> {
+        self.count_subscribed().await?;
         let broker = self.find_coordinator().await?;
         if self.connection.as_ref().is_none_or(Connection::needs_replacement) {
             self.connection = Some(self.handle.client.dedicated_connection(broker).await?);
@@ -261,6 +273,7 @@ impl Member {
 
     fn remove_partitions(&self, gone: impl Fn(&TopicPartition) -> bool) {
         self.handle.consumer.remove(gone);
+        self.handle.committer().revocations += 1;
         if self.options.commit_every.is_none() && self.handle.consumer.has_lost_uncommitted() {
             tracing::warn!(
                 group = %self.options.group,
@@ -305,6 +318,9 @@ impl Member {
     /// Runs `work` and sends heartbeats meanwhile. Their errors are ignored, since the next heartbeat will get them
     /// again.
     async fn with_heartbeats<T>(&self, work: impl Future<Output = T>) -> T {
+        if self.options.protocol == GroupProtocol::Consumer {
+            return work.await;
+        }
         let heartbeats = async {
             let mut known = self.coordinator;
             loop {
@@ -340,9 +356,10 @@ impl Member {
         let mut retry_unauthorized_at = Instant::now() + DENIED_PAUSE;
         loop {
             let wake_at = commit_at.map_or(heartbeat_at, |at| at.min(heartbeat_at)).min(count_at);
-            // Both are cancel-safe.
+            // All are cancel-safe.
             tokio::select! {
                 () = sleep_until(wake_at) => {}
+                () = reconcile::reassigned(self.heartbeats.as_ref()) => return Ok(()),
                 () = self.handle.consumer.positions_lost() => {
                     self.lose_partitions();
                     self.reason = "the outcome of its transaction is unknown";
@@ -396,9 +413,14 @@ impl Member {
     /// Sends a heartbeat; false when the group is rebalancing.
     async fn heartbeat(&mut self) -> Result<bool, Error> {
         let me = self.handle.committer().clone();
-        let said = match self.find_coordinator().await {
-            Ok(broker) => calls::heartbeat(&self.handle.client, broker, &me).await,
-            Err(error) => Err(error),
+        let said = match self.heartbeats.as_ref().map(Heartbeats::has_changed) {
+            // With the consumer protocol a task sends them.
+            Some(true) => return Ok(false),
+            Some(false) => Ok(()),
+            None => match self.find_coordinator().await {
+                Ok(broker) => calls::heartbeat(&self.handle.client, broker, &me).await,
+                Err(error) => Err(error),
+            },
         };
         match said {
             Ok(()) => {
@@ -435,7 +457,9 @@ impl Member {
         self.lose_partitions();
         let (client, me) = (&self.handle.client, self.handle.committer().clone());
         let reason = "its program works on a record for too long";
-        if me.instance.is_none() && calls::leave(client, &me, reason, LEAVE_MAX).await.is_ok() {
+        if let Some(heartbeats) = self.heartbeats.take() {
+            heartbeats.leave().await;
+        } else if me.instance.is_none() && calls::leave(client, &me, reason, LEAVE_MAX).await.is_ok() {
             let mut committer = self.handle.committer();
             committer.member = Str::default();
             committer.generation = -1;
@@ -498,6 +522,10 @@ impl Member {
     /// Discards what the next attempt must not use after this error.
     async fn handle_error(&mut self, error: Error) {
         self.reason = "it tries again after an error";
+        if self.heartbeats.take_if(|heartbeats| heartbeats.has_ended()).is_some() {
+            // Whatever the error, a member joins without partitions.
+            self.lose_partitions();
+        }
         self.report_if_lasting(&error);
         if coordinator::is_coordinator_error(&error) {
             self.coordinator = None;
@@ -506,7 +534,9 @@ impl Member {
         }
         match error.code() {
             Some(ErrorCode::RebalanceInProgress) => {}
-            Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => {
+            Some(
+                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedMemberEpoch,
+            ) => {
                 tracing::warn!(%error, "the group has removed this member");
                 self.lose_partitions();
                 let mut committer = self.handle.committer();
@@ -544,7 +574,12 @@ impl Member {
             None => Ok(()),
         };
         self.handle.consumer.remove(|_| true);
-        if !me.member.is_empty() && me.instance.is_none() {
+        if let Some(heartbeats) = self.heartbeats.take() {
+            heartbeats.leave().await;
+        } else if self.options.protocol == GroupProtocol::Classic
+            && !me.member.is_empty()
+            && me.instance.is_none()
+        {
             let left = calls::leave(&self.handle.client, &me, "its consumer is closed", LEAVE_MAX).await;
             if let Err(error) = left {
                 tracing::debug!(group = %self.options.group, %error, "cannot tell the group that this member leaves");

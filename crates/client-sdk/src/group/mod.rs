@@ -1,5 +1,5 @@
-//! Members of consumer groups. They speak the classic protocol, so that members of other clients can be in the same
-//! group.
+//! Members of consumer groups. They speak the classic protocol or that of KIP-848, and members of other clients can be
+//! in the same group.
 
 mod assignor;
 mod calls;
@@ -8,7 +8,7 @@ pub(crate) mod membership;
 mod options;
 
 pub use assignor::Assignor;
-pub use options::{GroupOptions, RebalanceListener};
+pub use options::{GroupOptions, GroupProtocol, RebalanceListener};
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,12 +20,14 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::committed::{self, Committer, OffsetAndEpoch};
 use crate::consumer::{Consumer, ConsumerRecord, Hold, Shared as ConsumerShared, not_assigned};
 use crate::error::Error;
 use crate::offsets::TopicPartition;
+use crate::retry::Backoff;
 
 /// A member of a consumer group: a [`Stream`] of the records of the partitions that the group assigns to it.
 ///
@@ -68,9 +70,9 @@ impl GroupHandle {
     /// before partitions are taken away, implement [`RebalanceListener::revoked`](super::RebalanceListener::revoked).
     ///
     /// # Errors
-    /// [`Error::Group`] with `UnknownMemberId`, `IllegalGeneration` or `RebalanceInProgress` when the group continues
-    /// without this member. Also when partitions with uncommitted records have been taken away since the program last
-    /// asked for a record; the other positions are committed then.
+    /// [`Error::Group`] with `UnknownMemberId`, `IllegalGeneration`, `RebalanceInProgress` or `StaleMemberEpoch` when
+    /// the group continues without this member. Also when partitions with uncommitted records have been taken away since
+    /// the program last asked for a record; the other positions are committed then.
     pub async fn commit(&self) -> Result<(), Error> {
         // Read before the positions: those of this generation must not be committed in the next one.
         let committer = self.committer().clone();
@@ -110,7 +112,21 @@ impl GroupHandle {
         committer: &Committer,
         positions: &[(TopicPartition, OffsetAndEpoch)],
     ) -> Result<(), Error> {
-        committed::commit(&self.client, committer, positions).await?;
+        let (mut committer, mut backoff) = (committer.clone(), Backoff::default());
+        let deadline = Instant::now() + self.client.request_max();
+        while let Err(error) = committed::commit(&self.client, &committer, positions).await {
+            if error.code() != Some(ErrorCode::StaleMemberEpoch) || Instant::now() >= deadline {
+                return Err(error);
+            }
+            // With the consumer protocol the epoch also rises while a member keeps its partitions. The heartbeat that
+            // tells the new one may still be on its way.
+            sleep(backoff.next()).await;
+            let now = self.committer().clone();
+            if now.revocations != committer.revocations {
+                return Err(error);
+            }
+            committer = now;
+        }
         self.consumer.note_committed(positions);
         Ok(())
     }
@@ -135,7 +151,7 @@ impl GroupHandle {
         self.consumer.partitions()
     }
 
-    /// The member id, once the coordinator has assigned one.
+    /// The member id, once the member has one.
     #[must_use]
     pub fn member_id(&self) -> Option<String> {
         let id: Str = self.committer().member.clone();

@@ -53,6 +53,20 @@ pub trait RebalanceListener: Send + Sync + 'static {
     }
 }
 
+/// How the members of a group get their partitions. Other clients call this `group.protocol`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupProtocol {
+    /// All members join again at each change, and one of them assigns the partitions. Every broker supports it.
+    #[default]
+    Classic,
+    /// The coordinator assigns the partitions, and only members that give some up or get some notice a change (KIP-848;
+    /// with Kafka since 4.0). The session timeout and the pause between heartbeats are settings of the group, and
+    /// [`GroupOptions::assignors`] has no effect. If the cluster does not support it, the consumer returns
+    /// [`Error::Unsupported`] or the code `UnsupportedVersion`.
+    Consumer,
+}
+
 /// Options of a [`GroupConsumer`]; created by [`ConsumerOptions::group`].
 #[derive(Clone)]
 #[must_use]
@@ -60,6 +74,9 @@ pub struct GroupOptions {
     pub(super) consumer: ConsumerOptions,
     pub(super) group: Str,
     pub(super) topics: Vec<Str>,
+    pub(super) pattern: Option<Str>,
+    pub(super) protocol: GroupProtocol,
+    pub(super) server_assignor: Option<Str>,
     pub(super) assignors: Vec<Assignor>,
     pub(super) instance: Option<Str>,
     pub(super) session_max: Duration,
@@ -76,6 +93,9 @@ impl GroupOptions {
             consumer,
             group: Str::from(group),
             topics: Vec::new(),
+            pattern: None,
+            protocol: GroupProtocol::Classic,
+            server_assignor: None,
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
             instance: None,
             session_max: Duration::from_secs(45),
@@ -90,6 +110,26 @@ impl GroupOptions {
     /// The topics to read.
     pub fn subscribe(mut self, topics: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.topics = topics.into_iter().map(|topic| Str::from(topic.as_ref())).collect();
+        self
+    }
+
+    /// Also reads all topics, present and future, whose whole name matches a regular expression in the syntax of RE2,
+    /// and which the client may describe. Needs [`GroupProtocol::Consumer`].
+    pub fn subscribe_pattern(mut self, pattern: &str) -> Self {
+        self.pattern = Some(Str::from(pattern)).filter(|pattern| !pattern.is_empty());
+        self
+    }
+
+    /// The protocol that this member speaks; [`GroupProtocol::Classic`] by default.
+    pub fn protocol(mut self, protocol: GroupProtocol) -> Self {
+        self.protocol = protocol;
+        self
+    }
+
+    /// The coordinator's assignor that this member votes for, such as `uniform` or `range`; by default the coordinator
+    /// chooses. Needs [`GroupProtocol::Consumer`]. Other clients call this `group.remote.assignor`.
+    pub fn server_assignor(mut self, name: &str) -> Self {
+        self.server_assignor = Some(Str::from(name));
         self
     }
 
@@ -155,7 +195,12 @@ impl GroupOptions {
     pub fn start(self) -> Result<GroupConsumer, Error> {
         self.consumer.check()?;
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
-        if self.group.is_empty() || self.topics.is_empty() || self.assignors.is_empty() {
+        let is_classic = self.protocol == GroupProtocol::Classic;
+        if is_classic && (self.pattern.is_some() || self.server_assignor.is_some()) {
+            return refuse("subscribe_pattern and server_assignor need protocol(GroupProtocol::Consumer)");
+        }
+        let has_topics = !self.topics.is_empty() || self.pattern.is_some();
+        if self.group.is_empty() || !has_topics || (is_classic && self.assignors.is_empty()) {
             return refuse("a member of a group needs a group id, a topic and an assignor");
         }
         if self.heartbeat_every.is_zero() || self.heartbeat_every >= self.session_max {

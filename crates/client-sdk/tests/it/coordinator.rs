@@ -3,6 +3,9 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use ottla_protocol::generated::consumer_group_heartbeat::{
+    Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ResponseTopicPartitions,
+};
 use ottla_protocol::generated::find_coordinator::FindCoordinatorResponse;
 use ottla_protocol::generated::heartbeat::HeartbeatResponse;
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
@@ -15,6 +18,7 @@ use ottla_protocol::generated::offset_fetch::{
 };
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
 use crate::mock_broker::{BROKER, Call, TOPIC};
@@ -52,12 +56,38 @@ pub struct Group {
     pub committed: Option<i64>,
     /// The metadata that the client committed with the offset.
     pub metadata: Option<Str>,
+    /// The epoch of a member with the consumer protocol, which its next heartbeat tells it.
+    pub member_epoch: i32,
+    /// Whether its heartbeats are refused, until it joins again.
+    pub is_fenced: bool,
 }
 
 impl Group {
+    fn heartbeat(&mut self, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+        let mut response = ConsumerGroupHeartbeatResponse::default();
+        if request.member_epoch == 0 {
+            assert_eq!(request.topic_partitions, Some(Vec::new()));
+            (self.joins, self.member_epoch, self.is_fenced) = (self.joins + 1, self.member_epoch + 1, false);
+            let topic = ResponseTopicPartitions {
+                topic_id: Uuid([1; 16]),
+                partitions: vec![0],
+                ..Default::default()
+            };
+            response.assignment = Some(Assignment { topic_partitions: vec![topic], ..Default::default() });
+        }
+        if self.is_fenced {
+            response.error_code = ErrorCode::FencedMemberEpoch.code();
+        }
+        ConsumerGroupHeartbeatResponse { member_epoch: self.member_epoch, ..response }
+    }
+
     /// The response to a request about the group; `None` for other requests.
     pub fn answer(&mut self, call: &mut Call) -> Option<Bytes> {
         Some(match call.api {
+            ApiKey::ConsumerGroupHeartbeat => {
+                let request = call.read();
+                call.frame(&self.heartbeat(&request))
+            }
             ApiKey::FindCoordinator => {
                 self.searches += 1;
                 let at = self.coordinator.expect("a broker that runs");
@@ -97,6 +127,12 @@ impl Group {
             }
             ApiKey::OffsetCommit => {
                 let request: OffsetCommitRequest = call.read();
+                if self.member_epoch > 0 && request.generation_id_or_member_epoch != self.member_epoch {
+                    let error_code = ErrorCode::StaleMemberEpoch.code();
+                    let partitions = vec![OffsetCommitResponsePartition { error_code, ..Default::default() }];
+                    let topics = vec![OffsetCommitResponseTopic { partitions, ..Default::default() }];
+                    return Some(call.frame(&OffsetCommitResponse { topics, ..Default::default() }));
+                }
                 let partition = &request.topics[0].partitions[0];
                 self.committed = Some(partition.committed_offset);
                 self.metadata = partition.committed_metadata.clone();

@@ -3,9 +3,11 @@
 
 mod admin;
 mod cluster;
+mod consumer_protocol;
 mod members;
 mod mock;
 mod rebalances;
+mod share;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};

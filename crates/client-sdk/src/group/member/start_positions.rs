@@ -26,7 +26,6 @@ impl Member {
         if gone {
             self.revoke(|place| !assigned.contains(place)).await;
         }
-        let fresh = assigned.into_iter().filter(|place| !self.owned.contains(place)).collect();
         // A static member that returns has its old partitions, but topics may have got more since. Requested first,
         // since the next rebalance would hide it.
         let may_be_back = self.known_counts.is_empty() && self.options.instance.is_some();
@@ -36,17 +35,24 @@ impl Member {
         };
         let is_back = assigned_counts.is_some();
         self.known_counts.extend(assigned_counts.unwrap_or_default());
-        let has_begun = self.start_partitions(fresh).await?;
+        self.start_assigned(assigned).await?;
         if !is_back {
             let there = self.counts.iter().filter(|(_, count)| **count > 0);
             self.known_counts.extend(there.map(|(topic, count)| (topic.clone(), *count)));
         }
+        Ok(gone && self.options.is_cooperative())
+    }
+
+    /// Starts those of the assigned partitions that are new, and tells the listener even if there are none.
+    pub(super) async fn start_assigned(&mut self, mut assigned: Vec<TopicPartition>) -> Result<(), Error> {
+        assigned.retain(|place| !self.owned.contains(place));
+        let has_begun = self.start_partitions(assigned).await?;
         if let Some(listener) = &self.options.listener
             && !has_begun
         {
             listener.assigned(&[]);
         }
-        Ok(gone && self.options.is_cooperative())
+        Ok(())
     }
 
     /// Starts reading partitions at the committed offsets; false when there are none. Those whose offset must not be

@@ -1,0 +1,144 @@
+//! What a share consumer's program and tasks have in common: records on their way to the program, and acknowledgements
+//! on their way to brokers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use ottla_protocol::generated::ErrorCode;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::acknowledgements::{Acknowledgement, Acknowledgements};
+use crate::consumer::ConsumerRecord;
+use crate::error::Error;
+use crate::heartbeats::PartitionId;
+use crate::offsets::TopicPartition;
+
+/// Errors that wait for the program; further ones are only logged.
+const ERRORS_MAX: usize = 16;
+
+/// A record that a broker has locked for this member.
+pub(super) struct Acquired {
+    pub record: ConsumerRecord,
+    pub delivery_count: i16,
+    pub partition: PartitionId,
+    pub broker: i32,
+    /// [`Leader::session`] when it was fetched.
+    pub session: Arc<()>,
+    pub expires: Option<Instant>,
+}
+
+/// A broker that leads assigned partitions, or did so.
+#[derive(Default)]
+pub(super) struct Leader {
+    pub partitions: BTreeMap<PartitionId, TopicPartition>,
+    /// Stands for the current share session, with which its locks end. Each of its records has a clone.
+    pub session: Arc<()>,
+    pub pending: Acknowledgements,
+    /// How many requests with acknowledgements were begun, and how many have ended.
+    pub sent: u64,
+    pub answered: u64,
+    /// Wakes the broker's task.
+    pub work: Arc<Notify>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub assignment: Vec<TopicPartition>,
+    pub leaders: BTreeMap<i32, Leader>,
+    /// At most one fetch of each broker.
+    ready: VecDeque<Acquired>,
+    errors: VecDeque<Error>,
+    /// Set while the program waits. Only then are records fetched, since their locks run from that moment.
+    waker: Option<Waker>,
+    /// The first failure of an acknowledgement since the last commit.
+    pub failure: Option<Error>,
+    pub lock_duration: Option<Duration>,
+    pub is_closing: bool,
+}
+
+impl State {
+    pub fn leader(&mut self, broker: i32) -> &mut Leader {
+        self.leaders.entry(broker).or_default()
+    }
+
+    pub fn wants_records(&self) -> bool {
+        self.waker.is_some()
+    }
+
+    pub fn wake_leaders(&self) {
+        self.leaders.values().for_each(|leader| leader.work.notify_one());
+    }
+
+    pub fn poll_next(&mut self, waker: &Waker) -> Poll<Result<Acquired, Error>> {
+        if let Some(next) = self.next_ready().map(Ok).or_else(|| self.errors.pop_front().map(Err)) {
+            return Poll::Ready(next);
+        }
+        if self.waker.replace(waker.clone()).is_none() {
+            self.wake_leaders();
+        }
+        Poll::Pending
+    }
+
+    /// Skips records whose lock has ended: another member may have them by now.
+    pub fn next_ready(&mut self) -> Option<Acquired> {
+        loop {
+            let acquired = self.ready.pop_front()?;
+            if self.is_locked(&acquired) {
+                return Some(acquired);
+            }
+        }
+    }
+
+    pub fn is_locked(&self, acquired: &Acquired) -> bool {
+        self.has_session(acquired) && acquired.expires.is_none_or(|at| Instant::now() < at)
+    }
+
+    fn has_session(&self, acquired: &Acquired) -> bool {
+        self.leaders
+            .get(&acquired.broker)
+            .is_some_and(|leader| Arc::ptr_eq(&leader.session, &acquired.session))
+    }
+
+    pub fn deliver(&mut self, acquired: Acquired) {
+        self.ready.push_back(acquired);
+        self.wake_program();
+    }
+
+    pub fn raise(&mut self, error: Error) {
+        match self.errors.len() < ERRORS_MAX {
+            true => self.errors.push_back(error),
+            false => {
+                tracing::warn!(%error, "a share consumer has more errors than its program has asked for")
+            }
+        }
+        self.wake_program();
+    }
+
+    fn wake_program(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    pub fn acknowledge(&mut self, acquired: &Acquired, what: Acknowledgement) {
+        let record = &acquired.record;
+        if self.has_session(acquired) {
+            let leader = self.leader(acquired.broker);
+            leader.pending.add(acquired.partition, record.offset()..=record.offset(), what);
+            leader.work.notify_one();
+        } else if what != Acknowledgement::Release {
+            self.fail(Error::partition(record.topic(), record.partition(), ErrorCode::ShareSessionNotFound));
+        }
+    }
+
+    /// Notes that acknowledgements have failed.
+    pub fn fail(&mut self, error: Error) {
+        if self.failure.is_none() {
+            tracing::warn!(%error, "cannot acknowledge records: they may be delivered again");
+            self.failure = Some(error);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The share consumer of the client crate.
+
+use std::collections::BTreeSet;
+
+use ottla_client_sdk::{Client, ConfigChange, Record, Resource, ShareConsumer, ShareOptions, ShareRecord};
+use ottla_integration_tests::Broker;
+
+use super::consumer_protocol::{create, write};
+use super::{client, run};
+
+/// A topic, and a group of the same name that reads it from the beginning.
+async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {
+    create(client, name, partitions).await;
+    let earliest = ConfigChange::Set("share.auto.offset.reset".to_owned(), "earliest".to_owned());
+    client.admin().alter_configs(&Resource::Group(name.to_owned()), &[earliest]).await.expect("set");
+    client.consumer().share_group(name).subscribe([name])
+}
+
+async fn next(member: &mut ShareConsumer, offset: i64, delivery_count: i16) -> ShareRecord {
+    let record = member.recv().await.expect("a record");
+    assert_eq!((record.offset(), record.delivery_count()), (offset, delivery_count));
+    record
+}
+
+#[test]
+fn only_released_records_are_delivered_again() {
+    let broker = Broker::start_default();
+    run(async {
+        let client = client(&broker.bootstrap()).await;
+        let options = queue(&client, "outcomes", 1).await.fetch_records(1);
+        write(&client, "outcomes", [0; 4]).await;
+        let mut member = options.clone().start().unwrap();
+        next(&mut member, 0, 1).await.accept();
+        next(&mut member, 1, 1).await.reject();
+        next(&mut member, 2, 1).await.release();
+        drop(next(&mut member, 2, 2).await);
+        let mut renewed = next(&mut member, 2, 3).await;
+        renewed.renew();
+        member.commit().await.unwrap();
+        assert!(member.lock_duration().is_some());
+
+        let mut other = options.start().unwrap();
+        let held = next(&mut other, 3, 1).await;
+        renewed.accept();
+        member.commit().await.unwrap();
+        other.close().await.unwrap();
+        next(&mut member, 3, 2).await.accept();
+        drop(held);
+        member.close().await.unwrap();
+    });
+}
+
+#[test]
+fn members_get_each_record_once() {
+    let broker = Broker::start_default();
+    run(async {
+        let client = client(&broker.bootstrap()).await;
+        let options = queue(&client, "jobs", 3).await.fetch_records(70);
+        write(&client, "jobs", (0..3000).map(|number| number % 3)).await;
+        let (mut one, mut other) = (options.clone().start().unwrap(), options.start().unwrap());
+        let mut seen = BTreeSet::new();
+        while seen.len() < 3000 {
+            let (mut ones, mut others) = (Vec::new(), Vec::new());
+            tokio::select! {
+                received = one.recv_many(&mut ones, 50) => received.unwrap(),
+                received = other.recv_many(&mut others, 50) => received.unwrap(),
+            };
+            for record in ones.into_iter().chain(others) {
+                assert!(seen.insert((record.partition(), record.offset())), "{record:?}");
+                record.accept();
+            }
+        }
+        one.close().await.unwrap();
+        other.close().await.unwrap();
+    });
+}
+
+#[test]
+fn markers_of_transactions_are_passed_over() {
+    let broker = Broker::start_default();
+    run(async {
+        let client = client(&broker.bootstrap()).await;
+        let mut member = queue(&client, "marked", 1).await.start().unwrap();
+        let mut producer = client.producer().transactional("marker").start().await.unwrap();
+        for offset in [0, 2, 4] {
+            let transaction = producer.begin();
+            let _delivery = transaction.send(Record::to("marked").value("v")).await.unwrap();
+            transaction.commit().await.unwrap();
+            next(&mut member, offset, 1).await.accept();
+        }
+        member.close().await.unwrap();
+    });
+}
