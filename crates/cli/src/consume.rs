@@ -2,6 +2,7 @@
 
 mod format;
 mod member;
+mod share;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use ottla_client_sdk::{
     Admin, Consumer, ConsumerRecord, Error, FoundOffset, Isolation, Position, StartAt, Str, Topic,
     TopicPartition,
@@ -39,6 +40,7 @@ const TOPIC_CHECK_EVERY: Duration = Duration::from_secs(2);
   ottla consume orders --from 10m --to 5m             # from 10 to 5 minutes ago
   ottla consume orders --from -3 --partitions 0       # the last three records of partition 0
   ottla consume orders --group readers                # as a member of a group
+  ottla consume jobs --share workers                  # as a member of a share group
   ottla consume orders --format '{partition} {offset} {key}={value}'")]
 pub struct ConsumeArgs {
     /// The topics
@@ -57,13 +59,20 @@ pub struct ConsumeArgs {
     /// Reads as a member of this consumer group and commits offsets, until Ctrl-C
     #[arg(short, long, value_name = "ID")]
     group: Option<String>,
+    /// The protocol of the member of --group; classic by default
+    #[arg(long, value_name = "NAME", requires = "group", conflicts_with = "share")]
+    group_protocol: Option<Protocol>,
+    /// Reads as a member of this share group and accepts each record that was written out, until Ctrl-C. The group's
+    /// setting share.auto.offset.reset says where a new group begins; by default at the end
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "from", "to", "partitions", "uncommitted"])]
+    share: Option<String>,
     /// Only these partitions, for example 0,3 or 0-5
     #[arg(short, long, value_parser = arguments::partitions, conflicts_with = "group")]
     partitions: Option<Partitions>,
     /// Ends after this many records
     #[arg(short = 'n', long, value_parser = arguments::count)]
     count: Option<u64>,
-    /// Ends when no record has arrived for this time; with --group, the time begins with the first assignment
+    /// Ends when no record has arrived for this time; in a group, the time begins with the first assignment
     #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
     idle_exit: Option<Duration>,
     /// Format of a line: text with {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by
@@ -76,6 +85,15 @@ pub struct ConsumeArgs {
     /// Includes records of open and aborted transactions; by default only committed records are read
     #[arg(long)]
     uncommitted: bool,
+}
+
+/// How the members of a consumer group get their partitions.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Protocol {
+    /// One of the members assigns them
+    Classic,
+    /// The coordinator assigns them (KIP-848)
+    Consumer,
 }
 
 /// Prints records until the run has to end.
@@ -105,7 +123,9 @@ pub async fn run(args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
     let isolation = if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
     let options = session.client.consumer().isolation(isolation);
     let format = Format::parse(&text)?;
-    let is_interrupted = if args.group.is_some() {
+    let is_interrupted = if let Some(group) = &args.share {
+        share::run(&args, group, options, format, session).await?
+    } else if args.group.is_some() {
         member::run(&args, options, format, session).await?
     } else {
         let mut topics = Vec::new();
@@ -127,7 +147,9 @@ pub async fn run(args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
 impl ConsumeArgs {
     /// Whether only a signal can end it.
     fn is_endless(&self) -> bool {
-        (self.follow || self.group.is_some()) && self.count.is_none() && self.idle_exit.is_none()
+        (self.follow || self.group.is_some() || self.share.is_some())
+            && self.count.is_none()
+            && self.idle_exit.is_none()
     }
 }
 

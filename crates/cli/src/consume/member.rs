@@ -9,11 +9,11 @@ use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use ottla_client_sdk::{
-    ConsumerOptions, GroupConsumer, GroupHandle, RebalanceListener, StartAt, TopicPartition,
+    ConsumerOptions, GroupConsumer, GroupHandle, GroupProtocol, RebalanceListener, StartAt, TopicPartition,
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{ConsumeArgs, Format, LOOK_EVERY, RecordPrinter};
+use super::{ConsumeArgs, Format, LOOK_EVERY, Protocol, RecordPrinter};
 use crate::arguments::OffsetSpec;
 use crate::output::remark;
 use crate::session::{Session, stopped};
@@ -44,7 +44,12 @@ pub(super) async fn run(
     let is_assigned = Arc::new(AtomicBool::new(false));
     let listener = Listener { is_assigned: is_assigned.clone(), commit_requests: request_commit };
     let options = options.start_at(start).group(group).subscribe(args.topics.iter().map(String::as_str));
-    let mut member: GroupConsumer = options.commit_every(None).listener(listener).start()?;
+    let protocol = match args.group_protocol {
+        None | Some(Protocol::Classic) => GroupProtocol::Classic,
+        Some(Protocol::Consumer) => GroupProtocol::Consumer,
+    };
+    let mut member: GroupConsumer =
+        options.protocol(protocol).commit_every(None).listener(listener).start()?;
     let printer = RecordPrinter::new(args, format, &mut session.out);
     let done = read_as_member(&mut member, printer, commit_requests, &is_assigned).await;
     member.close().await?;

@@ -66,3 +66,31 @@ fn who_follows_ends_with_its_reader_though_nothing_comes() {
         assert_eq!(end_of(&mut child), Some(0), "{how:?}");
     }
 }
+
+#[test]
+fn a_share_group_gets_again_only_what_was_not_written() {
+    let broker = Broker::start_default();
+    said(&broker, &["topic", "create", "t"]);
+    said(&broker, &["config", "set", "group", "g", "share.auto.offset.reset=earliest"]);
+    said_with(&broker, &["produce", "t"], b"1\n2\n3\n");
+    let share = |count| ["consume", "t", "--share", "g", "--count", count];
+    let full = std::fs::File::create("/dev/full").expect("Linux has it");
+    let mut child = super::command(&broker, &share("1")).stdout(full).spawn().expect("built");
+    assert_ne!(end_of(&mut child), Some(0));
+    assert_eq!(said(&broker, &share("1")), "1\n");
+    assert_eq!(said(&broker, &share("2")), "2\n3\n");
+}
+
+#[test]
+fn a_group_continues_where_it_was_with_either_protocol() {
+    let broker = quick_groups();
+    said(&broker, &["topic", "create", "t"]);
+    said_with(&broker, &["produce", "t"], b"1\n2\n3\n");
+    for (protocol, line) in [("consumer", "1\n"), ("classic", "2\n"), ("consumer", "3\n")] {
+        assert_eq!(
+            said(&broker, &["consume", "t", "-g", "g", "--group-protocol", protocol, "-n", "1"]),
+            line
+        );
+        assert_eq!(rows(&broker, &["group", "list", "--type", protocol]).len(), 1);
+    }
+}

@@ -1,0 +1,106 @@
+//! `consume --share`: reads as a member of a share group, and accepts what has been written.
+
+use std::pin::{Pin, pin};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures_util::FutureExt;
+use ottla_client_sdk::{ConsumerOptions, ShareConsumer, ShareRecord};
+
+use super::{ConsumeArgs, Format, LOOK_EVERY, RecordPrinter};
+use crate::output::remark;
+use crate::session::{Session, stopped};
+
+/// The most records that are written before they are accepted.
+const UNACCEPTED_MAX: usize = 500;
+/// With a slow reader, records are accepted this often, so that their locks do not expire.
+const ACCEPT_EVERY: Duration = Duration::from_secs(1);
+
+/// Reads what the group delivers; returns true if a signal has interrupted that.
+pub(super) async fn run(
+    args: &ConsumeArgs,
+    group: &str,
+    options: ConsumerOptions,
+    format: Format,
+    session: &mut Session,
+) -> Result<bool> {
+    for topic in &args.topics {
+        session.client.topic(topic).await?;
+    }
+    // A record that is fetched and not shown in time has used up one of its deliveries.
+    let options = options.share_group(group).fetch_records(wanted(args.count).max(1));
+    let mut member = options.subscribe(&args.topics).start()?;
+    let done = read(&mut member, RecordPrinter::new(args, format, &mut session.out)).await;
+    let closed = member.close().await;
+    let is_interrupted = done?;
+    closed.context("the last records are not accepted, and may be delivered again")?;
+    Ok(is_interrupted)
+}
+
+fn wanted(remaining: Option<u64>) -> usize {
+    remaining
+        .and_then(|count| usize::try_from(count).ok())
+        .map_or(UNACCEPTED_MAX, |count| count.min(UNACCEPTED_MAX))
+}
+
+async fn read(member: &mut ShareConsumer, mut printer: RecordPrinter<'_>) -> Result<bool> {
+    let mut stop = pin!(stopped());
+    let mut look = tokio::time::interval(LOOK_EVERY);
+    while printer.remaining != Some(0) {
+        let mut records = Vec::new();
+        // All are cancel-safe: `recv_many` loses no record.
+        tokio::select! {
+            biased;
+            () = &mut stop => return Ok(true),
+            received = member.recv_many(&mut records, wanted(printer.remaining)) => match received {
+                Ok(_) => {}
+                Err(error) if error.is_retriable() => remark(&format!("ottla: {error}; retrying")),
+                Err(error) => return Err(error.into()),
+            },
+            _ = look.tick() => {
+                if printer.on_idle(!member.assignment().is_empty())? {
+                    break;
+                }
+            }
+        }
+        if records.is_empty() {
+            continue;
+        }
+        if write(records, &mut printer, stop.as_mut())? {
+            return Ok(true);
+        }
+        // Closing commits the last ones.
+        if printer.remaining != Some(0)
+            && let Err(error) = member.commit().await
+        {
+            remark(&format!("ottla: {error}; records may be delivered again"));
+        }
+    }
+    Ok(false)
+}
+
+/// Prints records; returns true if a signal has interrupted that.
+///
+/// Only accepts records that have left this process, since the reader of the output may be gone (`| head`). After an
+/// error the others are dropped, which releases them.
+fn write(
+    records: Vec<ShareRecord>,
+    printer: &mut RecordPrinter<'_>,
+    mut stop: Pin<&mut impl Future<Output = ()>>,
+) -> Result<bool> {
+    let (count, mut printed, mut since) = (records.len(), Vec::new(), Instant::now());
+    for (index, record) in records.into_iter().enumerate() {
+        printer.print(&record)?;
+        printed.push(record);
+        let is_interrupted = stop.as_mut().now_or_never().is_some();
+        if is_interrupted || index + 1 == count || since.elapsed() >= ACCEPT_EVERY {
+            printer.out.flush()?;
+            printed.drain(..).for_each(ShareRecord::accept);
+            since = Instant::now();
+        }
+        if is_interrupted {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
