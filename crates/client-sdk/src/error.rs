@@ -442,6 +442,10 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
     match (advice(code), said) {
         // Also the code of a cluster without transactions, where no right would help.
         (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
+        // Also the code for a group of another type.
+        (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
+            format!("the id belongs to a group of another type: choose another one ({said})")
+        }
         (Some(advice), Some(said)) => format!("{advice} ({said})"),
         (Some(advice), None) => advice.to_owned(),
         (None, Some(said)) => said.clone(),
