@@ -52,10 +52,9 @@ impl Queue {
         ShareConsumer::new(client, id, self.topic_id)
     }
 
-    /// The broker after a loss of power.
-    async fn crashed(self) -> Self {
-        let files =
-            self.broker.files.crash_image(self.broker.files.operation_count(), Survival::SyncedOnly, 0);
+    /// The broker after a crash.
+    async fn crashed(self, survival: Survival) -> Self {
+        let files = self.broker.files.crash_image(self.broker.files.operation_count(), survival, 0);
         self.broker.stop().await;
         Self { broker: TestBroker::start_with(&files, &SETTINGS).await, topic_id: self.topic_id }
     }
@@ -157,11 +156,12 @@ async fn after_a_loss_of_power_what_was_acknowledged_stays_away_and_the_rest_com
         assert!(consumer.epoch < 200, "no records arrive");
     };
     assert!(first >= 9, "{first}");
-    let queue = queue.crashed().await;
+    // Only such an image can lose power afterwards.
+    let queue = queue.crashed(Survival::All).await;
     let mut consumer = queue.consumer("member").await;
     assert_eq!(consumer.fetch(4).await, [(first..first + 4, 1)]);
     assert_eq!(consumer.acknowledge(first + 1..first + 4, &[ACCEPT, RELEASE, REJECT]).await, ErrorCode::None);
-    let queue = queue.crashed().await;
+    let queue = queue.crashed(Survival::SyncedOnly).await;
     let again = queue.consumer("member").await.fetch(2).await;
     assert_eq!(again, [(first..first + 1, 1), (first + 2..first + 3, 2)]);
     queue.broker.stop().await;
