@@ -16,7 +16,8 @@ use crate::tests::share::{
     ACCEPT, GROUP, REJECT, RELEASE, RENEW, ShareConsumer, acquired, initialize, shown,
 };
 
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
+    "log.dirs=/data",
     "share.coordinator.state.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
     "group.share.min.record.lock.duration.ms=1000",
