@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_cluster::config::Layers;
 use ottla_cluster::groups::assignors::Assignor;
 use ottla_cluster::groups::streams_group::StreamsConfig;
-use ottla_cluster::groups::{Bounded, GroupConfig, TypeConfig};
+use ottla_cluster::groups::{Bounded, GroupConfig, MigrationPolicy, TypeConfig};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::Compression;
 
@@ -45,6 +45,8 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         broker,
         consumer: type_config(r, "consumer"),
         consumer_assignors: consumer_assignors(r)?,
+        migration_policy: MigrationPolicy::named(r.text("group.consumer.migration.policy"))
+            .expect("the setting's check allows only these names"),
         share: type_config(r, "share"),
         streams: type_config(r, "streams"),
         streams_tasks: streams_config(r),

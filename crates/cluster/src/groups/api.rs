@@ -20,6 +20,7 @@ use ottla_protocol::wire::Str;
 use super::assignors::Assignor;
 use super::consumer::Owners;
 use super::consumer_group::RegexMatch;
+use super::conversion::MigrationPolicy;
 pub use super::event::Event;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::members::{Protocol, protocols_of};
@@ -49,6 +50,8 @@ pub struct GroupConfig {
     pub consumer: TypeConfig,
     /// `group.consumer.assignors`; the first is the default.
     pub consumer_assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`.
+    pub migration_policy: MigrationPolicy,
     /// `group.share.*`.
     pub share: TypeConfig,
     /// `group.streams.*`.
@@ -69,6 +72,7 @@ impl Default for GroupConfig {
             broker: BrokerId(0),
             consumer: TypeConfig::default(),
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
+            migration_policy: MigrationPolicy::default(),
             share: TypeConfig { size_max: 200, ..TypeConfig::default() },
             streams: TypeConfig::default(),
             streams_tasks: StreamsConfig::default(),

@@ -103,7 +103,7 @@ fn assigned_partitions(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
 
 /// Decodes a version and a message of the consumer protocol. Versions above `newest` only add fields, and are read as `newest`. `None`
 /// when the bytes are something else, or would take too much memory.
-fn consumer_message<M: Message>(bytes: &Bytes, newest: i16) -> Option<M> {
+pub(super) fn consumer_message<M: Message>(bytes: &Bytes, newest: i16) -> Option<M> {
     let mut reader = Reader::bounded(bytes.clone(), CONSUMER_DECODED_BYTES_MAX);
     let version = reader.i16();
     if reader.check().is_err() || version < 0 {

@@ -26,6 +26,23 @@ pub enum Event {
         /// The reasons for the rebalance.
         reasons: String,
     },
+    /// A modern group has a new target assignment.
+    Assigned {
+        /// The group.
+        group_id: Str,
+        /// Its type, as in ListGroups.
+        group_type: &'static str,
+        /// The epoch of the assignment.
+        epoch: i32,
+        /// How many members it has.
+        members: usize,
+        /// How many partitions get another owner; 0 in share groups.
+        moved: usize,
+        /// How many members get nothing.
+        idle: usize,
+        /// The reasons for the assignment.
+        reasons: String,
+    },
     /// The last member has left.
     Emptied {
         /// The group.
@@ -62,6 +79,12 @@ impl fmt::Display for Event {
                  {idle} members without partitions, because {reasons}",
                 shown(group_id),
                 shown(protocol)
+            ),
+            Self::Assigned { group_id, group_type, epoch, members, moved, idle, reasons } => write!(
+                f,
+                "{group_type} group {} has a new assignment at epoch {epoch} for {members} members: {moved} partitions move, \
+                 {idle} members without partitions, because {reasons}",
+                shown(group_id)
             ),
             Self::Emptied { group_id, generation, reasons } => {
                 write!(f, "group {} is empty at generation {generation}, because {reasons}", shown(group_id))

@@ -14,6 +14,7 @@ use super::limits::{
     EVENT_BYTES, EVENTS_PER_GROUP_MAX, OWNERSHIP_BYTES, PARTITIONS_EXPLAINED_MAX, REASON_BYTES_MAX,
     REASONS_PER_REBALANCE_MAX, SHOWN_BYTES_MAX,
 };
+use super::modern::{Change, Departure};
 use super::offsets::{OffsetKey, Offsets};
 use super::{DeletedTopics, Event, StoreError};
 
@@ -22,11 +23,11 @@ use super::{DeletedTopics, Event, StoreError};
 pub struct GroupExplanation {
     /// The group's state, as named in DescribeGroups.
     pub state: &'static str,
-    /// The present generation, which counts the rebalances.
+    /// The present generation or group epoch, which counts the rebalances.
     pub generation: i32,
     /// Oldest first, at most `limits::EVENTS_PER_GROUP_MAX`.
     pub events: Vec<GroupEvent>,
-    /// Sorted by topic and partition; empty unless the members are consumers.
+    /// Sorted by topic and partition; empty unless the members are consumers that have partitions to themselves.
     pub partitions: Vec<PartitionExplanation>,
 }
 
@@ -38,7 +39,7 @@ pub struct GroupEvent {
     /// The group's generation when it happened.
     pub generation: i32,
     /// One of a few words: `joined`, `left`, `timed-out`, `removed`, `replaced`, `changed`, `rebalancing`, `stable`, `idle`,
-    /// `empty`, `not-stored`, `loaded`.
+    /// `empty`, `not-stored`, `loaded`, `assigned`, `converted`.
     pub kind: &'static str,
     /// The member concerned; empty when the event concerns the whole group.
     pub member_id: Str,
@@ -118,6 +119,14 @@ pub(super) enum Cause {
     NotStored(StoreError),
     /// The group was loaded with more members than are allowed.
     LoadedTooMany,
+    /// The rebalance timeout of a modern group's member has passed.
+    TooSlow,
+    /// Topics of a modern group were created, deleted or enlarged.
+    TopicsChanged,
+    /// The group changed from the classic protocol to the consumer protocol.
+    Upgraded,
+    /// The group changed back.
+    Downgraded,
 }
 
 impl Cause {
@@ -126,10 +135,11 @@ impl Cause {
             Self::Joined(_) => "joined",
             Self::Left(_) => "left",
             Self::TimedOut => "timed-out",
-            Self::DidNotRejoin | Self::DidNotSync | Self::TooMany => "removed",
+            Self::DidNotRejoin | Self::DidNotSync | Self::TooMany | Self::TooSlow => "removed",
             Self::Replaced(_) => "replaced",
             Self::Changed => "changed",
-            Self::Asked(_) | Self::LoadedTooMany => "rebalancing",
+            Self::Asked(_) | Self::LoadedTooMany | Self::TopicsChanged => "rebalancing",
+            Self::Upgraded | Self::Downgraded => "converted",
             Self::NotStored(_) => "not-stored",
         }
     }
@@ -150,6 +160,10 @@ impl Cause {
             Self::Asked(reason) => format!("member {member} asked to rebalance ({})", shortened(reason)),
             Self::NotStored(error) => format!("the assignment was not stored ({error})"),
             Self::LoadedTooMany => "the group was loaded with more members than are allowed".to_owned(),
+            Self::TooSlow => format!("member {member} did not finish rebalancing in time"),
+            Self::TopicsChanged => "the group's topics changed".to_owned(),
+            Self::Upgraded => "the group changed to the consumer protocol".to_owned(),
+            Self::Downgraded => "the group changed to the classic protocol".to_owned(),
         }
     }
 }
@@ -204,6 +218,10 @@ impl History {
         }
         self.events_bytes += event.held_bytes();
         self.events.push_back(event);
+    }
+
+    fn client_id(&self, member_id: &str) -> Option<&Str> {
+        self.events.iter().rfind(|event| event.member_id == member_id).map(|event| &event.client_id)
     }
 
     /// Updates the size after ownerships have changed.
@@ -312,6 +330,12 @@ impl History {
         moved
     }
 
+    /// [`Self::assigned`] for a target assignment, which may be incomplete if it has as many partitions as are remembered.
+    fn targeted(&mut self, owners: BTreeMap<OffsetKey, Str>, epoch: i32, because: &Str) -> usize {
+        let last = owners.keys().next_back().filter(|_| owners.len() == PARTITIONS_EXPLAINED_MAX).cloned();
+        self.assigned(owners, last.as_ref(), epoch, because)
+    }
+
     fn explained(&self, offsets: &Offsets) -> Vec<PartitionExplanation> {
         let explanations =
             self.ownerships.iter().map(|((topic, partition), ownership)| PartitionExplanation {
@@ -355,13 +379,18 @@ impl Group {
 
     /// Records an event of a member that does not affect the others.
     pub(super) fn note_event(&mut self, cx: &Context<'_>, member_id: &str, cause: &Cause) {
-        let member = self.members.get(member_id);
+        let client_id = match &self.modern {
+            // A member that was removed is known only from its earlier events.
+            Some(modern) => modern.client_id(member_id).or_else(|| self.history.client_id(member_id)),
+            None => self.members.get(member_id).map(|member| &member.client.id),
+        };
+        let client_id = client_id.cloned().unwrap_or_default();
         self.history.push(GroupEvent {
             timestamp_ms: cx.now.wall_ms,
-            generation: self.generation,
+            generation: self.generation_or_epoch(),
             kind: cause.kind(),
-            member_id: member.map(|member| member.id.clone()).unwrap_or_default(),
-            client_id: member.map(|member| member.client.id.clone()).unwrap_or_default(),
+            member_id: member_id.into(),
+            client_id,
             text: cause.text(member_id),
         });
     }
@@ -369,7 +398,12 @@ impl Group {
     /// Records an event of the group that causes the next generation.
     pub(super) fn note_group(&mut self, cx: &Context<'_>, cause: &Cause) {
         let text = cause.text("");
-        self.history.push(about_group(cx.now.wall_ms, self.generation, cause.kind(), text.clone()));
+        self.history.push(about_group(
+            cx.now.wall_ms,
+            self.generation_or_epoch(),
+            cause.kind(),
+            text.clone(),
+        ));
         self.history.push_reason(text);
     }
 
@@ -414,16 +448,69 @@ impl Group {
     /// Records the owners of partitions of a group that was loaded; the reasons are unknown.
     pub(super) fn note_loaded(&mut self, cx: &Context<'_>) {
         let because = Str::from_static("the log says so");
-        let owners = Owners::of(self.members.in_order().map(|member| (&member.id, &member.assignment)));
-        self.note_owners(owners, &because);
-        let text = format!("loaded with {} members", self.members.len());
-        self.history.push(about_group(cx.now.wall_ms, self.generation, "loaded", text));
+        let generation = self.generation_or_epoch();
+        if let Some(modern) = &self.modern {
+            self.history.targeted(modern.owners(cx.image), generation, &because);
+        } else {
+            let owners = Owners::of(self.members.in_order().map(|member| (&member.id, &member.assignment)));
+            self.note_owners(owners, &because);
+        }
+        let text = format!("loaded with {} members", self.members_count());
+        self.history.push(about_group(cx.now.wall_ms, generation, "loaded", text));
+    }
+
+    /// Records what an event has changed in a modern group.
+    pub(super) fn note_changes(&mut self, cx: &mut Context<'_>, changes: Vec<Change>) {
+        let has_lost_members = changes.iter().any(|change| matches!(change, Change::Removed(..)));
+        for change in changes {
+            match change {
+                Change::Joined(id) => self.note_member(cx, &id, &Cause::Joined(None)),
+                Change::Replaced { old_id, new_id } => {
+                    self.history.rename(&old_id, &new_id);
+                    self.note_event(cx, &new_id, &Cause::Replaced(old_id));
+                }
+                Change::Resubscribed(id) => self.note_member(cx, &id, &Cause::Changed),
+                Change::Removed(id, Departure::Left) => self.note_member(cx, &id, &Cause::Left(None)),
+                Change::Removed(id, Departure::SessionExpired) => self.note_member(cx, &id, &Cause::TimedOut),
+                Change::Removed(id, Departure::TooSlow) => self.note_member(cx, &id, &Cause::TooSlow),
+                Change::TopicsChanged => self.note_group(cx, &Cause::TopicsChanged),
+                Change::Assigned => self.tell_assigned(cx),
+            }
+        }
+        if has_lost_members && self.members_count() == 0 {
+            let generation = self.generation_or_epoch();
+            let reasons = self.history.emptied(cx.now.wall_ms, generation);
+            cx.log(Event::Emptied { group_id: self.id.clone(), generation, reasons });
+        }
+    }
+
+    /// A modern group has a new target assignment: logs a line, and records an event and the owners of partitions.
+    fn tell_assigned(&mut self, cx: &mut Context<'_>) {
+        let Some(modern) = &self.modern else { return };
+        let (epoch, members, idle) = (modern.epoch(), modern.members_count(), modern.idle_count());
+        if self.history.reasons.is_empty() {
+            self.history.push_reason("the group's topics or settings changed".to_owned());
+        }
+        let reasons = self.history.take_reasons();
+        let moved = self.history.targeted(modern.owners(cx.image), epoch, &Str::from(&reasons));
+        let text = format!("{members} members, {moved} partitions move, because {reasons}");
+        self.history.push(about_group(cx.now.wall_ms, epoch, "assigned", text));
+        if idle > 0 {
+            let text = format!("{idle} of {members} members have nothing assigned");
+            self.history.push(about_group(cx.now.wall_ms, epoch, "idle", text));
+        }
+        let (group_id, group_type) = (self.id.clone(), modern.type_name());
+        cx.log(Event::Assigned { group_id, group_type, epoch, members, moved, idle, reasons });
+    }
+
+    fn generation_or_epoch(&self) -> i32 {
+        self.modern.as_ref().map_or(self.generation, |modern| modern.epoch())
     }
 
     pub(super) fn explain(&self) -> GroupExplanation {
         GroupExplanation {
-            state: self.state.name(),
-            generation: self.generation,
+            state: self.modern.as_ref().map_or(self.state.name(), |modern| modern.state()),
+            generation: self.generation_or_epoch(),
             events: self.history.events.iter().cloned().collect(),
             partitions: self.history.explained(&self.offsets),
         }

@@ -8,6 +8,10 @@ use super::explain::Cause;
 use super::group::{Group, State};
 use super::{Reply, RequestId};
 
+pub(super) fn heartbeat_reply(code: ErrorCode) -> Reply {
+    Reply::Heartbeat(HeartbeatResponse { error_code: code.code(), ..HeartbeatResponse::default() })
+}
+
 impl Group {
     pub(super) fn heartbeat(
         &mut self,
@@ -15,11 +19,11 @@ impl Group {
         request_id: RequestId,
         request: &HeartbeatRequest,
     ) {
-        let error_code = self.heartbeat_code(cx, request).code();
-        cx.reply(
-            request_id,
-            Reply::Heartbeat(HeartbeatResponse { error_code, ..HeartbeatResponse::default() }),
-        );
+        if self.hosts_classic_members() {
+            return self.heartbeat_consumers(cx, request_id, request);
+        }
+        let code = self.heartbeat_code(cx, request);
+        cx.reply(request_id, heartbeat_reply(code));
     }
 
     fn heartbeat_code(&mut self, cx: &mut Context<'_>, request: &HeartbeatRequest) -> ErrorCode {

@@ -37,12 +37,20 @@ impl Join<'_> {
     }
 
     /// Version 0 has one timeout for both purposes.
-    fn rebalance_timeout_ms(&self) -> i32 {
+    pub fn rebalance_timeout_ms(&self) -> i32 {
         if self.version == 0 || self.request.rebalance_timeout_ms < 0 {
             self.request.session_timeout_ms
         } else {
             self.request.rebalance_timeout_ms
         }
+    }
+
+    /// Whether it is answered MEMBER_ID_REQUIRED.
+    pub fn asks_for_id(&self) -> bool {
+        let request = self.request;
+        request.member_id.is_empty()
+            && request.group_instance_id.is_none()
+            && self.version >= ID_REQUIRED_SINCE
     }
 
     /// Copies the settings of the request to the member.
@@ -158,6 +166,12 @@ impl Group {
         if self.state == State::Dead {
             return join.refuse(cx, member_id, ErrorCode::CoordinatorNotAvailable);
         }
+        if self.hosts_classic_members() {
+            return self.join_consumers(cx, join);
+        }
+        if self.is_downgrading() {
+            return join.refuse(cx, member_id, ErrorCode::CoordinatorLoadInProgress);
+        }
         if self.modern.is_some() {
             if !self.can_change_type() {
                 return join.refuse(cx, member_id, ErrorCode::InconsistentGroupProtocol);
@@ -202,9 +216,7 @@ impl Group {
         let member = self.members.get(id);
         let returns =
             join.request.group_instance_id.as_ref().is_some_and(|i| self.members.instance(i).is_some());
-        let asks_for_id =
-            id.is_empty() && join.request.group_instance_id.is_none() && join.version >= ID_REQUIRED_SINCE;
-        let promised = if asks_for_id { self.pending.len() } else { 0 };
+        let promised = if join.asks_for_id() { self.pending.len() } else { 0 };
         let seated = match self.state {
             State::PreparingRebalance => {
                 member.is_some_and(|member| member.joining.is_some() || member.instance_id.is_some())
@@ -240,7 +252,7 @@ impl Group {
                 Some(old_id) => self.replace_static(cx, join, &old_id, &new_id),
                 None => self.add_member(cx, join, &new_id),
             },
-            None if join.version >= ID_REQUIRED_SINCE => {
+            None if join.asks_for_id() => {
                 let at_ms = cx.now.mono_ms + i64::from(join.request.session_timeout_ms);
                 cx.timers.set(at_ms, &self.id, Timer::Pending(new_id.clone()));
                 self.pending.insert(new_id.clone(), at_ms);

@@ -33,10 +33,17 @@ fn response(version: i16, code: ErrorCode, members: Vec<MemberResponse>) -> Leav
     out
 }
 
-/// The response for a group that does not exist.
-pub(super) fn unknown(request: &LeaveGroupRequest, version: i16) -> LeaveGroupResponse {
-    let members = identities(request, version).into_iter();
-    response(version, ErrorCode::None, members.map(|m| answer(m, ErrorCode::UnknownMemberId)).collect())
+/// The response with the code that `leave` returns for each member of the request.
+pub(super) fn each(
+    request: &LeaveGroupRequest,
+    version: i16,
+    mut leave: impl FnMut(&MemberIdentity) -> ErrorCode,
+) -> LeaveGroupResponse {
+    let members = identities(request, version).into_iter().map(|member| {
+        let code = leave(&member);
+        answer(member, code)
+    });
+    response(version, ErrorCode::None, members.collect())
 }
 
 /// A response with an error for the whole request.
@@ -65,13 +72,12 @@ impl Group {
             let refused = refused(version, ErrorCode::CoordinatorNotAvailable);
             return cx.reply(request_id, Reply::Leave(refused));
         }
-        let mut members = Vec::new();
-        let mut left = false;
-        for member in identities(request, version) {
-            let code = self.leave_one(cx, &member, &mut left);
-            members.push(answer(member, code));
+        if self.hosts_classic_members() {
+            return self.leave_consumers(cx, request_id, request, version);
         }
-        cx.reply(request_id, Reply::Leave(response(version, ErrorCode::None, members)));
+        let mut left = false;
+        let response = each(request, version, |member| self.leave_one(cx, member, &mut left));
+        cx.reply(request_id, Reply::Leave(response));
         if left {
             self.rebalance_or_complete(cx);
         }

@@ -99,3 +99,5 @@ pub const TASKS_MAX: usize = 50_000;
 pub const TASK_PARTITIONS_MAX: usize = 250_000;
 /// Client tags of a streams group's member. Kafka Streams allows five for assignment.
 pub const CLIENT_TAGS_MAX: usize = 100;
+/// Approximate size of the records with which a group with members changes its protocol. They form one batch, whose default limit is 1 MiB.
+pub const CONVERSION_BYTES_MAX: usize = 960 << 10;

@@ -22,8 +22,8 @@ pub(super) struct PendingJoin {
 /// A protocol that a member offers, copied from its request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
-    name: Str,
-    metadata: Bytes,
+    pub(super) name: Str,
+    pub(super) metadata: Bytes,
     /// The topics in a consumer's metadata; `None` where it cannot be decoded, and for other protocol types.
     topics: Option<Topics>,
 }

@@ -102,7 +102,7 @@ impl Group {
     /// Starts a whole session for each member after loading.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
         if let Some(modern) = &mut self.modern {
-            return modern.begin(cx);
+            modern.begin(cx);
         }
         for id in self.members.ids_in_order() {
             self.touch_session(cx, &id);
@@ -110,11 +110,14 @@ impl Group {
                 member.is_unheard = true;
             }
         }
-        if !self.members.is_empty() {
+        if self.members_count() > 0 {
             self.note_loaded(cx);
         }
         if self.members.len() > cx.config.size_max {
             self.note_group(cx, &Cause::LoadedTooMany);
+            self.prepare_rebalance(cx);
+        } else if !self.members.is_empty() && self.leader.is_none() {
+            self.note_group(cx, &Cause::Downgraded);
             self.prepare_rebalance(cx);
         }
     }

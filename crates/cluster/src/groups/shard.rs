@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::heartbeat::HeartbeatResponse;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
 use super::cleanup::Cleanup;
 use super::context::Context;
 use super::group::Group;
+use super::heartbeat::heartbeat_reply;
 use super::join::{Join, check, join_error};
 use super::limits::{
     ACTIONS_AT_ONCE_MAX, COMMIT_BYTES_MAX, DUE_AT_ONCE_MAX, GROUP_ID_BYTES_MAX, GROUPS_MAX, OVERDUE_MS,
@@ -323,16 +323,12 @@ impl Machine for GroupShard {
                 });
             }
             Request::Heartbeat(request) => {
-                let missing = |code: ErrorCode| {
-                    let error_code = code.code();
-                    Reply::Heartbeat(HeartbeatResponse { error_code, ..HeartbeatResponse::default() })
-                };
                 let ask = |group: &mut Group, cx: &mut Context<'_>| group.heartbeat(cx, request_id, &request);
-                self.dispatch(now, request_id, &request.group_id, out, missing, ask);
+                self.dispatch(now, request_id, &request.group_id, out, heartbeat_reply, ask);
             }
             Request::Leave { request, version } => {
                 let missing = |code| match code {
-                    ErrorCode::UnknownMemberId => Reply::Leave(leave::unknown(&request, version)),
+                    ErrorCode::UnknownMemberId => Reply::Leave(leave::each(&request, version, |_| code)),
                     code => Reply::Leave(leave::refused(version, code)),
                 };
                 let ask =

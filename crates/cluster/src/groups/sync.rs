@@ -34,6 +34,9 @@ impl Group {
         request: &SyncGroupRequest,
         owners: Option<Owners>,
     ) {
+        if self.hosts_classic_members() {
+            return self.sync_consumers(cx, request_id, request);
+        }
         if let Err(code) = self.check_sync(request) {
             return cx.reply(request_id, Reply::Sync(sync_error(code)));
         }

@@ -18,9 +18,10 @@ use regexes::Regexes;
 
 use super::assignors::{Assignor, AssignorMember, TopicPartitions};
 use super::context::Context;
+use super::group::Group;
 use super::limits::{NAME_BYTES, PROTOCOL_BYTES};
 use super::modern::{Counts, GroupType, Key, KeyTags, Member, ModernGroup, Profile};
-use super::{GroupConfig, ReplayError, StateRecord, TypeConfig};
+use super::{GroupConfig, Refusal, ReplayError, StateRecord, TypeConfig, conversion};
 use crate::image::MetadataImage;
 
 pub(super) type ConsumerGroup = ModernGroup<Consumer>;
@@ -86,6 +87,10 @@ impl GroupType for Consumer {
 
     fn classic_session_timeout_ms(subscription: &Subscription) -> Option<i32> {
         subscription.classic.as_ref().map(|classic| classic.session_timeout_ms)
+    }
+
+    fn upgraded(classic: &Group, cx: &Context<'_>) -> Option<Result<ConsumerGroup, Refusal>> {
+        Some(conversion::upgraded(classic, cx))
     }
 
     fn topics(&self) -> impl Iterator<Item = &Str> {

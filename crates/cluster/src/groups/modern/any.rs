@@ -1,16 +1,18 @@
 //! A modern group as the shard sees it, whatever its type is.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
+use ottla_protocol::wire::Str;
 
 use super::{Change, Departure, GroupType, ModernGroup, commits};
 use crate::groups::StateRecord;
 use crate::groups::context::Context;
 use crate::groups::limits::{FIRST_MEMBER_BYTES, GROUP_BYTES};
-use crate::groups::offsets::CommitRequest;
+use crate::groups::offsets::{CommitRequest, OffsetKey};
 use crate::image::MetadataImage;
 
 pub(in crate::groups) trait AnyModernGroup: Any + Debug + Send {
@@ -19,7 +21,13 @@ pub(in crate::groups) trait AnyModernGroup: Any + Debug + Send {
     /// [`GroupType::HAS_OFFSETS`].
     fn has_offsets(&self) -> bool;
     fn state(&self) -> &'static str;
+    fn epoch(&self) -> i32;
     fn members_count(&self) -> usize;
+    fn client_id(&self, member_id: &str) -> Option<&Str>;
+    /// How many members have an empty target.
+    fn idle_count(&self) -> usize;
+    /// See [`ModernGroup::target_owners`].
+    fn owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str>;
     fn held_bytes(&self) -> usize;
     fn is_subscribed(&self, topic: &str) -> bool;
     fn check_commit(&self, image: &MetadataImage, commit: &CommitRequest<'_>) -> Result<(), ErrorCode>;
@@ -46,6 +54,22 @@ impl<T: GroupType> AnyModernGroup for ModernGroup<T> {
 
     fn state(&self) -> &'static str {
         T::state(self)
+    }
+
+    fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    fn client_id(&self, member_id: &str) -> Option<&Str> {
+        self.members.get(member_id).map(|member| &member.profile.client_id)
+    }
+
+    fn idle_count(&self) -> usize {
+        self.members.values().filter(|member| member.target.is_empty()).count()
+    }
+
+    fn owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str> {
+        self.target_owners(image)
     }
 
     fn members_count(&self) -> usize {

@@ -112,6 +112,10 @@ impl Group {
                 self.queue.add(part);
                 self.queue.end_part();
             }
+            if !changes.is_empty() {
+                self.note_changes(cx, changes);
+                self.maybe_downgrade(cx);
+            }
         }
         self.write_queued(cx);
     }
@@ -128,6 +132,18 @@ impl Group {
         if let Some(modern) = self.modern_mut() {
             modern.update_settings(cx);
             return handle(modern, cx);
+        }
+        if creates
+            && self.modern.is_none()
+            && !self.can_change_type()
+            && let Some(upgraded) = T::upgraded(self, cx)
+        {
+            let mut modern = upgraded?;
+            modern.update_settings(cx);
+            let reply = handle(&mut modern, cx)?;
+            self.hand_over(cx, &mut modern);
+            self.become_modern(cx, modern);
+            return Ok(reply);
         }
         let is_unused = self.modern.is_none() && !self.recorded && self.offsets.is_empty();
         if !(creates && self.can_change_type() && (T::HAS_OFFSETS || is_unused)) {

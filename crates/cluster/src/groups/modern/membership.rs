@@ -40,7 +40,7 @@ impl<T: GroupType> ModernGroup<T> {
     /// Whether a heartbeat that does not leave is accepted.
     pub fn check(&self, cx: &Context<'_>, beat: &Heartbeat<'_, T>) -> Result<(), Refusal> {
         if beat.member_epoch != JOIN_EPOCH {
-            check_epoch(self.identify(beat)?, beat)?;
+            check_epoch(self.identify(beat.member_id, beat.instance_id)?, beat)?;
         } else if let Some(instance_id) = beat.instance_id
             && let Some(holder) = self.static_member(instance_id)
             && holder.id != *beat.member_id
@@ -118,7 +118,7 @@ impl<T: GroupType> ModernGroup<T> {
 
     /// Handles a heartbeat with a negative epoch.
     pub fn leave(&mut self, cx: &mut Context<'_>, beat: &Heartbeat<'_, T>) -> Result<(), Refusal> {
-        let member = self.identify(beat)?;
+        let member = self.identify(beat.member_id, beat.instance_id)?;
         if beat.member_epoch == STATIC_LEAVE_EPOCH && beat.instance_id.is_some() {
             let current = released(&member.current, STATIC_LEAVE_EPOCH);
             self.set_current(beat.member_id, current);
@@ -168,16 +168,16 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     /// The member that has sent a heartbeat other than its first.
-    fn identify(&self, beat: &Heartbeat<'_, T>) -> Result<&Member<T>, Refusal> {
-        let Some(instance_id) = beat.instance_id else { return self.member(beat.member_id) };
+    pub fn identify(&self, member_id: &Str, instance_id: Option<&Str>) -> Result<&Member<T>, Refusal> {
+        let Some(instance_id) = instance_id else { return self.member(member_id) };
         let Some(holder) = self.static_member(instance_id) else {
             let text = format!("Instance id {} is unknown.", shown(instance_id));
             return Err(Refusal::new(ErrorCode::UnknownMemberId, text));
         };
-        if holder.id != *beat.member_id {
+        if holder.id != *member_id {
             let text = format!(
                 "Static member {} with instance id {} was fenced by member {}.",
-                shown(beat.member_id),
+                shown(member_id),
                 shown(instance_id),
                 shown(&holder.id)
             );

@@ -34,6 +34,7 @@ pub(super) use membership::{Heartbeat, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 pub(super) use records::{Key, KeyTags};
 
 use super::context::Context;
+use super::group::Group;
 use super::{GroupConfig, ReplayError, StateRecord};
 use crate::image::MetadataImage;
 
@@ -74,6 +75,11 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     }
     /// The session timeout of a member of the classic protocol; `None` for all others.
     fn classic_session_timeout_ms(_subscription: &Self::Subscription) -> Option<i32> {
+        None
+    }
+
+    /// The group that a classic one with members would become, for a type that can take them over.
+    fn upgraded(_classic: &Group, _cx: &Context<'_>) -> Option<Result<ModernGroup<Self>, Refusal>> {
         None
     }
 

@@ -1,11 +1,13 @@
 //! The group's epoch, and the target assignment that follows it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::wire::Str;
 
 use super::{Change, GroupType, Key, ModernGroup, Settings};
 use crate::groups::context::Context;
+use crate::groups::limits::PARTITIONS_EXPLAINED_MAX;
+use crate::groups::offsets::OffsetKey;
 use crate::image::MetadataImage;
 
 impl<T: GroupType> ModernGroup<T> {
@@ -50,6 +52,23 @@ impl<T: GroupType> ModernGroup<T> {
         self.target_timestamp_ms = cx.now.wall_ms;
         self.dirty.insert(Key::TargetEpoch);
         self.changes.push(Change::Assigned);
+    }
+
+    /// The members in whose targets the first `PARTITIONS_EXPLAINED_MAX` partitions are. None for a type whose partitions have no single owner.
+    pub(super) fn target_owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str> {
+        let members = self.members.values();
+        let owners: BTreeMap<_, _> =
+            members.flat_map(|member| member.target.iter().map(|item| (item, &member.id))).collect();
+        let names: BTreeSet<_> = self.own.topics().collect();
+        let topics = names.into_iter().filter_map(|name| Some((name, image.topic_by_name(name)?)));
+        let partitions = topics.flat_map(|(name, topic)| {
+            (0..).take(topic.partitions.len()).map(move |index| (name, topic.id, index))
+        });
+        let owned = partitions.filter_map(|(name, topic_id, index)| {
+            let owner = *owners.get(&self.own.item_of(name, topic_id, index)?)?;
+            Some(((name.clone(), index), owner.clone()))
+        });
+        owned.take(PARTITIONS_EXPLAINED_MAX).collect()
     }
 
     fn refresh(&mut self, cx: &Context<'_>) {

@@ -121,7 +121,7 @@ fn check_joined(text: &str) {
 }
 
 #[track_caller]
-fn check_from(mut script: Script, text: &str) {
+pub(super) fn check_from(mut script: Script, text: &str) {
     let mut shows_records = false;
     compare(text, |event| {
         shows_records |= event == "records";

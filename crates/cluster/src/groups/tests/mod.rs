@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod consumer_groups;
+mod conversion;
 mod expiry;
 mod explain;
 mod joining;
@@ -11,6 +12,7 @@ mod log;
 mod notation;
 mod offsets;
 mod random;
+mod random_conversion;
 pub(super) mod random_modern;
 mod random_offsets;
 mod rebalancing;
@@ -45,7 +47,7 @@ use super::*;
 use crate::testing::{Words, compare};
 use crate::transactions::{Marker, Producer, TransactionVersion};
 use log::Entry;
-use notation::{assignment, partition_name, subscription};
+use notation::{assignment, partition_name, subscription, subscription_owning};
 use show::Show;
 
 /// The wall clock when the monotonic one is 0.
@@ -296,7 +298,7 @@ fn join(words: &Words<'_>) -> JoinGroupRequest {
                 let (name, topics) = part.split_once(':').unwrap_or((part, ""));
                 let is_consumer = protocol_type == "consumer";
                 let metadata = if is_consumer {
-                    subscription(topics)
+                    subscription_owning(topics, words.text("owns").unwrap_or_default())
                 } else {
                     Bytes::copy_from_slice(topics.as_bytes())
                 };

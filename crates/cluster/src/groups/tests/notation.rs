@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_protocol::generated::records::consumer_protocol::TopicPartition;
+use ottla_protocol::generated::records::consumer_protocol::{
+    ConsumerProtocolSubscriptionTopicPartition, TopicPartition,
+};
 use ottla_protocol::generated::records::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use ottla_protocol::wire::{Message, Reader, Str, Writer};
 
@@ -31,8 +33,24 @@ pub(super) fn partition_name(name: &str) -> (&str, i32) {
 
 /// Encodes comma-separated topics.
 pub(super) fn subscription(topics: &str) -> Bytes {
+    subscription_owning(topics, "")
+}
+
+/// Encodes comma-separated topics, and the partitions that a cooperative member owns.
+pub(super) fn subscription_owning(topics: &str, owned: &str) -> Bytes {
+    let owned = owned.split(',').filter(|name| !name.is_empty()).map(partition_name);
+    let owned_partitions = owned
+        .map(|(topic, index)| ConsumerProtocolSubscriptionTopicPartition {
+            topic: topic.into(),
+            partitions: vec![index],
+        })
+        .collect();
     let topics = topics.split(',').filter(|topic| !topic.is_empty()).map(Str::from).collect();
-    bytes_of(&ConsumerProtocolSubscription { topics, ..ConsumerProtocolSubscription::default() })
+    bytes_of(&ConsumerProtocolSubscription {
+        topics,
+        owned_partitions,
+        ..ConsumerProtocolSubscription::default()
+    })
 }
 
 /// Encodes comma-separated partitions; text after a `!` is used as it is.

@@ -1,0 +1,75 @@
+//! From consumer to classic, once all members are classic ones. A rebalance always follows: only in that does a member learn that it is the
+//! leader, which has to watch the topics for new partitions.
+
+use ottla_protocol::wire::Str;
+
+use super::embedded::{assignment, offered};
+use super::{MigrationPolicy, fits_one_batch};
+use crate::groups::consumer::CONSUMER;
+use crate::groups::consumer_group::{Consumer, ConsumerGroup};
+use crate::groups::context::Context;
+use crate::groups::explain::Cause;
+use crate::groups::group::{Group, State};
+use crate::groups::members::{Member, Members};
+use crate::groups::modern;
+use crate::groups::record::group_metadata;
+use crate::groups::{Client, Protocol};
+use crate::image::MetadataImage;
+
+impl Group {
+    /// Makes a consumer group a classic one if it can be. Otherwise it goes on serving its classic members.
+    pub(in crate::groups) fn maybe_downgrade(&mut self, cx: &mut Context<'_>) {
+        let Some(modern) = self.modern::<Consumer>().filter(|modern| can_downgrade(modern, cx)) else {
+            return;
+        };
+        let mut members = Members::default();
+        modern.members().values().for_each(|member| members.insert(classic_member(cx.image, member)));
+        let Some(protocol) = members.vote() else { return };
+        // Members with an earlier epoch get ILLEGAL_GENERATION, and lose their partitions without a commit. Most have the highest one.
+        let generation = modern.members().values().map(|member| member.current.epoch).max().unwrap_or(0);
+
+        self.note_group(cx, &Cause::Downgraded);
+        self.end_modern(cx);
+        self.members = members;
+        self.generation = generation;
+        self.protocol_type = Some(Str::from_static(CONSUMER));
+        self.protocol = Some(protocol);
+        self.subscribed = self.computed_subscription();
+        self.set_state(cx, State::Stable);
+        // The record has no leader, which tells the next coordinator that the rebalance is still to be done.
+        let record = group_metadata(self, None);
+        self.queue.add([record]);
+        self.recorded = true;
+        for id in self.members.ids_in_order() {
+            self.touch_session(cx, &id);
+        }
+        self.prepare_rebalance(cx);
+    }
+
+    /// Whether the record of a downgrade is not committed yet. No rebalance may end before: its record is not queued, and would overtake.
+    pub(in crate::groups) fn is_downgrading(&self) -> bool {
+        self.recorded && !self.queue.is_empty()
+    }
+}
+
+fn can_downgrade(group: &ConsumerGroup, cx: &Context<'_>) -> bool {
+    cx.config.migration_policy.allows(MigrationPolicy::Downgrade)
+        && (1..=cx.config.size_max).contains(&group.members().len())
+        && group.members().values().all(modern::Member::is_classic)
+        && fits_one_batch(group)
+}
+
+fn classic_member(image: &MetadataImage, member: &modern::Member<Consumer>) -> Member {
+    let profile = &member.profile;
+    let client =
+        Client { id: profile.client_id.clone(), host: profile.client_host.clone(), ..Client::default() };
+    let mut classic = Member::new(member.id.clone(), profile.instance_id.clone(), client);
+    classic.rebalance_timeout_ms = profile.rebalance_timeout_ms;
+    classic.session_timeout_ms =
+        profile.subscription.classic.as_ref().map_or(0, |said| said.session_timeout_ms);
+    let protocols = offered(member).iter();
+    classic.protocols =
+        protocols.map(|offer| Protocol::new(CONSUMER, &offer.name, &offer.metadata)).collect();
+    classic.assignment = assignment(image, member);
+    classic
+}
