@@ -147,15 +147,23 @@ impl ConsumedPartition {
     }
 }
 
-/// The partitions of a group: those assigned to its members, and those with a committed offset.
-async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Vec<ConsumedPartition>, Error> {
-    let committed: BTreeMap<TopicPartition, (i64, Option<i64>)> = if group.group_type == GroupType::Share {
+/// The committed offsets of a group, or the start offsets and lags of a share group.
+async fn committed(
+    admin: &Admin,
+    group: &DescribedGroup,
+) -> Result<BTreeMap<TopicPartition, (i64, Option<i64>)>, Error> {
+    Ok(if group.group_type == GroupType::Share {
         let offsets = admin.share_offsets(&group.id).await?.into_iter();
         offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
     } else {
         let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
         offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
-    };
+    })
+}
+
+/// The partitions of a group: those assigned to its members, and those with a committed offset.
+async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Vec<ConsumedPartition>, Error> {
+    let committed = committed(admin, group).await?;
     let mut owners: BTreeMap<&TopicPartition, &GroupMember> = BTreeMap::new();
     for member in &group.members {
         owners.extend(member.partitions.iter().map(|place| (place, member)));

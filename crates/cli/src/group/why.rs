@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use jiff::Timestamp;
-use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupEvent, GroupExplanation, PartitionExplanation};
+use ottla_client_sdk::{
+    Admin, DescribedGroup, Error, GroupEvent, GroupExplanation, GroupType, PartitionExplanation,
+};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{ConsumedPartition, consumed_partitions};
+use super::{ConsumedPartition, committed, consumed_partitions};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 
@@ -66,7 +68,7 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let consumed_partitions = consumed_partitions(&admin, &group).await?.into_iter();
     let mut partitions: Vec<WatchedPartition<'_>> =
         consumed_partitions.map(|consumed| WatchedPartition::new(consumed, told, now_ms)).collect();
-    watch(id, &admin, &mut partitions).await?;
+    watch(&group, &admin, &mut partitions).await?;
     headline(&group, explanation.as_ref(), session)?;
     if let Some(explanation) = &explanation {
         events(id, &explanation.events, session)?;
@@ -99,7 +101,14 @@ impl<'a> WatchedPartition<'a> {
     }
 
     fn is_done(&self) -> bool {
-        self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
+        self.consumed.share_lag == Some(0)
+            || self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
+    }
+
+    /// One record can hold back the start offset of a share group while later ones are acknowledged.
+    fn observe(&mut self, offset: i64, share_lag: Option<i64>) {
+        let has_less_lag = share_lag.zip(self.consumed.share_lag).is_some_and(|(now, before)| now < before);
+        self.has_moved |= has_less_lag || Some(offset) > self.consumed.committed;
     }
 
     fn moves(&self) -> bool {
@@ -108,7 +117,11 @@ impl<'a> WatchedPartition<'a> {
 }
 
 /// Watches partitions that may be stuck, until all of them make progress or it is clear that they do not.
-async fn watch(id: &str, admin: &Admin, partitions: &mut [WatchedPartition<'_>]) -> Result<(), Error> {
+async fn watch(
+    group: &DescribedGroup,
+    admin: &Admin,
+    partitions: &mut [WatchedPartition<'_>],
+) -> Result<(), Error> {
     let is_doubtful = |partition: &WatchedPartition<'_>| {
         let consumed = &partition.consumed;
         consumed.member.is_some() && consumed.end.is_some() && !partition.is_done() && !partition.moves()
@@ -119,10 +132,11 @@ async fn watch(id: &str, admin: &Admin, partitions: &mut [WatchedPartition<'_>])
     }
     while partitions.iter().any(is_doubtful) && Instant::now() < until {
         tokio::time::sleep(LOOK_EVERY).await;
-        let committed = admin.describe_committed_offsets(id).await?;
+        let committed = committed(admin, group).await?;
         for partition in &mut *partitions {
-            let now = committed.get(&partition.consumed.place).map(|committed| committed.offset);
-            partition.has_moved |= now > partition.consumed.committed;
+            if let Some((offset, share_lag)) = committed.get(&partition.consumed.place) {
+                partition.observe(*offset, *share_lag);
+            }
         }
     }
     Ok(())
@@ -133,7 +147,8 @@ fn headline(
     explanation: Option<&GroupExplanation>,
     session: &mut Session,
 ) -> Result<()> {
-    let generation = explanation.map_or(String::new(), |told| format!(" in generation {}", told.generation));
+    let unit = if group.group_type == GroupType::Classic { "generation" } else { "epoch" };
+    let generation = explanation.map_or(String::new(), |told| format!(" in {unit} {}", told.generation));
     let members = group.members.len();
     session.out.line(&format!(
         "group {} is {}{generation}, members {members}: {}",
@@ -152,7 +167,9 @@ fn headline(
 /// Explains a state.
 fn state_meaning(group: &DescribedGroup) -> &'static str {
     match group.state.as_str() {
+        "Stable" if group.group_type == GroupType::Share => "its members share the partitions",
         "Stable" => "each partition has its member",
+        "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
         "Empty" => "nobody is in it; its offsets are kept",
         "PreparingRebalance" => "it waits for all members to join",
         "CompletingRebalance" => "its leader is deciding who gets what",
@@ -197,7 +214,7 @@ fn show(group: &DescribedGroup, partitions: &[WatchedPartition<'_>], session: &m
         .iter()
         .map(|partition| {
             let WatchedPartition { consumed, told, .. } = partition;
-            let (progress, judged) = judge(&group.state, partition);
+            let (progress, judged) = judge(group.group_type, &group.state, partition);
             let reason = match told.map(|told| told.reason.as_str()).filter(|reason| !reason.is_empty()) {
                 Some(told) => format!("{judged}; {told}"),
                 None => judged,
@@ -234,7 +251,7 @@ fn show(group: &DescribedGroup, partitions: &[WatchedPartition<'_>], session: &m
 }
 
 /// Whether a partition makes progress, and why.
-fn judge(state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String) {
+fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String) {
     let consumed = &partition.consumed;
     if consumed.end.is_none() {
         return ("stuck", "the topic was deleted, or the partition has no leader".to_owned());
@@ -249,6 +266,10 @@ fn judge(state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String
     if partition.is_done() {
         return ("done", "all that is there has been read".to_owned());
     }
+    let is_shared = group_type == GroupType::Share;
+    if partition.has_moved && is_shared {
+        return ("moving", "its records are being acknowledged".to_owned());
+    }
     if partition.has_moved {
         return ("moving", "its committed offset is moving".to_owned());
     }
@@ -256,12 +277,22 @@ fn judge(state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String
         let why = match state {
             "Empty" => "the group has no members: start one",
             "Stable" => "no member reads this topic",
+            "NotReady" => "the group waits for the topics of its topology",
             _ => "the group is rebalancing: nobody has the partition now",
         };
         return ("stuck", why.to_owned());
     };
     if partition.moves() {
         return ("moving", format!("{} committed just now", member.client_id));
+    }
+    if is_shared {
+        let why = match consumed.committed.zip(consumed.lag()) {
+            Some((start, lag)) => format!(
+                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or release them"
+            ),
+            None => "no member has fetched from it yet".to_owned(),
+        };
+        return ("stuck", why);
     }
     let ago = partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", rounded(ago)));
     let last = match (consumed.committed, consumed.lag()) {
@@ -310,7 +341,7 @@ mod tests {
     }
 
     fn judged(state: &str, partition: &WatchedPartition<'_>) -> String {
-        let (progress, why) = judge(state, partition);
+        let (progress, why) = judge(GroupType::Classic, state, partition);
         format!("{progress}: {why}")
     }
 
@@ -330,6 +361,19 @@ mod tests {
             let judged = judged(state, &partition);
             assert!(judged.starts_with(expected), "{state}: {judged}");
         }
+    }
+
+    #[test]
+    fn a_shared_partition_moves_while_its_lag_falls() {
+        let mut partition = partition(Some(5), Some(20), true);
+        partition.consumed.share_lag = Some(9);
+        partition.observe(5, Some(9));
+        let (progress, why) = judge(GroupType::Share, "Stable", &partition);
+        assert!(progress == "stuck" && why.starts_with("9 records from offset 5 on are not"), "{why}");
+        partition.observe(5, Some(8));
+        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, "moving");
+        partition.consumed.share_lag = Some(0);
+        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, "done");
     }
 
     #[test]

@@ -17,7 +17,7 @@ const EXPLAIN_GROUPS_VERSIONS: (i16, i16) = (0, 1);
 pub struct GroupExplanation {
     /// The state, as in [`DescribedGroup::state`](crate::DescribedGroup).
     pub state: String,
-    /// Increases with each rebalance.
+    /// Increases with each rebalance. In groups that are not classic it is the group's epoch.
     pub generation: i32,
     /// The recent events, oldest first.
     pub events: Vec<GroupEvent>,
@@ -33,7 +33,8 @@ pub struct GroupEvent {
     pub timestamp_ms: i64,
     /// The generation in which it happened.
     pub generation: i32,
-    /// The kind of event, as a word for programs such as `joined`, `left`, `timed-out`, `rebalancing`, `stable`.
+    /// The kind of event, as a word for programs such as `joined`, `left`, `timed-out`, `rebalancing`, `stable`,
+    /// `assigned`, `converted`.
     pub kind: String,
     /// The member that it concerns; `None` for the group as a whole.
     pub member_id: Option<String>,
