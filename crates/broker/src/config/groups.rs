@@ -45,7 +45,9 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         broker,
         consumer: type_config(r, "consumer"),
         consumer_assignors: consumer_assignors(r)?,
-        migration_policy: MigrationPolicy::named(r.text("group.consumer.migration.policy"))
+        migration_policy: r
+            .text("group.consumer.migration.policy")
+            .and_then(|name| MigrationPolicy::named(name.trim()))
             .expect("the setting's check allows only these names"),
         share: type_config(r, "share"),
         streams: type_config(r, "streams"),
