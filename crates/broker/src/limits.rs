@@ -174,6 +174,20 @@ pub(crate) const SHARE_STATE_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) const SHARE_STATE_RETRY_MAX: Duration = Duration::from_secs(10);
 pub(crate) const SHARE_STATE_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
+/// Share partitions about which one request has coordinators asked at a time.
+pub(crate) const SHARE_STATE_ASKED_MAX: usize = 500;
+
+/// How long share coordinators have for a share group's job. The rest of the job's time is for the group's own writes.
+pub(crate) const SHARE_JOB_WORK_MAX: Duration =
+    Duration::from_millis(ottla_cluster::groups::SHARE_JOB_MS_MAX.unsigned_abs() / 2);
+
+/// How long a job waits for the end of its group's previous one, and the pause between its attempts.
+pub(crate) const SHARE_JOB_TURN_MAX: Duration = Duration::from_secs(3);
+pub(crate) const SHARE_JOB_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long the first heartbeat of a share group's member waits for the state of its partitions.
+pub(crate) const SHARE_JOIN_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// How often share coordinators look for the state of topics whose deletion they have missed.
 pub(crate) const SHARE_STATE_SWEEP_PERIOD: Duration = Duration::from_secs(300);
 

@@ -5,6 +5,7 @@ mod administration;
 mod consumer_groups;
 mod groups;
 mod share_fetch;
+mod share_groups;
 mod streams_groups;
 mod transactions;
 
@@ -101,14 +102,26 @@ const SERVED: &[(i16, i16, i16)] = &[
     (64, 0, 0),
     (65, 0, 0),
     (66, 0, 2),
+    (68, 0, 1),
+    (69, 0, 1),
     (74, 0, 1),
     (75, 0, 0),
+    (76, 1, 1),
+    (77, 1, 1),
     (78, 1, 2),
     (79, 1, 2),
     (80, 0, 1),
     (81, 0, 0),
+    (83, 0, 0),
+    (84, 0, 0),
+    (85, 0, 1),
+    (86, 0, 0),
+    (87, 0, 1),
     (88, 0, 1),
     (89, 0, 1),
+    (90, 0, 1),
+    (91, 0, 0),
+    (92, 0, 0),
     (1000, 0, 1),
     (1010, 0, 0),
     (1011, 0, 0),
@@ -164,6 +177,7 @@ fn every_advertised_version_is_served() {
     groups::groups(&mut fixture, &topic);
     consumer_groups::consumer_groups(&mut fixture, &topic);
     streams_groups::streams_groups(&mut fixture, &topic);
+    share_groups::share_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
     transactions::transactions(&mut fixture);
     share_fetch::share_fetch(&mut fixture, &topic);

@@ -12,6 +12,7 @@ mod pattern;
 pub(crate) mod records;
 pub(crate) mod request;
 pub(crate) mod security;
+pub(crate) mod share_groups;
 pub(crate) mod share_state;
 pub(crate) mod state;
 pub(crate) mod table;

@@ -23,6 +23,8 @@ use crate::shards::groups::Groups;
 use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
 use crate::share::cache::SharePartitions;
+use crate::share::high_watermarks::HighWatermarks;
+use crate::share::jobs::ShareJobs;
 use crate::share::persister::Persister;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::verification::Verifier;
@@ -54,6 +56,10 @@ pub(crate) struct State {
     pub share_states: Arc<ShareStates>,
     /// Asks the coordinators of share partitions.
     pub share_persister: Arc<Persister>,
+    /// Creates, resets and deletes the state of the share groups that this broker coordinates.
+    pub share_jobs: ShareJobs,
+    /// Asks leaders for the ends of their partitions.
+    pub high_watermarks: HighWatermarks,
     /// The tasks that ask other brokers.
     pub peers: Arc<Peers>,
     /// Fetch sessions of followers.

@@ -22,7 +22,7 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_transport::server::Reply;
 
 use super::request::{RawRequest, hold_next_requests};
-use super::{cluster, groups, records, security, share_state, topics, transactions};
+use super::{cluster, groups, records, security, share_groups, share_state, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
@@ -142,6 +142,16 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
     row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),
     row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()),
+    row(ApiKey::ShareGroupHeartbeat, &[(Group, Read), (Topic, Describe)],
+        LARGE, |raw| raw.via_group(share_groups::share_group_heartbeat::handle)),
+    row(ApiKey::ShareGroupDescribe, &[(Group, Describe), (Topic, Describe)],
+        Always, |raw| raw.via_group(share_groups::share_group_describe::handle)),
+    row(ApiKey::DescribeShareGroupOffsets, &[(Group, Describe), (Topic, Describe)],
+        Always, |raw| raw.via_group(share_groups::describe_share_group_offsets::handle)),
+    row(ApiKey::AlterShareGroupOffsets, &[(Group, Read), (Topic, Read)],
+        LARGE, |raw| raw.via_group(share_groups::alter_share_group_offsets::handle)),
+    row(ApiKey::DeleteShareGroupOffsets, &[(Group, Delete), (Topic, Read)],
+        LARGE, |raw| raw.via_group(share_groups::delete_share_group_offsets::handle)),
     row(ApiKey::InitializeShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::INITIALIZE),
     row(ApiKey::ReadShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::READ),
     row(ApiKey::WriteShareGroupState, &[(Cluster, ClusterAction)], LARGE, share_state::WRITE),

@@ -12,10 +12,11 @@ use ottla_protocol::generated::{
     write_share_group_state as write,
 };
 use ottla_protocol::ids::BrokerId;
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use super::state_messages::{Asked, write_data};
-use crate::limits::{SHARE_STATE_RETRY_MAX, SHARE_STATE_RETRY_PAUSE};
+use crate::limits::{SHARE_STATE_ASKED_MAX, SHARE_STATE_RETRY_MAX, SHARE_STATE_RETRY_PAUSE};
 use crate::membership::controller_client::ControllerClient;
 use crate::partitions::Partitions;
 use crate::peers::{Peers, Queues};
@@ -111,6 +112,26 @@ impl Persister {
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(SHARE_STATE_RETRY_MAX / 20);
+        }
+    }
+
+    /// [`Self::ask`] for many, with the replies in their order. What is not answered by the deadline has COORDINATOR_NOT_AVAILABLE.
+    pub(crate) async fn ask_all(
+        self: &Arc<Self>,
+        all: Vec<(SharePartitionKey, Operation)>,
+        deadline: Instant,
+    ) -> Vec<Reply> {
+        let mut replies = vec![Err(ErrorCode::CoordinatorNotAvailable); all.len()];
+        let (mut waiting, mut asked) = (all.into_iter().enumerate(), JoinSet::new());
+        loop {
+            for (at, (key, operation)) in waiting.by_ref().take(SHARE_STATE_ASKED_MAX - asked.len()) {
+                let persister = self.clone();
+                asked.spawn(async move { (at, persister.ask(&key, operation).await) });
+            }
+            let Ok(Some(Ok((at, reply)))) = timeout_at(deadline, asked.join_next()).await else {
+                return replies;
+            };
+            replies[at] = reply;
         }
     }
 

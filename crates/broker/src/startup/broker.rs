@@ -49,6 +49,8 @@ use crate::shards::groups::Groups;
 use crate::shards::share_state::ShareStates;
 use crate::shards::transactions::Transactions;
 use crate::share::cache::SharePartitions;
+use crate::share::high_watermarks::HighWatermarks;
+use crate::share::jobs::ShareJobs;
 use crate::share::persister::Persister;
 use crate::shell::Shell;
 use crate::startup::joining::{BoundListeners, credentials, join};
@@ -381,6 +383,13 @@ pub(crate) fn assemble(
     let share_partitions =
         SharePartitions::new(partitions.clone(), share_persister.clone(), peers.clone(), controller.clone());
     let state = State {
+        share_jobs: ShareJobs {
+            partitions: partitions.clone(),
+            groups: groups.clone(),
+            persister: share_persister.clone(),
+            peers: peers.clone(),
+        },
+        high_watermarks: HighWatermarks::new(partitions.clone(), peers.clone()),
         share_states,
         share_persister,
         verifier: Verifier::new(me, transactions.clone(), peers.clone()),

@@ -12,6 +12,9 @@ use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse}
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_protocol::generated::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::generated::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ottla_protocol::generated::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 use ottla_protocol::generated::streams_group_heartbeat::StreamsGroupHeartbeatResponse;
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::ids::BrokerId;
@@ -27,6 +30,7 @@ use super::members::{Protocol, protocols_of};
 use super::modern::TypeConfig;
 use super::streams_group::{StreamsConfig, StreamsHeartbeat};
 use super::sync::assigned_bytes;
+use super::{Refusal, ShareJob, ShareTask};
 use crate::transactions::{Marker, Producer};
 
 /// The broker's settings for groups.
@@ -123,6 +127,10 @@ pub enum Request {
     },
     /// StreamsGroupHeartbeat.
     StreamsHeartbeat(Box<StreamsHeartbeat>),
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(ShareGroupHeartbeatRequest),
+    /// A change of the state of a share group's partitions.
+    ShareTask { group_id: Str, task: ShareTask },
     /// OffsetCommit. Topics have names, and ids where known; partitions that do not exist have been removed.
     Commit {
         /// The remaining request.
@@ -183,6 +191,14 @@ pub enum Reply {
         /// The internal topics that the driver has to create for the member.
         missing_topics: Arc<[CreatableTopic]>,
     },
+    /// To [`Request::ShareHeartbeat`].
+    ShareHeartbeat {
+        response: ShareGroupHeartbeatResponse,
+        /// Whether the driver has to ask for [`ShareTask::Initialize`].
+        needs_state: bool,
+    },
+    /// To [`Request::ShareTask`].
+    ShareJob(Result<ShareJob, Refusal>),
     /// To [`Request::Commit`] and [`Request::CommitInTransaction`]; topics and partitions in the order of the request.
     Commit(OffsetCommitResponse),
     /// To [`Request::EndTransaction`].

@@ -101,3 +101,5 @@ pub const TASK_PARTITIONS_MAX: usize = 250_000;
 pub const CLIENT_TAGS_MAX: usize = 100;
 /// Approximate size of the records with which a group with members changes its protocol. They form one batch, whose default limit is 1 MiB.
 pub const CONVERSION_BYTES_MAX: usize = 960 << 10;
+/// Approximate size of the list of a share group's partitions that have state. It is one record, which has to fit into a batch.
+pub const SHARE_TOPICS_BYTES_MAX: usize = 512 << 10;

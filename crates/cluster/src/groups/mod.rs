@@ -25,6 +25,7 @@ mod record;
 mod replay;
 mod retention;
 mod shard;
+mod share_group;
 mod static_members;
 pub mod streams_group;
 mod sync;
@@ -45,6 +46,7 @@ pub use members::Protocol;
 pub use modern::{Bounded, Refusal, TypeConfig};
 pub use queries::GroupSummary;
 pub use shard::GroupShard;
+pub use share_group::{SHARE_JOB_MS_MAX, ShareJob, ShareTask};
 
 #[cfg(test)]
 mod tests;

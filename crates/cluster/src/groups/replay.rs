@@ -12,6 +12,7 @@ use super::group::{Group, State};
 use super::members::{Member, Members, Protocol};
 use super::offsets::CommittedOffset;
 use super::record::{Key, read_key};
+use super::share_group::Share;
 use super::streams_group::Streams;
 use super::{Client, GroupShard, ReplayError, Replayed};
 use crate::state_record::read_value;
@@ -19,7 +20,8 @@ use crate::state_record::read_value;
 type ReplayAs = fn(&mut GroupShard, &[u8], Option<&[u8]>) -> Result<Replayed, ReplayError>;
 
 /// Each skips the records of the others.
-const MODERN_TYPES: &[ReplayAs] = &[GroupShard::replay_as::<Consumer>, GroupShard::replay_as::<Streams>];
+const MODERN_TYPES: &[ReplayAs] =
+    &[GroupShard::replay_as::<Consumer>, GroupShard::replay_as::<Share>, GroupShard::replay_as::<Streams>];
 
 impl GroupShard {
     /// Applies one record, the `order`-th of the shard.

@@ -14,6 +14,7 @@ use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::pending_stores::{Removal, Write};
 use super::record::{group_tombstone, offset_tombstone};
+use super::share_group::Share;
 use super::{DeletedTopics, Reply, RequestId, StoreError};
 
 /// The time from which an offset's age is measured.
@@ -117,6 +118,10 @@ impl Group {
         let code = match self.state {
             State::Dead => ErrorCode::GroupIdNotFound,
             State::Empty if self.members_count() > 0 => ErrorCode::NonEmptyGroup,
+            // Its state is deleted first, and a member has come and gone since.
+            State::Empty if self.modern::<Share>().is_some_and(|group| group.own.has_state()) => {
+                ErrorCode::CoordinatorLoadInProgress
+            }
             State::Empty => return self.delete(cx, self.offsets.keys(), Some(request_id)),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
                 ErrorCode::NonEmptyGroup

@@ -342,6 +342,8 @@ impl Machine for GroupShard {
                 self.consumer_heartbeat(now, (request_id, client), &request, matched.as_ref(), out);
             }
             Request::StreamsHeartbeat(beat) => self.streams_heartbeat(now, request_id, client, *beat, out),
+            Request::ShareHeartbeat(request) => self.share_heartbeat(now, request_id, client, &request, out),
+            Request::ShareTask { group_id, task } => self.share_task(now, request_id, &group_id, task, out),
             Request::Commit { ref request, version } => {
                 self.commit(
                     now,

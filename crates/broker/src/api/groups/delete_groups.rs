@@ -1,9 +1,10 @@
-//! DeleteGroups: deletes groups that have no members, with their offsets.
+//! DeleteGroups: deletes groups that have no members, with their offsets or the state of their share partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_cluster::groups::{Client, Reply, Request};
+use ottla_cluster::groups::{Client, Reply, Request, ShareTask};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
@@ -24,12 +25,7 @@ pub(crate) fn handle(
     let asked: Vec<_> = distinct
         .into_iter()
         .map(|group_id| {
-            let reply = state.groups.ask_to_store(
-                &state.image(),
-                &group_id,
-                client,
-                Request::DeleteGroup(group_id.clone()),
-            );
+            let reply = delete(state, client, &group_id);
             (group_id, reply)
         })
         .collect();
@@ -48,5 +44,24 @@ pub(crate) fn handle(
             });
         }
         response
+    }))
+}
+
+fn delete(state: &Arc<State>, client: &Client, group_id: &Str) -> HandlerResponse<Result<Reply, ErrorCode>> {
+    let delete = |state: &State, client: &Client, id: &Str| {
+        state.groups.ask_to_store(&state.image(), id, client, Request::DeleteGroup(id.clone()))
+    };
+    let shard = state.groups.shard_of(&state.image(), group_id);
+    if shard.and_then(|shard| shard.read(|machine| machine.is_share_group(group_id))) != Ok(true) {
+        return delete(state, client, group_id);
+    }
+    let job = state.share_jobs.run(client, group_id, ShareTask::Delete(None));
+    let (state, client, group_id) = (state.clone(), client.clone(), group_id.clone());
+    HandlerResponse::Later(Box::pin(async move {
+        let deletions = job.await.map_err(|refusal| refusal.code)?.deletions;
+        match deletions.into_values().find(|code| *code != ErrorCode::None) {
+            Some(code) => Err(code),
+            None => delete(&state, &client, &group_id).ready().await,
+        }
     }))
 }

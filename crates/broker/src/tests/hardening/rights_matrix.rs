@@ -3,6 +3,7 @@
 //! Where the row names several, whoever lacks one of them is told of that one.
 
 mod requests;
+mod share_groups;
 mod unguarded;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,7 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::StreamsGroupHeartbeat, (Cluster, Create)),
     // It takes a session to get that far: see the tests of share fetches.
     (ApiKey::ShareAcknowledge, (Topic, Read)),
+    (ApiKey::ShareGroupDescribe, (Topic, Describe)),
 ];
 
 /// What a request is about.
@@ -206,6 +208,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     let there = Target { name: THERE.into(), id: broker.topic_id(THERE).await };
     let (tried, missed) = (BTreeSet::new(), BTreeMap::new());
     let mut matrix = Matrix { broker, client, allowed, there, tried, missed };
+    share_groups::ask(&mut matrix).await;
     requests::ask(&mut matrix).await;
     matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);
     assert_eq!(matrix.tried, unguarded::advertised(), "every version of every API was tried");

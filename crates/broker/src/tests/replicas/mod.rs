@@ -12,6 +12,7 @@ mod replication;
 mod settings;
 mod shards;
 mod share_fetch;
+mod share_groups;
 pub mod support;
 mod transaction_coordinator;
 mod transactions;

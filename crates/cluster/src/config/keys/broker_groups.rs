@@ -6,7 +6,7 @@ use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Int, List, Long, Short, Text};
 use super::reasons::{
     NO_BUFFERS, NO_LINGER, NO_OFFLOAD, NO_PURGATORY, NO_THREADS, NO_WARMUP, ONE_TASK_ASSIGNOR, OWN_DEADLINE,
-    OWN_PAUSES, SHARE,
+    OWN_PAUSES,
 };
 use crate::config::Key;
 
@@ -189,8 +189,23 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
             "Minimum session timeout. Members that request a shorter one are refused (INVALID_SESSION_TIMEOUT).",
         ),
     ),
-    Key::new("group.share.assignment.interval.ms", Int, Some("1000"), ClusterWide, Any, SHARE),
-    Key::new("group.share.assignors", List, Some("simple"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.assignment.interval.ms",
+        Int,
+        Some("1000"),
+        ClusterWide,
+        AtLeast(0),
+        Honoured("Minimum time between two target assignments of a share group."),
+    ),
+    Key::new("group.share.assignor.offload.enable", Boolean, Some("true"), ClusterWide, Any, NO_OFFLOAD),
+    Key::new(
+        "group.share.assignors",
+        List,
+        Some("simple"),
+        ReadOnly,
+        Lists(&["simple"]),
+        Honoured("The assignor of share groups; there is only one."),
+    ),
     Key::new(
         "group.share.delivery.count.limit",
         Int,
@@ -199,8 +214,22 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(2, 10),
         Honoured("How often a record is delivered to a share group before it is given up."),
     ),
-    Key::new("group.share.heartbeat.interval.ms", Int, Some("5000"), ReadOnly, Any, SHARE),
-    Key::new("group.share.max.assignment.interval.ms", Int, Some("15000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("How often the members of a share group send heartbeats."),
+    ),
+    Key::new(
+        "group.share.max.assignment.interval.ms",
+        Int,
+        Some("15000"),
+        ReadOnly,
+        AtLeast(0),
+        Honoured("Maximum of a group's share.assignment.interval.ms."),
+    ),
     Key::new(
         "group.share.max.delivery.count.limit",
         Int,
@@ -209,7 +238,14 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(5, 25),
         Honoured("Highest share.delivery.count.limit of a group."),
     ),
-    Key::new("group.share.max.heartbeat.interval.ms", Int, Some("15000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.max.heartbeat.interval.ms",
+        Int,
+        Some("15000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Maximum of a group's share.heartbeat.interval.ms."),
+    ),
     Key::new(
         "group.share.max.partition.max.record.locks",
         Int,
@@ -226,7 +262,14 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(30_000, 3_600_000),
         Honoured("Highest share.record.lock.duration.ms of a group."),
     ),
-    Key::new("group.share.max.session.timeout.ms", Int, Some("60000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.max.session.timeout.ms",
+        Int,
+        Some("60000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Maximum of a group's share.session.timeout.ms."),
+    ),
     Key::new(
         "group.share.max.share.sessions",
         Int,
@@ -235,8 +278,24 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         AtLeast(1),
         Honoured("Most share sessions on this broker. A single user or network gets half of them."),
     ),
-    Key::new("group.share.max.size", Int, Some("200"), ReadOnly, Any, SHARE),
-    Key::new("group.share.min.assignment.interval.ms", Int, Some("0"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.max.size",
+        Int,
+        Some("200"),
+        ReadOnly,
+        Between(1, 1000),
+        Honoured(
+            "Maximum number of members of a share group. Further ones are refused (GROUP_MAX_SIZE_REACHED).",
+        ),
+    ),
+    Key::new(
+        "group.share.min.assignment.interval.ms",
+        Int,
+        Some("0"),
+        ReadOnly,
+        AtLeast(0),
+        Honoured("Minimum of a group's share.assignment.interval.ms."),
+    ),
     Key::new(
         "group.share.min.delivery.count.limit",
         Int,
@@ -245,7 +304,14 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(2, 5),
         Honoured("Lowest share.delivery.count.limit of a group."),
     ),
-    Key::new("group.share.min.heartbeat.interval.ms", Int, Some("5000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.min.heartbeat.interval.ms",
+        Int,
+        Some("5000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Minimum of a group's share.heartbeat.interval.ms."),
+    ),
     Key::new(
         "group.share.min.partition.max.record.locks",
         Int,
@@ -262,7 +328,14 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(1000, 30_000),
         Honoured("Lowest share.record.lock.duration.ms of a group."),
     ),
-    Key::new("group.share.min.session.timeout.ms", Int, Some("45000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.min.session.timeout.ms",
+        Int,
+        Some("45000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("Minimum of a group's share.session.timeout.ms."),
+    ),
     Key::new(
         "group.share.partition.max.record.locks",
         Int,
@@ -281,7 +354,14 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Between(1000, 3_600_000),
         Honoured("How long a record stays locked for the share consumer that got it."),
     ),
-    Key::new("group.share.session.timeout.ms", Int, Some("45000"), ReadOnly, Any, SHARE),
+    Key::new(
+        "group.share.session.timeout.ms",
+        Int,
+        Some("45000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("A member of a share group is removed after this time without a heartbeat."),
+    ),
     Key::new(
         "group.streams.acceptable.recovery.lag",
         Long,

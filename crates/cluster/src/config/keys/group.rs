@@ -4,7 +4,7 @@ use super::super::Check::{Any, AtLeast, DeadLetterTopic, OffsetReset, OneOf};
 use super::super::Scope::Group;
 use super::super::Status::Honoured;
 use super::super::Type::{Boolean, Int, List, Long, Text};
-use super::reasons::{NO_OFFLOAD, NO_WARMUP, ONE_TASK_ASSIGNOR, SHARE};
+use super::reasons::{NO_OFFLOAD, NO_WARMUP, ONE_TASK_ASSIGNOR};
 use super::same;
 use crate::config::Key;
 
@@ -55,12 +55,13 @@ pub(super) const GROUP: &[Key] = &[
         DeadLetterTopic,
         Honoured("The topic that gets a dead letter for each record that a share group rejects or gives up. Empty for none."),
     ),
-    Key::new("share.assignment.interval.ms", Int, Some("1000"), Group, Any, SHARE)
+    Key::new("share.assignment.interval.ms", Int, Some("1000"), Group, AtLeast(0), Honoured("Minimum time between two target assignments."))
         .synonyms(&[same("group.share.assignment.interval.ms")]),
-    Key::new("share.auto.offset.reset", Text, Some("latest"), Group, OffsetReset, Honoured("Where a share group begins in a partition: latest, earliest, or by_duration:PT1H for records of the last hour.")),
+    Key::new("share.assignor.offload.enable", Boolean, Some("true"), Group, Any, NO_OFFLOAD).synonyms(&[same("group.share.assignor.offload.enable")]),
+Key::new("share.auto.offset.reset", Text, Some("latest"), Group, OffsetReset, Honoured("Where a share group begins in a partition: latest, earliest, or by_duration:PT1H for records of the last hour.")),
     Key::new("share.delivery.count.limit", Int, Some("5"), Group, AtLeast(2), Honoured("How often a record is delivered to a share group before it is given up."))
         .synonyms(&[same("group.share.delivery.count.limit")]),
-    Key::new("share.heartbeat.interval.ms", Int, Some("5000"), Group, Any, SHARE)
+    Key::new("share.heartbeat.interval.ms", Int, Some("5000"), Group, AtLeast(1), Honoured("Interval between the heartbeats of a member."))
         .synonyms(&[same("group.share.heartbeat.interval.ms")]),
     Key::new("share.isolation.level", Text, Some("read_uncommitted"), Group, OneOf(&["read_committed", "read_uncommitted"]), Honoured("With read_committed, a share group gets no records of open or aborted transactions.")),
     Key::new("share.partition.max.record.locks", Int, Some("2000"), Group, AtLeast(100), Honoured("How many records a share group may get beyond the first one that it has not finished, in each partition."))
@@ -68,7 +69,7 @@ pub(super) const GROUP: &[Key] = &[
     Key::new("share.record.lock.duration.ms", Int, Some("30000"), Group, AtLeast(1000), Honoured("How long a record stays locked for the share consumer that got it."))
         .synonyms(&[same("group.share.record.lock.duration.ms")]),
     Key::new("share.renew.acknowledge.enable", Boolean, Some("true"), Group, Any, Honoured("Whether share consumers may renew their locks.")),
-    Key::new("share.session.timeout.ms", Int, Some("45000"), Group, Any, SHARE)
+    Key::new("share.session.timeout.ms", Int, Some("45000"), Group, AtLeast(1), Honoured("A member is removed after this time without a heartbeat."))
         .synonyms(&[same("group.share.session.timeout.ms")]),
     Key::new(
         "streams.acceptable.recovery.lag",

@@ -40,6 +40,5 @@ pub(super) const PATIENT: Status =
     NotUsed("a broker waits for the coordinators without a time limit, and logs that it waits");
 pub(super) const QUOTAS: Status = NotUsed("quotas are not supported yet");
 pub(super) const RAFT: Status = NotUsed("the metadata quorum uses Raft, with its own intervals and sizes");
-pub(super) const SHARE: Status = NotUsed("share groups are not supported");
 pub(super) const TIERED: Status = NotUsed("there is no tiered storage");
 pub(super) const TOKENS: Status = NotUsed("delegation tokens are not supported");

@@ -49,6 +49,9 @@ pub(super) fn reply(reply: &Reply) -> String {
             });
             format!("delete-offsets {}{}", code(r.error_code), partitions.collect::<String>())
         }
+        Reply::ShareHeartbeat { .. } | Reply::ShareJob(_) => {
+            unreachable!("share groups have scripts of their own")
+        }
         Reply::DeleteGroup(code) => format!("delete {}", code.name()),
     }
 }

@@ -1,0 +1,29 @@
+//! Requests to the coordinator of a share group, each with its guard.
+
+pub(crate) mod alter_share_group_offsets;
+pub(crate) mod delete_share_group_offsets;
+pub(crate) mod describe_share_group_offsets;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
+
+use ottla_cluster::acl::ResourceType;
+use ottla_cluster::groups::Refusal;
+use ottla_protocol::generated::ErrorCode;
+
+use crate::api::guard::refusal;
+use crate::api::state::State;
+
+/// Kafka's text, which its tools print.
+const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
+
+fn check_served(state: &State) -> Result<(), Refusal> {
+    state
+        .groups
+        .check_type(&state.image(), "share")
+        .map_err(|text| Refusal::new(ErrorCode::UnsupportedVersion, text))
+}
+
+fn denied(kind: ResourceType) -> Refusal {
+    let (code, text) = refusal(kind);
+    Refusal::new(code, text)
+}

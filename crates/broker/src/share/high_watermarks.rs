@@ -1,0 +1,103 @@
+//! The ends of partitions, whichever broker leads them, for the lag of share groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_protocol::generated::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::wire::Str;
+
+use crate::clock::now_ms;
+use crate::partitions::Partitions;
+use crate::peers::{Item, Peers, Queues};
+
+/// The timestamp that asks ListOffsets for the high watermark.
+const LATEST: i64 = -1;
+
+/// Offsets by topic and partition.
+type Offsets = BTreeMap<(Str, i32), i64>;
+
+pub(crate) struct HighWatermarks {
+    partitions: Arc<Partitions>,
+    queues: Queues<ListOffsetsRequest>,
+}
+
+impl HighWatermarks {
+    pub(crate) fn new(partitions: Arc<Partitions>, peers: Arc<Peers>) -> Self {
+        Self { partitions, queues: Queues::new(peers) }
+    }
+
+    /// Those of these distinct partitions whose leaders answer.
+    pub(crate) async fn of(&self, wanted: Vec<(Str, i32)>) -> Offsets {
+        let (image, mut found) = (self.partitions.image(), Offsets::new());
+        let mut by_leader = BTreeMap::<BrokerId, BTreeMap<Str, Vec<ListOffsetsPartition>>>::new();
+        for (name, index) in wanted {
+            let Some(leader) = image.topic_by_name(&name).and_then(|it| Some(it.partition(index)?.leader))
+            else {
+                continue;
+            };
+            if leader.0 == self.partitions.config.node_id {
+                let partition = self.partitions.partition_by_name(&image, &name, index).ok();
+                let bounds = partition.and_then(|it| it.bounds(LeaderEpoch::NONE, now_ms()).ok());
+                found
+                    .extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), it.high_watermark.0)));
+            } else if leader.0 >= 0 {
+                let asked =
+                    ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
+                by_leader.entry(leader).or_default().entry(name).or_default().push(asked);
+            }
+        }
+        let mut answers = Vec::new();
+        for (leader, topics) in by_leader {
+            let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic {
+                name,
+                partitions,
+                ..Default::default()
+            });
+            let request =
+                ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+            answers.push(self.queues.ask(leader, request));
+        }
+        for answer in answers {
+            found.extend(answer.await);
+        }
+        found
+    }
+}
+
+impl Item for ListOffsetsRequest {
+    type Request = Self;
+    type Response = ListOffsetsResponse;
+    type Outcome = Offsets;
+    const API: ApiKey = ApiKey::ListOffsets;
+    const VERSION: i16 = 6;
+    const PURPOSE: &'static str = "share-lag";
+
+    fn size_bytes(&self) -> usize {
+        self.topics.iter().map(|topic| topic.name.len() + size_of_val(&*topic.partitions)).sum()
+    }
+
+    /// A partition that is named twice would be refused.
+    fn shares_request_with(&self, _: &Self) -> bool {
+        false
+    }
+
+    fn request(mut items: Vec<Self>) -> Self {
+        items.remove(0)
+    }
+
+    fn outcomes(response: ListOffsetsResponse) -> Result<Vec<Offsets>, ErrorCode> {
+        let offsets = response.topics.iter().flat_map(|topic| {
+            let found = topic.partitions.iter().filter(|it| it.error_code == 0);
+            found.map(|it| ((topic.name.clone(), it.partition_index), it.offset))
+        });
+        Ok(vec![offsets.collect()])
+    }
+
+    fn unanswered() -> Offsets {
+        Offsets::new()
+    }
+}
