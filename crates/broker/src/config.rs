@@ -202,7 +202,7 @@ impl BrokerConfig {
             scrub_interval: r.millis("ottla.scrub.interval.ms"),
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
-            groups: groups::read(&r, BrokerId(node_id))?,
+            groups: groups::read(&r, BrokerId(node_id)),
             transactions: transactions::read(&r),
             share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),
             http_listener: http_listener(&r)?,

@@ -9,7 +9,7 @@ use ottla_cluster::groups::{Bounded, GroupConfig, MigrationPolicy, TypeConfig};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::Compression;
 
-use super::{ConfigError, Reader};
+use super::Reader;
 
 /// `group.*` and `offsets.*`, except those with which the controller creates `__consumer_offsets`.
 #[derive(Clone, Debug)]
@@ -28,13 +28,20 @@ pub(crate) struct GroupsConfig {
     pub load_buffer_bytes: usize,
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
+    /// About values that Kafka refuses. They do not stop the start, since earlier releases ignored them.
+    pub warnings: Vec<String>,
 }
 
 const MS_PER_MINUTE: i64 = 60_000;
 
-pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, ConfigError> {
-    let defaults = Layers { fixed: &r.fixed(), ..Layers::default() }.validate_group_defaults();
-    defaults.map_err(|(key, error)| r.bad(&key, error.0, "change it, or the settings that limit it"))?;
+pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> GroupsConfig {
+    let mut warnings = Vec::new();
+    if let Err((_, error)) = (Layers { fixed: &r.fixed(), ..Layers::default() }).validate_group_defaults() {
+        warnings.push(format!(
+            "a setting of groups is wrong, and values are kept within their bounds: {}",
+            error.0
+        ));
+    }
     let machine = GroupConfig {
         initial_rebalance_delay_ms: r.number("group.initial.rebalance.delay.ms"),
         session_timeout_ms_min: r.number("group.min.session.timeout.ms"),
@@ -44,7 +51,7 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         offsets_retention_ms: r.number::<i64>("offsets.retention.minutes").saturating_mul(MS_PER_MINUTE),
         broker,
         consumer: type_config(r, "consumer"),
-        consumer_assignors: consumer_assignors(r)?,
+        consumer_assignors: consumer_assignors(r, &mut warnings),
         migration_policy: r
             .text("group.consumer.migration.policy")
             .and_then(|name| MigrationPolicy::named(name.trim()))
@@ -53,7 +60,7 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         streams: type_config(r, "streams"),
         streams_tasks: streams_config(r),
     };
-    Ok(GroupsConfig {
+    GroupsConfig {
         machine,
         rebalance_protocols: r.list("group.coordinator.rebalance.protocols"),
         bytes_max: r.number("ottla.groups.bytes.max"),
@@ -67,14 +74,16 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> Result<GroupsConfig, Con
         commit_timeout: r.millis("offsets.commit.timeout.ms"),
         load_buffer_bytes: r.number("offsets.load.buffer.size"),
         retention_check_interval: r.millis("offsets.retention.check.interval.ms"),
-    })
+        warnings,
+    }
 }
 
 /// `group.TYPE.*`, as far as all types have them.
 fn type_config(r: &Reader<'_>, group_type: &str) -> TypeConfig {
     let bounded = |name: &str| {
         let number = |bound: &str| r.number(&format!("group.{group_type}.{bound}{name}"));
-        Bounded { default: number(""), min: number("min."), max: number("max.") }
+        let (default, min, max): (i32, i32, i32) = (number(""), number("min."), number("max."));
+        Bounded { default: default.min(max).max(min), min, max }
     };
     TypeConfig {
         session_timeout_ms: bounded("session.timeout.ms"),
@@ -102,13 +111,15 @@ fn streams_config(r: &Reader<'_>) -> StreamsConfig {
     }
 }
 
-fn consumer_assignors(r: &Reader<'_>) -> Result<Vec<Assignor>, ConfigError> {
-    let key = "group.consumer.assignors";
-    let assignors: Vec<_> = r.list(key).iter().filter_map(|name| Assignor::named(name)).collect();
-    if assignors.is_empty() {
-        return Err(r.bad(key, "consumer groups need an assignor", "name uniform, range or both"));
+fn consumer_assignors(r: &Reader<'_>, warnings: &mut Vec<String>) -> Vec<Assignor> {
+    let names = r.list("group.consumer.assignors");
+    let known: Vec<_> = names.iter().filter_map(|name| Assignor::named(name)).collect();
+    if known.is_empty() || known.len() < names.len() {
+        warnings.push(
+            "group.consumer.assignors has to name uniform, range or both: there are no others".to_owned(),
+        );
     }
-    Ok(assignors)
+    if known.is_empty() { vec![Assignor::Uniform, Assignor::Range] } else { known }
 }
 
 #[cfg(test)]
@@ -116,14 +127,17 @@ mod tests {
     use crate::config::{BrokerConfig, StaticSettings};
 
     #[test]
-    fn settings_that_no_group_could_work_with_are_refused() {
+    fn settings_that_an_earlier_release_ignored_get_a_warning() {
         for (setting, why) in [
             ("group.consumer.session.timeout.ms=6000", "in the range 45000 to 60000"),
-            ("group.consumer.assignors=", "need an assignor"),
+            ("group.consumer.assignors=", "uniform, range or both"),
+            ("group.consumer.assignors=com.example.Own", "uniform, range or both"),
         ] {
             let settings = StaticSettings::gather(None, [], &[setting.to_owned()]).unwrap();
-            let refusal = BrokerConfig::from_settings(settings).map(drop).unwrap_err().to_string();
-            assert!(refusal.contains(why), "{refusal}");
+            let groups = BrokerConfig::from_settings(settings).unwrap().groups;
+            assert!(groups.warnings.concat().contains(why), "{:?}", groups.warnings);
+            assert_eq!(groups.machine.consumer.session_timeout_ms.default, 45_000);
+            assert_eq!(groups.machine.consumer_assignors.len(), 2);
         }
     }
 

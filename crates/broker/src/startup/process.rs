@@ -202,6 +202,7 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
     runner::announce_settings(&config.settings, file, &without_any);
     runner::warn_of_open_listeners(config.listeners.iter().chain(&config.controller_listeners));
     ottla_process::config::authorizer::announce(&config.settings);
+    config.groups.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         List,
         Some("uniform,range"),
         ReadOnly,
-        Lists(&["uniform", "range"]),
+        Any,
         Honoured("The assignors that members of consumer groups may ask for. The first one is the default."),
     ),
     Key::new(
