@@ -79,7 +79,10 @@ impl Host for GroupHost {
 
     fn tell(&self, event: &Event) {
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
-        let is_done = !matches!(event, Event::NotStored { .. } | Event::Stalled { .. });
+        let is_done = !matches!(
+            event,
+            Event::NotStored { .. } | Event::Stalled { .. } | Event::NoRoom { .. } | Event::Unassigned { .. }
+        );
         if is_done {
             metrics.group_rebalances.add(1);
         }

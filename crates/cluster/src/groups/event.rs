@@ -61,6 +61,20 @@ pub enum Event {
         /// Why the write failed.
         error: super::StoreError,
     },
+    /// A modern group keeps its old assignment, or the old topics of a regular expression, until there is memory for the new.
+    NoRoom {
+        /// The group.
+        group_id: Str,
+        /// How much more it needs.
+        bytes: usize,
+    },
+    /// A target assignment leaves partitions out, since their members have as many as a record can hold.
+    Unassigned {
+        /// The group.
+        group_id: Str,
+        /// How many are left out.
+        count: usize,
+    },
     /// Records of a modern group could not be stored; its heartbeats fail until they are.
     Stalled {
         /// The group.
@@ -89,6 +103,16 @@ impl fmt::Display for Event {
             Self::Emptied { group_id, generation, reasons } => {
                 write!(f, "group {} is empty at generation {generation}, because {reasons}", shown(group_id))
             }
+            Self::NoRoom { group_id, bytes } => write!(
+                f,
+                "group {} keeps its old assignment: the new one needs {bytes} more bytes, and the memory for groups is full",
+                shown(group_id)
+            ),
+            Self::Unassigned { group_id, count } => write!(
+                f,
+                "{count} partitions of group {} are not assigned: its members have as many as one can have, so it needs more members",
+                shown(group_id)
+            ),
             Self::Stalled { group_id, error } => {
                 write!(
                     f,

@@ -81,6 +81,10 @@ pub const TARGET_ITEM_BYTES: usize = 40;
 pub const HELD_ITEM_BYTES: usize = 200;
 /// Bytes of records that a modern group puts into one batch, unless they have to be written atomically.
 pub const GROUP_BATCH_BYTES_MAX: usize = 512 << 10;
+/// Bytes of a modern group's records that are written atomically. The topic's default limit for a batch is 1 MiB.
+pub const ATOMIC_BYTES_MAX: usize = 1000 << 10;
+/// Bytes that one consumer's partitions may take in its record: 114,000 partitions of one topic, or 30,000 topics with one.
+pub const MEMBER_PARTITIONS_BYTES_MAX: usize = 896 << 10;
 /// Bytes of a modern group's records that may wait for the log. Beyond that its heartbeats are answered COORDINATOR_NOT_AVAILABLE.
 pub const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// Time after which a modern group's failed write is repeated.

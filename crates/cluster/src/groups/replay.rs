@@ -103,6 +103,10 @@ fn apply_group(group: &mut Group, value: &GroupMetadataValue) {
 impl Group {
     /// Starts a whole session for each member after loading.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
+        if self.modern.is_some() {
+            // Its records do not say when it became empty.
+            self.state_since_ms = Some(cx.now.wall_ms);
+        }
         if let Some(modern) = &mut self.modern {
             modern.begin(cx);
         }

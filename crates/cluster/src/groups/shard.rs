@@ -42,6 +42,8 @@ pub struct GroupShard {
     pub(super) image: Arc<MetadataImage>,
     /// Counts the changes of image and settings.
     metadata_version: u64,
+    /// The index of the first image that was seen with the present topic names and ACLs.
+    names_index: i64,
     pub(super) groups: BTreeMap<Str, Group>,
     timers: Timers,
     /// Tasks that have to be done in all groups.
@@ -67,6 +69,7 @@ impl GroupShard {
             config,
             image: Arc::default(),
             metadata_version: 0,
+            names_index: -1,
             groups: BTreeMap::new(),
             timers: Timers::default(),
             cleanup: Cleanup::default(),
@@ -210,9 +213,15 @@ impl GroupShard {
     /// The topics and the groups' own settings. A modern group notices changes at its next heartbeat.
     pub fn set_image(&mut self, image: Arc<MetadataImage>) {
         if !Arc::ptr_eq(&self.image, &image) {
+            self.names_index = self.names_changed_at(&image);
             self.image = image;
             self.metadata_version += 1;
         }
+    }
+
+    /// An index since which the topic names and ACLs have been those of `image`.
+    pub(super) fn names_changed_at(&self, image: &MetadataImage) -> i64 {
+        if image.shares_names_and_acls(&self.image) { self.names_index } else { image.index() }
     }
 
     pub(super) fn create_group(&mut self, group_id: &Str) {

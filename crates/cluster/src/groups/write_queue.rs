@@ -90,6 +90,20 @@ impl WriteQueue {
         waiting.map(move |waiting| (waiting.request_id, (waiting.failed)(code)))
     }
 
+    /// The first part is too large for the topic. If its largest record is removed by a later part, as when its member has left, it is
+    /// removed at once, so that the group can go on. Returns whether it was.
+    fn shrink_first(&mut self) -> bool {
+        let mut parts = self.parts.iter_mut();
+        let size = |record: &StateRecord| record.value.as_ref().map(|value| value.len());
+        let largest = parts.next().and_then(|part| part.iter_mut().max_by_key(|record| size(record)));
+        let Some(largest) = largest.filter(|record| record.value.is_some()) else { return false };
+        let is_removed = parts.flatten().any(|later| later.key == largest.key && later.value.is_none());
+        if is_removed {
+            self.parts_bytes -= largest.value.take().map_or(0, |value| value.len());
+        }
+        is_removed
+    }
+
     /// A batch that is written again has at least the parts that it had before, which may have reached the log after all.
     fn next_batch(&mut self) -> Vec<StateRecord> {
         let bytes_max = if self.is_one_by_one { 0 } else { GROUP_BATCH_BYTES_MAX };
@@ -147,6 +161,7 @@ impl Group {
                 queue.committed_count += count;
             }
             Err(StoreError::TooLarge) if count > 1 => (queue.is_one_by_one, queue.error) = (true, before),
+            Err(StoreError::TooLarge) if queue.shrink_first() => queue.error = before,
             Err(error) => {
                 queue.fail_waiting(error.code()).for_each(|(request_id, reply)| cx.reply(request_id, reply));
                 let due_ms = cx.now.mono_ms + STORE_RETRY_MS;

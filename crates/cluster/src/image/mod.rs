@@ -309,6 +309,12 @@ impl MetadataImage {
         &self.acls
     }
 
+    /// Whether one image was made from the other without a change of topic names or ACLs. Takes constant time.
+    #[must_use]
+    pub fn shares_names_and_acls(&self, other: &Self) -> bool {
+        self.names.ptr_eq(&other.names) && Arc::ptr_eq(&self.acls, &other.acls)
+    }
+
     /// The users with passwords.
     #[must_use]
     pub fn users(&self) -> &Arc<Users> {

@@ -56,9 +56,10 @@ struct Heartbeat {
 impl Heartbeat {
     fn handle(self) -> HandlerResponse<Response> {
         let image = self.state.image();
-        let outdated = self.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
-            shard.read(|machine| machine.regex_to_match(&self.request, image.index(), now_ms()))
-        });
+        let outdated =
+            self.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
+                shard.read(|machine| machine.regex_to_match(&self.request, &image, now_ms()))
+            });
         let regex = match outdated {
             Ok(Some(regex)) => regex,
             // An expression that need not be matched is one that the group has, and so is valid.

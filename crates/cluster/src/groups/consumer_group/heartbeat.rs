@@ -65,7 +65,10 @@ fn heartbeat(
     }
 
     group.check(cx, &beat)?;
-    cx.check_room(matched.map_or(0, |matched| group.own.regexes.growth(matched)))?;
+    let matched = match matched {
+        Some(matched) if !group.own.regexes.make_room(cx, &group.id, matched)? => None,
+        matched => matched,
+    };
     let was_behind =
         group.members().get(member_id).is_some_and(|member| member.current.epoch != member_epoch);
     group.admit(cx, &beat);
@@ -75,12 +78,13 @@ fn heartbeat(
     }
     group.update_target(cx);
     let has_changed = group.reconcile(cx, member_id, beat.owned.as_ref());
+    let is_confirmed = group.confirm(member_id, beat.owned.as_ref());
 
     // A client sends all fields when it joins, and when it may have missed a reply.
     let has_topics = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let is_full = request.rebalance_timeout_ms != -1 && has_topics && owned.is_some();
     let current = &group.members()[member_id].current;
-    let assignment = (has_changed || is_full || was_behind).then(|| {
+    let assignment = (has_changed || !is_confirmed || is_full || was_behind).then(|| {
         let topics = by_topic(current.assigned.keys()).into_iter().map(|(topic_id, indexes)| {
             ResponseTopicPartitions {
                 topic_id,

@@ -98,10 +98,15 @@ impl GroupType for Consumer {
     }
 
     fn is_subscribed(&self, topic: &str) -> bool {
-        self.names.count(topic) > 0 || self.regexes.all_topics().any(|topics| topics.contains(topic))
+        self.names.count(topic) > 0
+            || self.regexes.lacks_match()
+            || self.regexes.all_topics().any(|topics| topics.contains(topic))
     }
 
     fn assign(group: &ConsumerGroup, cx: &Context<'_>) -> Option<Vec<BTreeSet<Partition>>> {
+        if group.own.regexes.lacks_match() {
+            return None;
+        }
         // Members mostly have the same subscription, which is looked up once.
         let mut topic_ids: BTreeMap<_, BTreeSet<Uuid>> = BTreeMap::new();
         let mut partitions = BTreeMap::new();
@@ -130,11 +135,15 @@ impl GroupType for Consumer {
         Some(targets.into_iter().map(flat).collect())
     }
 
+    fn truncate(target: &mut BTreeSet<Partition>) -> usize {
+        records::truncate(target)
+    }
+
     fn wants(&self, image: &MetadataImage, subscription: &Subscription, (topic_id, _): &Partition) -> bool {
         image.topic_by_id(topic_id).is_some_and(|topic| {
             let matched = self.regexes.topics_of(subscription.regex.as_ref());
             subscription.names.contains(&*topic.name)
-                || matched.is_some_and(|names| names.contains(&*topic.name))
+                || matched.map_or(subscription.regex.is_some(), |names| names.contains(&*topic.name))
         })
     }
 

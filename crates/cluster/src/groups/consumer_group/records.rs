@@ -1,6 +1,6 @@
 //! The values of a consumer group's records, in Kafka's format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::group::{
@@ -13,6 +13,7 @@ use ottla_protocol::generated::records::group::{
 use super::regexes::REGEX_KEY;
 use super::{ConsumerGroup, Partition, Subscription, by_topic, partitions_of};
 use crate::groups::ReplayError;
+use crate::groups::limits::MEMBER_PARTITIONS_BYTES_MAX;
 use crate::groups::modern::{Current, Key, KeyTags, Profile};
 use crate::state_record::{read_value, with_version};
 
@@ -119,6 +120,20 @@ pub(super) fn replay(group: &mut ConsumerGroup, key: &Key, value: &[u8]) -> Resu
         }
     }
     Ok(())
+}
+
+/// Keeps as many partitions as fit into the record of a current assignment. Returns how many are removed.
+pub(super) fn truncate(target: &mut BTreeSet<Partition>) -> usize {
+    const TOPIC_BYTES: usize = 22;
+    const PARTITION_BYTES: usize = 8;
+    let (mut bytes, mut topic, mut rank) = (0, None, 0);
+    let beyond = target.iter().copied().find(|(topic_id, _)| {
+        rank = if topic.replace(*topic_id) == Some(*topic_id) { rank + 1 } else { 0 };
+        // A topic with several partitions may be both among the assigned and among the revoked.
+        bytes += PARTITION_BYTES + if rank < 2 { TOPIC_BYTES } else { 0 };
+        bytes > MEMBER_PARTITIONS_BYTES_MAX
+    });
+    beyond.map_or(0, |first| target.split_off(&first).len())
 }
 
 fn with_epochs(partitions: &BTreeMap<Partition, i32>) -> Vec<TopicPartitions> {

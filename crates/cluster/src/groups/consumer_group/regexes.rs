@@ -11,9 +11,11 @@ use ottla_protocol::generated::records::group::{
 use ottla_protocol::wire::{Reader, Str};
 
 use super::Consumer;
+use crate::groups::context::Context;
 use crate::groups::limits::{NAME_BYTES, REGEX_MATCH_INTERVAL_MS, SUBSCRIPTION_BYTES_MAX};
 use crate::groups::modern::Counts;
-use crate::groups::{GroupShard, ReplayError, StateRecord};
+use crate::groups::{Event, GroupShard, Refusal, ReplayError, StateRecord};
+use crate::image::MetadataImage;
 use crate::state_record::{read_value, with_version};
 
 pub(super) const REGEX_KEY: i16 = 16;
@@ -45,16 +47,19 @@ struct Matched {
     topics: BTreeSet<Str>,
     image_index: i64,
     timestamp_ms: i64,
+    /// A newer match has been dropped, and the log says so.
+    lacks_room: bool,
 }
 
 impl GroupShard {
-    /// The regular expression that has to be matched for this heartbeat: that of its member, if it is new to the group, or if the metadata
-    /// has changed since it was matched.
+    /// The regular expression that has to be matched for this heartbeat: that of its member, if it is new to the group, or if topics or
+    /// ACLs have changed since it was matched. It is always the first of its members that matches it again: with the rights of whichever
+    /// comes next the topics would change back and forth.
     #[must_use]
     pub fn regex_to_match(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
-        image_index: i64,
+        image: &MetadataImage,
         wall_ms: i64,
     ) -> Option<Str> {
         let group = self.groups.get(&request.group_id).and_then(|group| group.modern::<Consumer>());
@@ -63,7 +68,12 @@ impl GroupShard {
         let regex = regex.or_else(|| sender?.profile.subscription.regex.as_ref())?;
         let is_fresh = group.and_then(|group| group.own.regexes.matches.get(regex)).is_some_and(|matched| {
             let age_ms = wall_ms.saturating_sub(matched.timestamp_ms);
-            matched.image_index >= image_index || (0..REGEX_MATCH_INTERVAL_MS).contains(&age_ms)
+            let members = group.into_iter().flat_map(|group| group.members().values());
+            let mut users =
+                members.filter(|member| member.profile.subscription.regex.as_ref() == Some(regex));
+            matched.image_index >= self.names_changed_at(image)
+                || (0..REGEX_MATCH_INTERVAL_MS).contains(&age_ms)
+                || users.next().is_some_and(|first| sender.is_none_or(|sender| sender.id != first.id))
         });
         (request.member_epoch >= 0 && !regex.is_empty() && !is_fresh).then(|| regex.clone())
     }
@@ -89,9 +99,31 @@ impl Regexes {
         self.used.names().filter_map(|regex| self.topics_of(Some(regex)))
     }
 
-    /// By how many bytes the group grows with a match of an expression that is new to it.
-    pub fn growth(&self, new: &RegexMatch) -> usize {
-        if self.matches.contains_key(&new.regex) { 0 } else { bytes_of(&new.regex, &new.topics) }
+    /// Whether the topics of an expression that is in use are unknown: a large match is not stored, and is repeated after loading.
+    pub fn lacks_match(&self) -> bool {
+        self.used.names().any(|regex| !self.matches.contains_key(regex))
+    }
+
+    /// Whether a match may be taken; then its room is taken, too. Without room an expression keeps its old topics, and a new one is refused.
+    pub fn make_room(
+        &mut self,
+        cx: &mut Context<'_>,
+        group_id: &Str,
+        new: &RegexMatch,
+    ) -> Result<bool, Refusal> {
+        let old = self.matches.get_mut(&new.regex);
+        let old_bytes = old.as_ref().map_or(0, |old| bytes_of(&new.regex, &old.topics));
+        let bytes = bytes_of(&new.regex, &new.topics).saturating_sub(old_bytes);
+        let Err(refusal) = cx.check_room(bytes) else {
+            cx.room_bytes -= bytes;
+            return Ok(true);
+        };
+        let old = old.ok_or(refusal)?;
+        old.timestamp_ms = cx.now.wall_ms;
+        if !std::mem::replace(&mut old.lacks_room, true) {
+            cx.log(Event::NoRoom { group_id: group_id.clone(), bytes });
+        }
+        Ok(false)
     }
 
     /// Takes a match unless it is of no use, or older than the present one. Returns whether topics have changed.
@@ -105,7 +137,10 @@ impl Regexes {
         if has_changed {
             self.changed.insert(new.regex.detached());
         }
-        self.set(&new.regex, Some(Matched { topics, image_index: new.image_index, timestamp_ms }));
+        self.set(
+            &new.regex,
+            Some(Matched { topics, image_index: new.image_index, timestamp_ms, lacks_room: false }),
+        );
         has_changed
     }
 
@@ -145,6 +180,7 @@ impl Regexes {
             topics: value.topics.into_iter().collect(),
             image_index: value.version,
             timestamp_ms: value.timestamp,
+            lacks_room: false,
         });
         if matched.is_none() {
             self.released.remove(&regex);

@@ -95,6 +95,7 @@ impl<T: GroupType> AnyModernGroup for ModernGroup<T> {
 
     fn begin(&mut self, cx: &mut Context<'_>) {
         self.update_settings(cx);
+        self.assigned_count = self.members.values().map(|member| member.target.len()).sum();
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.touch_session(cx, &id);
             self.time_revocation(cx, &id);

@@ -23,6 +23,8 @@ pub(in crate::groups) struct Member<T: GroupType> {
     pub(super) profile_bytes: usize,
     /// Whether its assignment may have items that it no longer wants.
     pub(super) has_resubscribed: bool,
+    /// Whether it has not reported its assigned items as its own since they changed or were loaded.
+    pub(super) is_unconfirmed: bool,
 }
 
 /// What a member says about itself. Its strings are detached.
@@ -93,7 +95,8 @@ impl<T: GroupType> Member<T> {
 
     fn held_bytes(&self) -> usize {
         let held = self.current.assigned.len() + self.current.revoking.len();
-        let items = held * HELD_ITEM_BYTES + self.target.len() * TARGET_ITEM_BYTES;
+        // Room for its target is taken at once, since nothing is refused to a member that moves towards it.
+        let items = held.max(self.target.len()) * HELD_ITEM_BYTES + self.target.len() * TARGET_ITEM_BYTES;
         MEMBER_BYTES + self.id.len() + self.profile_bytes + items
     }
 }
@@ -126,8 +129,11 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     pub fn set_current(&mut self, id: &Str, current: Current<T::Item>) {
-        let (id, old) =
-            self.change(id, Key::Current, |member| std::mem::replace(&mut member.current, current));
+        let (id, old) = self.change(id, Key::Current, |member| {
+            member.is_unconfirmed |=
+                !current.revoking.is_empty() || !current.assigned.keys().eq(member.current.assigned.keys());
+            std::mem::replace(&mut member.current, current)
+        });
         self.release(&id, &old);
         for item in self.members[&id].current.held() {
             if let Some(resource) = T::resource(item) {
@@ -174,6 +180,7 @@ impl<T: GroupType> ModernGroup<T> {
             rebalance_due_ms: None,
             profile_bytes: 0,
             has_resubscribed: false,
+            is_unconfirmed: false,
         };
         self.members_bytes += member.held_bytes();
         self.own.member_changed(&id, None, Some(&member.profile.subscription));

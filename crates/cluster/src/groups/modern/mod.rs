@@ -91,6 +91,10 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     fn refresh(_group: &mut ModernGroup<Self>, _cx: &Context<'_>) {}
     /// The items of each member in the order of [`ModernGroup::members`]; `None` to be asked again at the next heartbeat.
     fn assign(group: &ModernGroup<Self>, cx: &Context<'_>) -> Option<Vec<BTreeSet<Self::Item>>>;
+    /// Removes from a target what one member's record could not hold. Returns how many items that were.
+    fn truncate(_target: &mut BTreeSet<Self::Item>) -> usize {
+        0
+    }
     /// Whether a member still wants an item. Its target may be older than its subscription.
     fn wants(&self, _image: &MetadataImage, _subscription: &Self::Subscription, _item: &Self::Item) -> bool {
         true
@@ -150,6 +154,10 @@ pub(super) struct ModernGroup<T: GroupType> {
     /// The items that members have or are revoking, with the members' ids.
     holders: BTreeMap<T::Resource, Vec<(Str, T::Item)>>,
     members_bytes: usize,
+    /// Items in the last target assignment, with those of members that have left since.
+    assigned_count: usize,
+    /// The epoch whose target assignment had no room, and the bytes that it needs.
+    deferred: Option<(i32, usize)>,
     /// The [`Context::metadata_version`] that the group has seen; `None` after a change of its own.
     refreshed: Option<u64>,
     /// The records that the present event has changed.
@@ -219,6 +227,8 @@ impl<T: GroupType> ModernGroup<T> {
             instances: BTreeMap::new(),
             holders: BTreeMap::new(),
             members_bytes: 0,
+            assigned_count: 0,
+            deferred: None,
             refreshed: None,
             dirty: BTreeSet::new(),
         }

@@ -56,6 +56,15 @@ impl<T: GroupType> ModernGroup<T> {
         has_changed
     }
 
+    /// Notes which items a member reports. Returns whether it is known to have learned its assignment: any reply may be lost.
+    pub fn confirm(&mut self, id: &str, owned: Option<&BTreeSet<T::Item>>) -> bool {
+        let Some(member) = self.members.get_mut(id) else { return false };
+        if let Some(owned) = owned {
+            member.is_unconfirmed = !owned.iter().eq(member.current.assigned.keys());
+        }
+        !member.is_unconfirmed
+    }
+
     /// Whether a member could get an item now. `keeps` says which of the items that it holds itself count.
     pub fn is_free(&self, member: &Member<T>, item: &T::Item, keeps: impl Fn(&T::Item) -> bool) -> bool {
         let holders = T::resource(item).and_then(|resource| self.holders.get(&resource));

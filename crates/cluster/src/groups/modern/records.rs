@@ -7,7 +7,7 @@ use ottla_protocol::generated::records::group::{ConsumerGroupMemberMetadataKey, 
 use ottla_protocol::wire::{Reader, Str};
 
 use super::{Current, GroupType, ModernGroup};
-use crate::groups::limits::GROUP_BATCH_BYTES_MAX;
+use crate::groups::limits::{ATOMIC_BYTES_MAX, GROUP_BATCH_BYTES_MAX};
 use crate::groups::write_queue::bytes_of;
 use crate::groups::{GroupShard, ReplayError, Replayed, StateRecord};
 use crate::state_record::with_version;
@@ -87,7 +87,8 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     /// The records of the present event, in parts that are each written atomically. There is one part unless a target assignment is too
-    /// large for it. Then the targets follow, and their epoch is last: if the log ends before it, the assignment is computed again.
+    /// large for it. Then the targets follow, and their epoch is last: if the log ends before it, the assignment is computed again. If the
+    /// rest is too large for a batch as well, each record is a part.
     pub(super) fn take_parts(&mut self) -> Vec<Vec<StateRecord>> {
         let own = self.own.take_records(&self.id);
         if own.is_empty() && self.dirty.is_empty() {
@@ -108,7 +109,21 @@ impl<T: GroupType> ModernGroup<T> {
                 first.push(record);
             }
         }
-        parts.insert(0, first);
+        if bytes_of(&first) <= ATOMIC_BYTES_MAX {
+            parts.insert(0, first);
+        } else {
+            // The group's epoch leads, so that no change is in the log without it.
+            let epoch = Key::Epoch.encode(T::KEYS, &self.id);
+            first.sort_by_key(|record| record.key != epoch);
+            parts.splice(..0, first.into_iter().map(|record| vec![record]));
+        }
+        if parts.len() > 1 && !changed.contains(&Key::TargetEpoch) && self.target_epoch == self.epoch {
+            // A target moves to a static member's new id. Until it has arrived, the log says that the assignment is out of date.
+            self.target_epoch -= 1;
+            parts[0].insert(0, self.record(&Key::TargetEpoch, Some(T::encode(self, &Key::TargetEpoch))));
+            self.target_epoch += 1;
+            parts.push(vec![self.record(&Key::TargetEpoch, Some(T::encode(self, &Key::TargetEpoch)))]);
+        }
         parts
     }
 

@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::wire::Str;
 
 use super::{Change, GroupType, Key, ModernGroup, Settings};
+use crate::groups::Event;
 use crate::groups::context::Context;
-use crate::groups::limits::PARTITIONS_EXPLAINED_MAX;
+use crate::groups::limits::{
+    HELD_ITEM_BYTES, MODERN_MEMBERS_BYTES_MAX, PARTITIONS_EXPLAINED_MAX, TARGET_ITEM_BYTES,
+};
 use crate::groups::offsets::OffsetKey;
 use crate::image::MetadataImage;
 
@@ -31,7 +34,7 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     /// Notices changed topics, and computes the target assignment if it is behind and its time has come.
-    pub fn update_target(&mut self, cx: &Context<'_>) {
+    pub fn update_target(&mut self, cx: &mut Context<'_>) {
         if self.refreshed != Some(cx.metadata_version) {
             self.refresh(cx);
         }
@@ -39,10 +42,26 @@ impl<T: GroupType> ModernGroup<T> {
         let age_ms = cx.now.wall_ms.saturating_sub(self.target_timestamp_ms);
         let is_recent = self.target_timestamp_ms != 0
             && (0..i64::from(self.settings.assignment_interval_ms)).contains(&age_ms);
-        if self.target_epoch >= self.epoch || is_recent {
+        let room_bytes = cx.room_bytes.min(MODERN_MEMBERS_BYTES_MAX.saturating_sub(self.members_bytes));
+        let lacks_room =
+            self.deferred.is_some_and(|(epoch, bytes)| epoch == self.epoch && bytes > room_bytes);
+        if self.target_epoch >= self.epoch || is_recent || lacks_room {
             return;
         }
-        let Some(targets) = T::assign(self, cx) else { return };
+        let Some(mut targets) = T::assign(self, cx) else { return };
+        let left_out: usize = targets.iter_mut().map(T::truncate).sum();
+        // Only more items need room: the remaining members have to get the items of those that left.
+        let count: usize = targets.iter().map(BTreeSet::len).sum();
+        let before = self.assigned_count.max(self.members.values().map(|member| member.target.len()).sum());
+        let bytes = count.saturating_sub(before) * (TARGET_ITEM_BYTES + HELD_ITEM_BYTES);
+        if bytes > room_bytes {
+            self.deferred = Some((self.epoch, bytes));
+            return cx.log(Event::NoRoom { group_id: self.id.clone(), bytes });
+        }
+        if left_out > 0 {
+            cx.log(Event::Unassigned { group_id: self.id.clone(), count: left_out });
+        }
+        self.assigned_count = count;
         assert_eq!(targets.len(), self.members.len(), "an assignor gives each member a target");
         let changed = self.members.values().zip(targets).filter(|(member, target)| member.target != *target);
         for (id, target) in changed.map(|(member, target)| (member.id.clone(), target)).collect::<Vec<_>>() {

@@ -45,7 +45,7 @@ pub(super) fn with_match(
     wall_ms: i64,
 ) -> Request {
     let image_index = shard.image.index();
-    let matched = shard.regex_to_match(&request, image_index, wall_ms).map(|regex| {
+    let matched = shard.regex_to_match(&request, &shard.image, wall_ms).map(|regex| {
         let topics = regex.split('|').filter(|name| shard.image.topic_by_name(name).is_some());
         RegexMatch { topics: topics.map(Str::from).collect(), regex, image_index }
     });
@@ -110,7 +110,7 @@ pub(super) fn show_record(record: &StateRecord) -> Option<String> {
 
 /// [`check`] for a script that begins with member a, which has both partitions of t at epoch 2. Records are shown after `> records`.
 #[track_caller]
-fn check_joined(text: &str) {
+pub(super) fn check_joined(text: &str) {
     let mut script = Script::default();
     for event in
         ["topic t partitions=2", "setting g consumer.assignment.interval.ms=0", "beat g id=a topics=t"]
@@ -147,7 +147,7 @@ fn a_partition_moves_only_after_its_owner_has_released_it() {
         store current a 2 [t-0] revoking[t-1]
         #3 beat epoch=2 [t-0]
         > beat g id=a epoch=2 owns=t-0,t-1
-        #4 beat epoch=2
+        #4 beat epoch=2 [t-0]
         > beat g id=b epoch=3
         #5 beat epoch=3
         > list
@@ -209,7 +209,7 @@ fn a_member_that_does_not_revoke_in_time_is_removed_also_by_a_new_coordinator() 
         > restart
         > at 14999
         > beat g id=a epoch=2
-        #4 beat epoch=2
+        #4 beat epoch=2 [t-0]
         > at 15000
         > beat g id=a epoch=2
         #5 beat UNKNOWN_MEMBER_ID
@@ -224,7 +224,7 @@ fn a_session_lasts_as_long_as_the_group_says_within_the_bounds_of_the_broker() {
     check_joined(
         "
         > setting g consumer.session.timeout.ms=99000
-        > beat g id=a epoch=2
+        > beat g id=a epoch=2 owns=t-0,t-1
         #2 beat epoch=2
         > at 59999
         > list
@@ -288,7 +288,7 @@ fn a_static_member_returns_to_its_partitions_without_a_new_epoch() {
 fn a_regular_expression_follows_the_topics_and_ends_with_its_last_member() {
     check_joined(
         "
-        > beat g id=a epoch=2 topics= regex=t|u
+        > beat g id=a epoch=2 topics= regex=t|u owns=t-0,t-1
         #2 beat epoch=3
         > topic u partitions=1
         > beat g id=a epoch=3
@@ -533,4 +533,71 @@ fn a_log_that_ends_within_a_large_target_assignment_leads_to_a_new_one() {
     assert!(
         described.members.iter().all(|member| member.assignment.topic_partitions[0].partitions.len() == 1)
     );
+}
+
+#[test]
+fn an_assignment_is_repeated_until_the_member_reports_it_also_by_a_new_coordinator() {
+    check_joined(
+        "
+        > beat g id=b topics=t
+        #2 beat epoch=3 []
+        > beat g id=a epoch=2 owns=t-0
+        #3 beat epoch=3 [t-0]
+        > beat g id=b epoch=3
+        #4 beat epoch=3 [t-1]
+        > beat g id=b epoch=3
+        #5 beat epoch=3 [t-1]
+        > beat g id=b epoch=3 owns=t-1
+        #6 beat epoch=3
+        > beat g id=b epoch=3
+        #7 beat epoch=3
+        > restart
+        > beat g id=b epoch=3
+        #8 beat epoch=3 [t-1]
+        ",
+    );
+}
+
+#[test]
+fn the_offsets_of_an_empty_group_last_the_retention_from_its_loading() {
+    check_joined(
+        "
+        > set retention=1000
+        > commit g id=a gen=2 of=t-0:5
+        #2 commit t-0:NONE
+        > at 2000
+        > beat g id=a epoch=-1
+        #3 beat epoch=-1
+        > restart
+        > at 2999
+        > expire
+        > fetch g
+        t-0:5
+        > at 3000
+        > expire
+        > list
+        ",
+    );
+}
+
+#[test]
+fn only_its_first_member_matches_an_expression_again_and_only_after_topics_have_changed() {
+    let mut script = Script::default();
+    for event in ["topic t", "beat g id=b regex=t|u", "beat g id=a regex=t|u", "at 1000"] {
+        script.run(event);
+    }
+    let matchers = |script: &Script| {
+        ["a", "b"].map(|id| {
+            let event = format!("beat g id={id} epoch=2");
+            let request = script.request("beat", &Words::parse(&event).1);
+            matches!(request, Some(Request::ConsumerHeartbeat { matched: Some(_), .. }))
+        })
+    };
+    script.run("topic t partitions=2");
+    script.run("setting h consumer.assignment.interval.ms=0");
+    assert_eq!(matchers(&script), [false, false]);
+    script.run("topic u");
+    assert_eq!(matchers(&script), [true, false]);
+    script.run("beat g id=a epoch=-1");
+    assert!(matchers(&script)[1]);
 }

@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod consumer_groups;
+mod consumer_limits;
 mod conversion;
 mod expiry;
 mod explain;
