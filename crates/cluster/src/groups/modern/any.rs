@@ -94,6 +94,7 @@ impl<T: GroupType> AnyModernGroup for ModernGroup<T> {
     }
 
     fn begin(&mut self, cx: &mut Context<'_>) {
+        self.own.loaded(cx);
         self.update_settings(cx);
         self.assigned_count = self.members.values().map(|member| member.target.len()).sum();
         for id in self.members.keys().cloned().collect::<Vec<_>>() {

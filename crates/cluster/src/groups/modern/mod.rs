@@ -87,6 +87,8 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     fn topics(&self) -> impl Iterator<Item = &Str>;
     /// Whether that is one of [`Self::topics`].
     fn is_subscribed(&self, topic: &str) -> bool;
+    /// This broker has become the coordinator, and has replayed all records.
+    fn loaded(&mut self, _cx: &Context<'_>) {}
     /// Metadata, settings or members may have changed. Called by [`ModernGroup::update_target`] before it looks at the topics.
     fn refresh(_group: &mut ModernGroup<Self>, _cx: &Context<'_>) {}
     /// The items of each member in the order of [`ModernGroup::members`]; `None` to be asked again at the next heartbeat.

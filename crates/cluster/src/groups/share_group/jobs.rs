@@ -1,6 +1,6 @@
 //! Has the state of a share group's partitions created, reset and deleted. The group first stores what it intends, then the broker asks
-//! the share coordinators, and then the group stores what they have done. So after a failure no state exists that the group does not know
-//! of, and no partition is assigned that lacks it. A group has one such job at a time.
+//! the share coordinators, and then the group stores what they have done. So after a failure no state exists of a topic that the group
+//! does not know, and no partition is assigned that lacks it. A group has one such job at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,7 @@ use crate::groups::limits::SHARE_TOPICS_BYTES_MAX;
 use crate::groups::modern::{Call, ModernGroup};
 use crate::groups::{Action, GroupShard, Now, Refusal, Reply, RequestId};
 use crate::image::MetadataImage;
+use crate::share::state::KEEPING_EPOCH;
 
 /// A job that is not finished within this time is given up.
 pub const SHARE_JOB_MS_MAX: i64 = 30_000;
@@ -71,7 +72,14 @@ impl ModernGroup<Share> {
     fn begin_initialization(&mut self, cx: &Context<'_>) -> Result<ShareJob, Refusal> {
         self.own.check_idle(cx.now)?;
         let (missing, _) = self.own.uninitialized(cx, self.own.subscribed.names());
-        Ok(self.begin_job(cx, missing.into_iter().map(|partition| (partition, -1)).collect()))
+        // All records of an added partition are new to the group, whatever `share.auto.offset.reset` says.
+        let start = |partition| (partition, if self.own.is_added(partition) { 0 } else { -1 });
+        let mut job = self.begin_job(cx, missing.into_iter().map(start).collect());
+        if job.initializations.values().any(|start| *start == 0) {
+            // A reset whose end is not stored may have given it state.
+            job.state_epoch = KEEPING_EPOCH;
+        }
+        Ok(job)
     }
 
     fn begin_reset(
@@ -112,12 +120,12 @@ impl ModernGroup<Share> {
         own.forget_deleted_topics(cx.image);
         initializations.retain(|&(id, index), _| {
             let Some(topic) = cx.image.topic_by_id(&id) else { return false };
-            take(&mut own.initialized, (id, index));
-            own.initializing
-                .entry(id)
-                .or_insert_with(|| (Str::from(&*topic.name), BTreeSet::new()))
-                .1
-                .insert(index);
+            if own.name_of(id).is_none() {
+                let indexes = topic.partitions().map(|(index, _)| index).collect();
+                own.initializing.insert(id, (Str::from(&*topic.name), indexes));
+            } else if let Some(name) = take(&mut own.initialized, (id, index)) {
+                own.initializing.entry(id).or_insert((name, BTreeSet::new())).1.insert(index);
+            }
             true
         });
         if !initializations.is_empty() {
@@ -139,7 +147,8 @@ impl ModernGroup<Share> {
         }
         own.deleting.retain(|id, _| !job.deletions.contains_key(id));
         for &(id, index) in job.initializations.keys() {
-            if let Some(name) = take(&mut own.initializing, (id, index)) {
+            if let Some(name) = take(&mut own.initializing, (id, index)).or_else(|| own.name_of(id).cloned())
+            {
                 own.initialized.entry(id).or_insert((name, BTreeSet::new())).1.insert(index);
             }
         }
@@ -165,6 +174,17 @@ impl ModernGroup<Share> {
 impl Share {
     pub(super) fn is_busy(&self, now: Now) -> bool {
         self.job_due_ms.is_some_and(|due_ms| now.mono_ms < due_ms)
+    }
+
+    /// The name of a topic that the group has begun to initialize.
+    fn name_of(&self, id: Uuid) -> Option<&Str> {
+        self.initialized.get(&id).or(self.initializing.get(&id)).map(|(name, _)| name)
+    }
+
+    /// Whether its topic got it after the group's first job for that topic. It is listed only once it has state, so this outlasts failures.
+    fn is_added(&self, (id, index): Partition) -> bool {
+        let lists = |topics: &Topics| topics.get(&id).is_some_and(|(_, indexes)| indexes.contains(&index));
+        self.name_of(id).is_some() && !lists(&self.initializing) && !lists(&self.initialized)
     }
 
     fn check_idle(&self, now: Now) -> Result<(), Refusal> {

@@ -34,7 +34,7 @@ type Topics = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
 #[derive(Debug, Default)]
 pub(super) struct Share {
     subscribed: Counts,
-    /// Partitions that may or may not have state.
+    /// Partitions that may or may not have state. A topic's first job lists all that it has.
     initializing: Topics,
     initialized: Topics,
     /// Topics, without partitions, whose state has to be deleted before they are initialized again.
@@ -122,6 +122,11 @@ impl GroupType for Share {
 
     fn is_subscribed(&self, topic: &str) -> bool {
         self.subscribed.count(topic) > 0
+    }
+
+    /// The former coordinator may still repeat a deletion, which would hit state that is initialized meanwhile.
+    fn loaded(&mut self, cx: &Context<'_>) {
+        self.job_due_ms = (!self.deleting.is_empty()).then_some(cx.now.mono_ms + SHARE_JOB_MS_MAX);
     }
 
     fn refresh(group: &mut ModernGroup<Self>, cx: &Context<'_>) {

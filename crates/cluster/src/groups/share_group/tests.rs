@@ -156,7 +156,7 @@ fn partitions_are_assigned_once_they_have_state() {
          > beat a epoch=3
          epoch=5 t[0] needs-state
          > initialize
-         job epoch=5 t2@-1
+         job epoch=0 t2@0
          > finish
          > beat a epoch=5
          epoch=6 t[0, 2]
@@ -194,6 +194,28 @@ fn a_job_that_fails_or_is_lost_is_repeated() {
 }
 
 #[test]
+fn only_added_partitions_begin_at_zero_also_after_failures() {
+    check(
+        "> reset t
+         job epoch=2 t0@7
+         > finish
+         > topic t count=3
+         > beat a topics=t
+         epoch=3 t[0] needs-state
+         > initialize
+         job epoch=0 t1@-1 t2@0
+         > fail
+         > reload
+         6 records
+         > initialize
+         job epoch=0 t1@-1 t2@0
+         > finish
+         > beat a epoch=3
+         epoch=4 t[0, 1, 2]",
+    );
+}
+
+#[test]
 fn an_unfinished_deletion_comes_before_new_state() {
     check(
         "> reset t
@@ -208,6 +230,8 @@ fn an_unfinished_deletion_comes_before_new_state() {
          > beat a topics=t
          epoch=1 needs-state
          > initialize
+         COORDINATOR_LOAD_IN_PROGRESS
+         > initialize after=27000
          job epoch=3 -t*2 t0@-1 t1@-1
          > finish
          > reset t

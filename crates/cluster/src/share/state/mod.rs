@@ -23,12 +23,14 @@ pub const STATE_BATCHES_MAX: usize = 40_000;
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 /// Share partitions that one tick looks at, to see whether their topic is deleted.
 const SWEPT_AT_ONCE_MAX: usize = 1000;
+/// The state epoch with which [`Operation::Initialize`] keeps a state that exists. No reset has it, since groups' epochs are higher.
+pub const KEEPING_EPOCH: i32 = 0;
 /// The leader epoch of a state that no leader has read.
 const UNREAD: i32 = -1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Begins anew at the start offset. With -1, which leaves the choice to the leader, a state that exists is kept.
+    /// Begins anew at the start offset. With -1, which leaves the choice to the leader, or with [`KEEPING_EPOCH`], a state that exists is kept.
     Initialize {
         state_epoch: i32,
         start_offset: i64,
@@ -170,7 +172,7 @@ impl ShareStateShard {
             return Err(ErrorCode::InvalidRequest);
         }
         match self.entries.get(key) {
-            Some(known) if start_offset == -1 => return Ok(known.clone()),
+            Some(known) if start_offset == -1 || state_epoch == KEEPING_EPOCH => return Ok(known.clone()),
             Some(known) if state_epoch < known.state.state_epoch => return Err(ErrorCode::FencedStateEpoch),
             // A repetition that comes late must not undo what has been acknowledged since.
             Some(known) if state_epoch == known.state.state_epoch && known.leader_epoch != UNREAD => {

@@ -181,6 +181,19 @@ fn a_reset_or_a_deletion_fences_what_leaders_have_read() {
 }
 
 #[test]
+fn the_start_of_an_added_partition_does_not_undo_a_reset() {
+    check(
+        "> init epoch=0 start=0
+         > read
+         epoch=0 start=0
+         > init epoch=2 start=7
+         > init epoch=0 start=0
+         > read
+         epoch=2 start=7",
+    );
+}
+
+#[test]
 fn the_next_request_makes_up_for_a_failed_write() {
     check(
         "> init failing start=4
