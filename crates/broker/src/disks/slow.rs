@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 use std::task::{Context, Poll, ready};
 
 use ottla_partition::Partition;
@@ -17,6 +17,15 @@ use crate::limits::SLOW_DISK_TURNS;
 pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     let is_shared = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     if Handle::try_current().is_ok_and(is_shared) { tokio::task::block_in_place(work) } else { work() }
+}
+
+/// Takes a lock that is held while a log is read: waiting for it may be waiting for a disk.
+pub(crate) fn lock_held_in_reads<T>(mutex: &Mutex<T>) -> LockResult<MutexGuard<'_, T>> {
+    match mutex.try_lock() {
+        Ok(guard) => Ok(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Err(poisoned),
+        Err(TryLockError::WouldBlock) => blocking(|| mutex.lock()),
+    }
 }
 
 /// The turns of one log directory while it is slow.
@@ -70,5 +79,22 @@ impl ReadTurn {
         let turn = ready!(awaited.as_mut().poll(context));
         self.0 = None;
         Poll::Ready(turn)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_a_lock_leaves_the_worker_to_other_tasks() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let (mutex, (sender, ran)) = (Arc::new(Mutex::new(())), std::sync::mpsc::channel());
+        let (_held, wanted) = (mutex.lock().unwrap(), mutex.clone());
+        runtime.spawn(async move {
+            tokio::spawn(async move { sender.send(()) });
+            drop(lock_held_in_reads(&wanted));
+        });
+        assert_eq!(ran.recv_timeout(std::time::Duration::from_secs(20)), Ok(()));
     }
 }

@@ -52,13 +52,17 @@ enum WriteError {
     NotEnabled,
     #[error("the topic refuses the records: {0}")]
     Invalid(String),
+    #[error(
+        "the topic's leader denies access: the brokers' user needs Write on the topic, or a place in super.users"
+    )]
+    Denied,
     #[error("{}", .0.name())]
     Code(ErrorCode),
 }
 
 impl From<ErrorCode> for WriteError {
     fn from(code: ErrorCode) -> Self {
-        Self::Code(code)
+        if code == ErrorCode::TopicAuthorizationFailed { Self::Denied } else { Self::Code(code) }
     }
 }
 
@@ -99,7 +103,7 @@ impl DeadLetterWriter {
                 let mut warnings = self.warnings.lock().expect("no code panics while it holds the gate");
                 if let Some(held_back) = warnings.open(Instant::now()) {
                     let (group, held_back) = (key.group_id.as_str(), (held_back > 0).then_some(held_back));
-                    tracing::warn!(?group, ?topic, records = before, %why, held_back, "cannot write dead letters; giving them up");
+                    tracing::error!(?group, ?topic, records = before, %why, held_back, "cannot write dead letters; giving them up");
                 }
                 return;
             }

@@ -24,6 +24,7 @@ use super::cache::Services;
 use super::sessions::Member;
 use crate::admission::budget::Reservation;
 use crate::clock::now_ms;
+use crate::disks::slow::lock_held_in_reads;
 use crate::limits::SHARE_PARTITION_IDLE_MS;
 
 /// Tells whether a change was stored. Its sender is dropped if this broker stops delivering the partition.
@@ -249,7 +250,7 @@ impl Deliveries {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code panics while it holds a share partition")
+        lock_held_in_reads(&self.inner).expect("no code panics while it holds a share partition")
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Progress {
     askers: Vec<Asker>,
     /// The start offset that is stored at least.
     stored_start: i64,
+    /// Whether the state that was last read or written has batches.
+    has_stored_batches: bool,
     /// Why the last request has failed. The next one waits for the sweep, or for an acknowledgement.
     failure: Option<ErrorCode>,
     is_running: bool,
@@ -112,10 +114,10 @@ impl Deliveries {
                 match step {
                     Step::Read(demand) => this.handle_read(demand, this.read().await),
                     Step::Write(state, askers) => {
-                        let start = state.start_offset;
+                        let (start, has_batches) = (state.start_offset, !state.batches.is_empty());
                         let written =
                             this.services.persister.write(&this.key, this.leader_epoch.0, state).await;
-                        this.handle_written(start, written);
+                        this.handle_written(start, has_batches, written);
                         for asker in askers {
                             // Its connection may have closed.
                             asker.send(written.map_err(told)).ok();
@@ -182,12 +184,15 @@ impl Deliveries {
             Ok(stored) => stored,
             Err(code) => return self.handle_failure(inner, code),
         };
-        // A group that was deleted and made again may have the same epoch as before.
+        // A group that was deleted and made again may have the same epoch and start offset as before, but it has no batches.
+        let has_batches = !stored.batches.is_empty();
+        let has_lost_batches =
+            std::mem::replace(&mut inner.storing.has_stored_batches, has_batches) && !has_batches;
         let is_ours = inner.machine.as_ref().map(SharePartition::state).is_some_and(|ours| {
             let starts = inner.storing.stored_start..=ours.start_offset;
             ours.state_epoch == stored.state_epoch && starts.contains(&stored.start_offset)
         });
-        if !is_ours {
+        if !is_ours || has_lost_batches {
             inner.machine = Some(SharePartition::new(&stored, &inner.settings));
             inner.storing.abandon();
             inner.storing.is_write_wanted = false;
@@ -197,11 +202,12 @@ impl Deliveries {
         self.archive(inner);
     }
 
-    fn handle_written(self: &Arc<Self>, start: i64, written: Result<(), ErrorCode>) {
+    fn handle_written(self: &Arc<Self>, start: i64, has_batches: bool, written: Result<(), ErrorCode>) {
         let inner = &mut *self.lock();
         match written {
             Ok(()) => {
                 (inner.storing.stored_start, inner.storing.failure) = (start, None);
+                inner.storing.has_stored_batches = has_batches;
                 self.archive(inner);
             }
             Err(code) => {

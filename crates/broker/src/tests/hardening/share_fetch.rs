@@ -2,7 +2,12 @@
 
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::share_fetch::{AcknowledgementBatch, ShareFetchRequest};
+use ottla_protocol::generated::delete_share_group_state::{
+    self as delete, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
+};
+use ottla_protocol::generated::share_fetch::{
+    AcknowledgementBatch, FetchTopic, ShareFetchRequest, ShareFetchResponse,
+};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::records::Compression;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
@@ -111,6 +116,54 @@ async fn a_waiting_fetch_gets_records_that_arrive_are_released_or_are_left_behin
     second.epoch = -1;
     assert_eq!(second.acknowledge(0..1, &[ACCEPT]).await, ErrorCode::None);
     assert_eq!(queue.consumer("third").await.fetch(10).await, [(1..3, 3)]);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_waits_until_its_partitions_together_have_min_bytes() {
+    let queue = Queue::start(0, &[]).await;
+    assert_eq!(queue.broker.create("chores", 1, &[]).await, NONE);
+    let topic_id = queue.broker.topic_id("chores").await;
+    initialize(&queue.broker.client, topic_id, 1, 0).await;
+    let mut consumer = queue.consumer("member").await;
+    let mut fetch = async |max_wait_ms| {
+        let min_bytes = i32::try_from(batch(2).len() + batch(3).len()).unwrap();
+        let mut request = ShareFetchRequest { min_bytes, ..consumer.request(100, max_wait_ms) };
+        request.topics.push(FetchTopic { topic_id, ..request.topics[0].clone() });
+        let started = std::time::Instant::now();
+        let response: ShareFetchResponse = consumer.client.call(&request, 2).await.unwrap();
+        let mut got: Vec<_> = response.responses.iter().flat_map(|it| acquired(&it.partitions[0])).collect();
+        got.sort_by_key(|(offsets, _)| offsets.end);
+        (got, started.elapsed().as_millis())
+    };
+    queue.produce(batch(2)).await;
+    let ((got, waited_ms), _) = tokio::join!(fetch(20_000), queue.broker.produce("chores", batch(3), -1));
+    assert_eq!(got, [(0..2, 1), (0..3, 1)]);
+    assert!(waited_ms < 20_000, "it has found its records only at its deadline");
+
+    queue.produce(batch(2)).await;
+    let (got, waited_ms) = fetch(300).await;
+    assert_eq!(got, [(2..4, 1)]);
+    assert!(waited_ms >= 300, "too few bytes came after {waited_ms} ms");
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_is_made_again_with_the_same_epoch_and_start_gets_all_records() {
+    let queue = Queue::start(-1, &[("share.auto.offset.reset", "earliest")]).await;
+    queue.produce(batch(3)).await;
+    let mut before = queue.consumer("before").await;
+    assert_eq!(before.fetch(10).await, [(0..3, 1)]);
+    assert_eq!(before.acknowledge(0..3, &[RELEASE, ACCEPT, ACCEPT]).await, ErrorCode::None);
+
+    let (client, topic_id) = (&queue.broker.client, queue.topic_id);
+    let partitions = vec![delete::PartitionData::default()];
+    let topics = vec![delete::DeleteStateData { topic_id, partitions, ..Default::default() }];
+    let request = DeleteShareGroupStateRequest { group_id: GROUP.into(), topics, ..Default::default() };
+    let response: DeleteShareGroupStateResponse = client.call(&request, 0).await.unwrap();
+    assert_eq!(response.results[0].partitions[0].error_code, NONE);
+    initialize(client, topic_id, 1, -1).await;
+    assert_eq!(queue.consumer("after").await.fetch(10).await, [(0..3, 1)]);
     queue.broker.stop().await;
 }
 
