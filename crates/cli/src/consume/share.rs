@@ -13,7 +13,7 @@ use crate::session::{Session, stopped};
 
 /// The most records that are written before they are accepted.
 const UNACCEPTED_MAX: usize = 500;
-/// With a slow reader, records are accepted this often, so that their locks do not expire.
+/// With a slow reader, written records are accepted and the others renewed this often, so that no lock expires.
 const ACCEPT_EVERY: Duration = Duration::from_secs(1);
 
 /// Reads what the group delivers; returns true if a signal has interrupted that.
@@ -27,8 +27,9 @@ pub(super) async fn run(
     for topic in &args.topics {
         session.client.topic(topic).await?;
     }
-    // A record that is fetched and not shown in time has used up one of its deliveries.
-    let options = options.share_group(group).fetch_records(wanted(args.count).max(1));
+    // A record that is fetched and not shown in time has used up one of its deliveries. With this option
+    // `recv_many` fetches no more than it is asked for.
+    let options = options.share_group(group).fetch_records(UNACCEPTED_MAX);
     let mut member = options.subscribe(&args.topics).start()?;
     let done = read(&mut member, RecordPrinter::new(args, format, &mut session.out)).await;
     let closed = member.close().await;
@@ -88,18 +89,19 @@ fn write(
     printer: &mut RecordPrinter<'_>,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<bool> {
-    let (count, mut printed, mut since) = (records.len(), Vec::new(), Instant::now());
-    for (index, record) in records.into_iter().enumerate() {
+    let (mut rest, mut printed, mut since) = (records.into_iter(), Vec::new(), Instant::now());
+    while let Some(record) = rest.next() {
         printer.print(&record)?;
         printed.push(record);
         let is_interrupted = stop.as_mut().now_or_never().is_some();
-        if is_interrupted || index + 1 == count || since.elapsed() >= ACCEPT_EVERY {
+        if is_interrupted || rest.as_slice().is_empty() || since.elapsed() >= ACCEPT_EVERY {
             printer.out.flush()?;
             printed.drain(..).for_each(ShareRecord::accept);
+            if is_interrupted {
+                return Ok(true);
+            }
+            rest.as_mut_slice().iter_mut().for_each(ShareRecord::renew);
             since = Instant::now();
-        }
-        if is_interrupted {
-            return Ok(true);
         }
     }
     Ok(false)

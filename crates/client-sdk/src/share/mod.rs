@@ -7,6 +7,7 @@ mod options;
 mod record;
 mod session;
 mod state;
+mod turns;
 
 pub use options::ShareOptions;
 pub use record::ShareRecord;
@@ -93,11 +94,11 @@ impl ShareConsumer {
     /// failures are retried, and only reported once they have lasted for `unknown_topic_max` or `call_max`: missing
     /// topics, and brokers that cannot be reached.
     pub async fn recv(&mut self) -> Result<ShareRecord, Error> {
-        std::future::poll_fn(|context| self.poll_record(context)).await
+        std::future::poll_fn(|context| self.poll_record(context, usize::MAX)).await
     }
 
     /// Waits for a record, and appends it to `records` with those that are already available, at most `limit` in total.
-    /// Returns their number. Cancel-safe.
+    /// Returns their number. With [`ShareOptions::fetch_records`], it fetches no more than `limit`. Cancel-safe.
     ///
     /// # Errors
     /// The same as for [`ShareConsumer::recv`].
@@ -106,7 +107,7 @@ impl ShareConsumer {
             return Ok(0);
         }
         let before = records.len();
-        records.push(self.recv().await?);
+        records.push(std::future::poll_fn(|context| self.poll_record(context, limit)).await?);
         let mut state = self.shared.state();
         let more = std::iter::from_fn(|| state.next_ready()).take(limit - 1);
         records.extend(more.map(|acquired| ShareRecord::new(acquired, self.shared.clone())));
@@ -162,9 +163,9 @@ impl ShareConsumer {
     }
 
     /// Polls within tokio's cooperative budget, so that a busy program lets its acknowledgements be sent.
-    fn poll_record(&self, context: &mut Context<'_>) -> Poll<Result<ShareRecord, Error>> {
+    fn poll_record(&self, context: &mut Context<'_>, limit: usize) -> Poll<Result<ShareRecord, Error>> {
         let turn = ready!(poll_proceed(context));
-        let next = ready!(self.shared.state().poll_next(context.waker()));
+        let next = ready!(self.shared.state().poll_next(context.waker(), limit));
         turn.made_progress();
         Poll::Ready(next.map(|acquired| ShareRecord::new(acquired, self.shared.clone())))
     }
@@ -183,7 +184,7 @@ impl Stream for ShareConsumer {
     type Item = Result<ShareRecord, Error>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_record(context).map(Some)
+        self.poll_record(context, usize::MAX).map(Some)
     }
 }
 

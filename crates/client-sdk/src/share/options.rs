@@ -27,7 +27,8 @@ impl ShareOptions {
         self
     }
 
-    /// The most records that one fetch from a broker locks for this member; by default about 500, in whole batches.
+    /// The most records that are fetched, and so locked, at a time; brokers are then asked in turn. By default all are
+    /// asked at once, each for about 500 records in whole batches.
     /// Choose as many as the program processes well within the duration of a lock. Kafka 4.1 always locks whole batches.
     pub fn fetch_records(mut self, count: usize) -> Self {
         self.fetch_records = Some(i32::try_from(count).unwrap_or(i32::MAX));

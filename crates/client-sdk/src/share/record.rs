@@ -20,12 +20,12 @@ use crate::consumer::ConsumerRecord;
 pub struct ShareRecord {
     acquired: Acquired,
     shared: Arc<Shared>,
-    outcome: Option<Acknowledgement>,
+    outcome: Acknowledgement,
 }
 
 impl ShareRecord {
     pub(super) fn new(acquired: Acquired, shared: Arc<Shared>) -> ShareRecord {
-        ShareRecord { acquired, shared, outcome: None }
+        ShareRecord { acquired, shared, outcome: Acknowledgement::Release }
     }
 
     /// How often the group has delivered this record, from 1. At the group's limit it is not delivered again.
@@ -36,26 +36,27 @@ impl ShareRecord {
 
     /// The record has been processed, and is not delivered again.
     pub fn accept(mut self) {
-        self.outcome = Some(Acknowledgement::Accept);
+        self.outcome = Acknowledgement::Accept;
     }
 
     /// The record could not be processed now, and is delivered again, to any member.
     pub fn release(mut self) {
-        self.outcome = Some(Acknowledgement::Release);
+        self.outcome = Acknowledgement::Release;
     }
 
     /// The record cannot be processed, and is not delivered again. It goes to the group's dead-letter topic, if there is
     /// one.
     pub fn reject(mut self) {
-        self.outcome = Some(Acknowledgement::Reject);
+        self.outcome = Acknowledgement::Reject;
     }
 
     /// Processing takes longer: the lock starts anew (KIP-1222; with Kafka since 4.2). Call it well within
-    /// [`ShareConsumer::lock_duration`](super::ShareConsumer::lock_duration).
+    /// [`ShareConsumer::lock_duration`](super::ShareConsumer::lock_duration): an expired lock stays expired.
     pub fn renew(&mut self) {
         let mut state = self.shared.state();
-        state.acknowledge(&self.acquired, Acknowledgement::Renew);
-        self.acquired.expires = state.lock_duration.map(|duration| Instant::now() + duration);
+        if state.acknowledge(&self.acquired, Acknowledgement::Renew) {
+            self.acquired.expires = state.lock_duration.map(|duration| Instant::now() + duration);
+        }
     }
 }
 
@@ -69,15 +70,7 @@ impl Deref for ShareRecord {
 
 impl Drop for ShareRecord {
     fn drop(&mut self) {
-        let mut state = self.shared.state();
-        match self.outcome {
-            Some(outcome) => state.acknowledge(&self.acquired, outcome),
-            None if state.is_locked(&self.acquired) => {
-                state.acknowledge(&self.acquired, Acknowledgement::Release)
-            }
-            // The broker has released it, and would refuse the other acknowledgements of the partition with this one.
-            None => {}
-        }
+        self.shared.state().acknowledge(&self.acquired, self.outcome);
     }
 }
 

@@ -36,6 +36,7 @@ type Partitions = BTreeMap<PartitionId, TopicPartition>;
 /// Fetches and acknowledges until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
     let work = shared.state().leader(broker).work.clone();
+    let takes_turns = shared.options.fetch_records.is_some();
     let mut session =
         Session { shared, broker, connection: None, epoch: OPEN_EPOCH, partitions: BTreeSet::new() };
     let (mut failures, mut backoff) = (FailureStreak::default(), Backoff::default());
@@ -47,21 +48,31 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
         if is_closing {
             return session.close().await;
         }
+        let (is_paused, is_connected) = (Instant::now() < fetch_at, session.connection.is_some());
         let wanted = {
             let mut state = session.shared.state();
-            if state.wants_records() { state.leader(broker).partitions.clone() } else { Partitions::new() }
+            // A broker is connected to outside of its turn, so that one that cannot be reached holds up no other.
+            let is_ready = is_connected && !is_paused && !state.leader(broker).partitions.is_empty();
+            state.change_turns(|turns| turns.set_ready(broker, takes_turns && is_ready));
+            let may_ask = !takes_turns || !is_ready || state.turns.current() == Some(broker);
+            let is_wanted = may_ask && state.wants_records();
+            if is_wanted { state.leader(broker).partitions.clone() } else { Partitions::new() }
         };
         if wanted.is_empty() {
             work.notified().await;
-        } else if Instant::now() < fetch_at {
+        } else if is_paused {
             // Acknowledgements do not wait for the pause.
             let _elapsed = timeout_at(fetch_at, work.notified()).await;
         } else {
             let mut count = 0;
-            let Err(error) = session.fetch(&wanted, &mut count).await else {
-                (failures, backoff) = Default::default();
-                continue;
+            let result = if is_connected {
+                let fetched = session.fetch(&wanted, &mut count).await;
+                session.shared.state().change_turns(|turns| turns.pass(count > 0));
+                fetched.inspect(|()| (failures, backoff) = Default::default())
+            } else {
+                session.connect().await
             };
+            let Err(error) = result else { continue };
             // A partition that fails does not slow down those that have records.
             if count == 0 {
                 fetch_at = Instant::now() + backoff.next();
@@ -90,6 +101,11 @@ struct Session {
 }
 
 impl Session {
+    async fn connect(&mut self) -> Result<(), Error> {
+        self.connection = Some(self.shared.options.consumer.client.dedicated_connection(self.broker).await?);
+        Ok(())
+    }
+
     /// Fetches once, and counts the records.
     ///
     /// # Errors
@@ -132,12 +148,10 @@ impl Session {
         // A connection whose login is about to expire is kept while records depend on it.
         if self.connection.as_ref().is_some_and(Connection::needs_replacement) && !self.has_records() {
             self.close().await;
+            self.connect().await?;
         }
         let (options, consumer) = (&self.shared.options, &self.shared.options.consumer);
-        let connection = match &mut self.connection {
-            Some(connection) => connection,
-            none => none.insert(consumer.client.dedicated_connection(self.broker).await?),
-        };
+        let connection = self.connection.as_ref().expect("connected before the fetch");
         let version = connection.version::<ShareFetchRequest>(VERSIONS)?;
         let topics =
             wanted.keys().map(|id| (*id, FetchPartition { partition_index: id.1, ..Default::default() }));
@@ -145,13 +159,17 @@ impl Session {
         let gone = self.partitions.iter().filter(|id| !wanted.contains_key(id)).map(|id| (*id, id.1));
         let forgotten =
             |(topic_id, partitions)| ForgottenTopic { topic_id, partitions, ..Default::default() };
-        let max_records = options.fetch_records.unwrap_or(FETCH_RECORDS_DEFAULT);
+        let (wait, asked) = {
+            let state = self.shared.state();
+            (state.turns.wait(consumer.wait_max), i32::try_from(state.asked).unwrap_or(i32::MAX))
+        };
+        let max_records = options.fetch_records.map_or(FETCH_RECORDS_DEFAULT, |count| count.min(asked));
         let is_exact = options.fetch_records.is_some() && version >= RENEWAL_VERSIONS.0;
         let request = ShareFetchRequest {
             group_id: Some(options.group.clone()),
             member_id: Some(self.shared.member.clone()),
             share_session_epoch: self.epoch,
-            max_wait_ms: i32::try_from(consumer.wait_max.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
             min_bytes: consumer.min_bytes,
             max_bytes: i32::try_from(consumer.fetch_bytes).expect("checked when the consumer started"),
             max_records,

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::acknowledgements::{Acknowledgement, Acknowledgements};
+use super::turns::Turns;
 use crate::consumer::ConsumerRecord;
 use crate::error::Error;
 use crate::heartbeats::PartitionId;
@@ -53,6 +54,10 @@ pub(super) struct State {
     errors: VecDeque<Error>,
     /// Set while the program waits. Only then are records fetched, since their locks run from that moment.
     waker: Option<Waker>,
+    /// The most records that the program's last wait takes.
+    pub asked: usize,
+    /// Empty without `fetch_records`: then all leaders are asked at once.
+    pub turns: Turns,
     /// The first failure of an acknowledgement since the last commit.
     pub failure: Option<Error>,
     pub lock_duration: Option<Duration>,
@@ -72,10 +77,20 @@ impl State {
         self.leaders.values().for_each(|leader| leader.work.notify_one());
     }
 
-    pub fn poll_next(&mut self, waker: &Waker) -> Poll<Result<Acquired, Error>> {
+    /// Wakes the leader whose turn begins with the change.
+    pub fn change_turns(&mut self, change: impl FnOnce(&mut Turns)) {
+        let before = self.turns.current();
+        change(&mut self.turns);
+        if let Some(broker) = self.turns.current().filter(|broker| Some(*broker) != before) {
+            self.leader(broker).work.notify_one();
+        }
+    }
+
+    pub fn poll_next(&mut self, waker: &Waker, limit: usize) -> Poll<Result<Acquired, Error>> {
         if let Some(next) = self.next_ready().map(Ok).or_else(|| self.errors.pop_front().map(Err)) {
             return Poll::Ready(next);
         }
+        self.asked = limit;
         if self.waker.replace(waker.clone()).is_none() {
             self.wake_leaders();
         }
@@ -92,7 +107,7 @@ impl State {
         }
     }
 
-    pub fn is_locked(&self, acquired: &Acquired) -> bool {
+    fn is_locked(&self, acquired: &Acquired) -> bool {
         self.has_session(acquired) && acquired.expires.is_none_or(|at| Instant::now() < at)
     }
 
@@ -123,15 +138,22 @@ impl State {
         }
     }
 
-    pub fn acknowledge(&mut self, acquired: &Acquired, what: Acknowledgement) {
-        let record = &acquired.record;
-        if self.has_session(acquired) {
+    /// Returns false and sends nothing once the lock has ended: the broker would refuse the partition's other
+    /// acknowledgements with this one.
+    pub fn acknowledge(&mut self, acquired: &Acquired, what: Acknowledgement) -> bool {
+        let (record, is_locked) = (&acquired.record, self.is_locked(acquired));
+        if is_locked {
             let leader = self.leader(acquired.broker);
             leader.pending.add(acquired.partition, record.offset()..=record.offset(), what);
             leader.work.notify_one();
         } else if what != Acknowledgement::Release {
-            self.fail(Error::partition(record.topic(), record.partition(), ErrorCode::ShareSessionNotFound));
+            let code = match self.has_session(acquired) {
+                true => ErrorCode::InvalidRecordState,
+                false => ErrorCode::ShareSessionNotFound,
+            };
+            self.fail(Error::partition(record.topic(), record.partition(), code));
         }
+        is_locked
     }
 
     /// Notes that acknowledgements have failed.

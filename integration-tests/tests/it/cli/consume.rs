@@ -1,9 +1,9 @@
 //! `ottla consume` when the output is not read to its end.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout};
 
-use ottla_integration_tests::Broker;
+use ottla_integration_tests::{Broker, wait_until};
 
 use super::{TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn};
 
@@ -93,4 +93,18 @@ fn a_group_continues_where_it_was_with_either_protocol() {
         );
         assert_eq!(rows(&broker, &["group", "list", "--type", protocol]).len(), 1);
     }
+}
+
+#[test]
+fn the_locks_of_records_that_wait_for_a_slow_reader_are_renewed() {
+    let broker = Broker::start_default();
+    said(&broker, &["config", "set", "group", "g", "share.auto.offset.reset=earliest"]);
+    let (mut child, mut output) = stuck(&broker, &["--share", "g"]);
+    wait_until(TIMEOUT, "a renewal", || {
+        output.read_exact(&mut [0; 400]).expect("more to read");
+        let is_renewal = |line: &str| line.starts_with("ottla_share_renewed_locks") && !line.ends_with(" 0");
+        broker.metrics().lines().any(is_renewal).then_some(())
+    });
+    drop(output);
+    assert_eq!(end_of(&mut child), Some(0));
 }

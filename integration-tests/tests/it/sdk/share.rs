@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client_sdk::{Client, ConfigChange, Record, Resource, ShareConsumer, ShareOptions, ShareRecord};
-use ottla_integration_tests::Broker;
+use ottla_client_sdk::{
+    Client, ConfigChange, ErrorCode, NewTopic, Record, Resource, ShareConsumer, ShareOptions, ShareRecord,
+};
+use ottla_integration_tests::{Broker, Cluster};
 
 use super::consumer_protocol::{create, write};
 use super::{client, run};
@@ -11,6 +13,10 @@ use super::{client, run};
 /// A topic, and a group of the same name that reads it from the beginning.
 async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {
     create(client, name, partitions).await;
+    from_beginning(client, name).await
+}
+
+async fn from_beginning(client: &Client, name: &str) -> ShareOptions {
     let earliest = ConfigChange::Set("share.auto.offset.reset".to_owned(), "earliest".to_owned());
     client.admin().alter_configs(&Resource::Group(name.to_owned()), &[earliest]).await.expect("set");
     client.consumer().share_group(name).subscribe([name])
@@ -89,5 +95,45 @@ fn markers_of_transactions_are_passed_over() {
             next(&mut member, offset, 1).await.accept();
         }
         member.close().await.unwrap();
+    });
+}
+
+#[test]
+fn no_more_is_locked_than_is_asked_for_whichever_brokers_have_records() {
+    let cluster = Cluster::start(&[]);
+    run(async {
+        let client = client(&cluster.bootstrap()).await;
+        let topic = NewTopic::new("spread").assignments([vec![1], vec![2], vec![3]]);
+        client.admin().create_topic(&topic).await.expect("created");
+        let options = from_beginning(&client, "spread").await.fetch_records(100);
+        write(&client, "spread", [0, 0, 1, 1, 2, 2]).await;
+        for _ in 0..6 {
+            let (mut member, mut records) = (options.clone().start().unwrap(), Vec::new());
+            member.recv_many(&mut records, 1).await.unwrap();
+            assert_eq!(records[0].delivery_count(), 1, "{records:?}");
+            records.into_iter().for_each(ShareRecord::accept);
+            member.close().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn an_expired_lock_is_neither_renewed_nor_acknowledged() {
+    let broker = Broker::start_with(&[
+        ("group.share.min.record.lock.duration.ms", "1000"),
+        ("group.share.record.lock.duration.ms", "1000"),
+    ]);
+    run(async {
+        let client = client(&broker.bootstrap()).await;
+        let mut member = queue(&client, "late", 1).await.start().unwrap();
+        write(&client, "late", [0]).await;
+        let mut expired = next(&mut member, 0, 1).await;
+        // The member counts from the reply, so a little behind the broker. One more expiry leaves no doubt.
+        let _later = (next(&mut member, 0, 2).await, next(&mut member, 0, 3).await);
+        expired.renew();
+        assert_eq!(member.commit().await.unwrap_err().code(), Some(ErrorCode::InvalidRecordState));
+        expired.accept();
+        assert_eq!(member.commit().await.unwrap_err().code(), Some(ErrorCode::InvalidRecordState));
+        next(&mut member, 0, 4).await.accept();
     });
 }
