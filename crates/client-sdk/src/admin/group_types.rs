@@ -1,5 +1,7 @@
 //! Describes consumer, share and streams groups, each of which has an API of its own.
 
+use std::time::Duration;
+
 use ottla_protocol::generated::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -13,6 +15,7 @@ use ottla_protocol::wire::Str;
 
 use super::{Admin, DescribedGroup, GroupMember, GroupType};
 use crate::error::{Error, check};
+use crate::metadata::ClusterMetadata;
 use crate::offsets::TopicPartition;
 use crate::{ErrorCode, coordinator};
 
@@ -76,11 +79,16 @@ impl Admin {
             coordinator::ask(&self.client, group, &request, STREAMS_GROUP_DESCRIBE_VERSIONS, judge).await?;
         let said = response.groups.into_iter().next().expect("judged");
         let subtopologies = said.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
+        let topics: Vec<Str> = subtopologies.iter().flat_map(sources).map(Str::detached).collect();
+        if !topics.is_empty() {
+            self.client.refresh(&topics, false, self.client.call_max()).await?;
+        }
+        let cluster = self.client.cluster();
         let members = said.members.iter().map(|member| {
             let tasks = &member.assignment;
             GroupMember {
                 instance_id: member.instance_id.as_ref().map(ToString::to_string),
-                partitions: inputs(&tasks.active_tasks, &subtopologies),
+                partitions: inputs(&tasks.active_tasks, &subtopologies, &cluster),
                 active_tasks: task_names(&tasks.active_tasks).collect(),
                 standby_tasks: task_names(&tasks.standby_tasks)
                     .chain(task_names(&tasks.warmup_tasks))
@@ -135,17 +143,27 @@ fn places(topic: &Str, partitions: &[i32]) -> impl Iterator<Item = TopicPartitio
     partitions.iter().map(move |partition| TopicPartition { topic: topic.clone(), partition: *partition })
 }
 
-/// A task reads the partition with its number in each source topic of its subtopology.
-fn inputs(tasks: &[TaskIds], subtopologies: &[Subtopology]) -> Vec<TopicPartition> {
+/// A task reads the partition with its number in each source topic of its subtopology that has one.
+fn inputs(
+    tasks: &[TaskIds],
+    subtopologies: &[Subtopology],
+    cluster: &ClusterMetadata,
+) -> Vec<TopicPartition> {
     let mut inputs = Vec::new();
     for tasks in tasks {
         for subtopology in subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id) {
-            let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
-            let topics = subtopology.source_topics.iter().chain(repartitioned);
-            inputs.extend(topics.flat_map(|topic| places(topic, &tasks.partitions)));
+            for topic in sources(subtopology).filter_map(|name| cluster.topic(name, Duration::MAX)) {
+                let exists = |place: &TopicPartition| topic.partition(place.partition).is_some();
+                inputs.extend(places(&topic.name, &tasks.partitions).filter(exists));
+            }
         }
     }
     inputs
+}
+
+fn sources(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
+    let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
+    subtopology.source_topics.iter().chain(repartitioned)
 }
 
 fn task_names(tasks: &[TaskIds]) -> impl Iterator<Item = String> {

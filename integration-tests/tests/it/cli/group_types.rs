@@ -96,10 +96,26 @@ fn a_share_group_is_administered() {
 
 #[test]
 fn a_streams_group_is_administered() {
-    let (broker, mut connection) = started();
-    let part =
-        Subtopology { subtopology_id: "0".into(), source_topics: vec!["t".into()], ..Default::default() };
-    administer(&broker, "streams", |member_epoch| {
+    let (broker, connection) = started();
+    administer(&broker, "streams", streams_member(connection, &["t"]));
+}
+
+#[test]
+fn a_task_has_no_partition_in_a_source_that_is_too_small() {
+    let (broker, connection) = started();
+    said(&broker, &["topic", "create", "u", "--partitions", "2"]);
+    let mut heartbeat = streams_member(connection, &["t", "u"]);
+    wait_until(TIMEOUT, "tasks", || heartbeat(0).1.then_some(()));
+    let rows = rows(&broker, &["group", "describe", "g"]);
+    let places: Value = rows.iter().map(|row| json!([row["topic"], row["partition"]])).collect();
+    assert_eq!(places, json!([["t", 0], ["u", 0], ["u", 1]]));
+}
+
+/// The heartbeat, as [`administer`] needs it, of a member whose only subtopology reads `sources`.
+fn streams_member(mut connection: Connection, sources: &[&str]) -> impl FnMut(i32) -> (i32, bool) {
+    let source_topics = sources.iter().map(|topic| (*topic).into()).collect();
+    let part = Subtopology { subtopology_id: "0".into(), source_topics, ..Default::default() };
+    move |member_epoch| {
         let request = StreamsGroupHeartbeatRequest {
             group_id: "g".into(),
             member_id: "m".into(),
@@ -115,7 +131,7 @@ fn a_streams_group_is_administered() {
         };
         let reply: StreamsGroupHeartbeatResponse = connection.ask(&request, 0);
         (reply.member_epoch, reply.active_tasks.is_some_and(|tasks| !tasks.is_empty()))
-    });
+    }
 }
 
 #[test]
