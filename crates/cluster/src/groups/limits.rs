@@ -107,3 +107,5 @@ pub const CLIENT_TAGS_MAX: usize = 100;
 pub const CONVERSION_BYTES_MAX: usize = 960 << 10;
 /// Approximate size of the list of a share group's partitions that have state. It is one record, which has to fit into a batch.
 pub const SHARE_TOPICS_BYTES_MAX: usize = 512 << 10;
+/// Ids that a consumer group remembers having given to classic members that claim partitions. A member whose id is forgotten asks again.
+pub const CLAIMANTS_MAX: usize = 16;

@@ -6,7 +6,7 @@ mod heartbeat;
 mod records;
 mod regexes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::group::ClassicMemberMetadata;
@@ -35,6 +35,8 @@ pub(super) struct Consumer {
     names: Counts,
     assignors: Counts,
     regexes: Regexes,
+    /// The last ids that were given to classic members that claimed partitions without having an id.
+    pub claimants: VecDeque<Str>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

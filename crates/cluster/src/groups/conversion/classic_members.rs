@@ -18,6 +18,7 @@ use crate::groups::context::Context;
 use crate::groups::group::Group;
 use crate::groups::heartbeat::heartbeat_reply;
 use crate::groups::join::{Join, join_error};
+use crate::groups::limits::CLAIMANTS_MAX;
 use crate::groups::modern::{Departure, GroupType, Heartbeat, JOIN_EPOCH, Member};
 use crate::groups::sync::sync_error;
 use crate::groups::{Reply, RequestId, leave};
@@ -100,12 +101,17 @@ fn join_group(
     if cx.config.migration_policy == MigrationPolicy::Disabled || !shares_protocol(group, join) {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
-    // The ids that were given out are not remembered, so any unused one may join.
-    if !is_new && (instance_id.is_some() || group.members().contains_key(id)) {
-        classic_member(group, id, instance_id)?;
-    }
     let offer = Offer::of(cx.image, join.protocols, request.session_timeout_ms);
     let Offer { subscription, rack_id, owned } = offer.ok_or(ErrorCode::InconsistentGroupProtocol)?;
+    // Few of the ids that were given out are remembered, so an unused one may join. But one that claims partitions is of a member that was
+    // removed: it has to learn that it has lost them, or it would commit their offsets.
+    let is_claiming = !owned.is_empty();
+    let is_checked = instance_id.is_some()
+        || group.members().contains_key(id)
+        || (is_claiming && !group.own.claimants.contains(id));
+    if !is_new && is_checked {
+        classic_member(group, id, instance_id)?;
+    }
     let beat = Heartbeat {
         client: join.client,
         member_id: id,
@@ -118,8 +124,14 @@ fn join_group(
     };
     group.check_room(cx, &beat).map_err(|refusal| refusal.code)?;
     if join.asks_for_id() {
+        // Some versions of franz-go keep their claim after UNKNOWN_MEMBER_ID, and would be refused for ever.
+        if is_claiming {
+            group.own.claimants.truncate(CLAIMANTS_MAX - 1);
+            group.own.claimants.push_front(id.detached());
+        }
         return Ok(join_error(join.version, id, ErrorCode::MemberIdRequired));
     }
+    group.own.claimants.retain(|other| other != id);
     group.admit(cx, &beat);
     group.update_target(cx);
     group.reconcile(cx, id, beat.owned.as_ref());

@@ -303,3 +303,22 @@ fn a_refused_upgrade_changes_nothing() {
         assert_eq!(script.run("list")[0].split(' ').collect::<Vec<_>>()[1..3], ["classic", "Stable"]);
     }
 }
+
+#[test]
+fn a_removed_member_that_claims_partitions_has_to_start_over() {
+    check_classic(
+        |_| {},
+        "
+        > beat g id=b topics=t
+        #3 beat epoch=2 []
+        > leave g who=a
+        #4 leave NONE a:NONE
+        > join g id=a owns=t-0,t-1
+        #5 join UNKNOWN_MEMBER_ID id=a
+        > join g as=c owns=t-0,t-1
+        #6 join MEMBER_ID_REQUIRED id=c
+        > join g id=c owns=t-0,t-1
+        #7 join gen=4 range id=c leader=
+        ",
+    );
+}
