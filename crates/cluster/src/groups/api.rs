@@ -190,6 +190,9 @@ pub enum Reply {
         response: Box<StreamsGroupHeartbeatResponse>,
         /// The internal topics that the driver has to create for the member.
         missing_topics: Arc<[CreatableTopic]>,
+        /// The member gets the reply only if it may describe these topics. They are those of the group's topology, which need not be
+        /// the member's; none if the reply reveals nothing about them.
+        revealed_topics: Arc<[Str]>,
     },
     /// To [`Request::ShareHeartbeat`].
     ShareHeartbeat {

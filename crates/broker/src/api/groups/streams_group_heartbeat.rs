@@ -16,10 +16,11 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Str;
 use ottla_transport::server;
 
+use crate::api::guard::text;
 use crate::api::request::{Context, RawRequest, with_internal_topic};
 use crate::handler_response::HandlerResponse;
 use crate::limits::IMPLICIT_LEADER_WAIT_MAX;
-use crate::security::authorization::Right;
+use crate::security::authorization::{Access, Right};
 use crate::shards;
 use crate::shards::groups::unexpected_reply;
 
@@ -40,10 +41,15 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
         });
         let context = context.clone();
         asked.and_then(move |reply| match reply {
-            Ok(Reply::StreamsHeartbeat { response, missing_topics }) if missing_topics.is_empty() => {
+            Ok(Reply::StreamsHeartbeat { revealed_topics, .. })
+                if !may_describe(&context, rights, &revealed_topics) =>
+            {
+                HandlerResponse::Now(failed(ErrorCode::TopicAuthorizationFailed, text(ResourceType::Topic)))
+            }
+            Ok(Reply::StreamsHeartbeat { response, missing_topics, .. }) if missing_topics.is_empty() => {
                 HandlerResponse::Now(*response)
             }
-            Ok(Reply::StreamsHeartbeat { response, missing_topics }) => {
+            Ok(Reply::StreamsHeartbeat { response, missing_topics, .. }) => {
                 HandlerResponse::Later(Box::pin(async move {
                     with_details(*response, &create(&context, rights, missing_topics).await)
                 }))
@@ -58,6 +64,18 @@ pub(crate) fn failed(code: ErrorCode, error_message: Option<Str>) -> StreamsGrou
     StreamsGroupHeartbeatResponse { error_code: code.code(), error_message, ..Default::default() }
 }
 
+fn access(context: &Context, rights: &'static [Right]) -> Option<Arc<Access>> {
+    let state = &context.state;
+    state.authorization.access(&context.connection, ApiKey::StreamsGroupHeartbeat, rights, || state.image())
+}
+
+/// The guard only sees the member's own topology, and a member with an earlier epoch of it may name other topics than the group's.
+fn may_describe(context: &Context, rights: &'static [Right], topics: &[Str]) -> bool {
+    topics.is_empty()
+        || access(context, rights)
+            .is_none_or(|access| topics.iter().all(|topic| access.may(ResourceType::Topic, topic)))
+}
+
 /// Creates topics as the member's own CreateTopics would, and returns what stands in the way. The heartbeat waits for that, so that a
 /// member has one attempt at a time.
 async fn create(
@@ -65,12 +83,8 @@ async fn create(
     rights: &'static [Right],
     mut topics: Arc<[CreatableTopic]>,
 ) -> Vec<String> {
-    let (state, mut problems) = (&context.state, Vec::new());
-    let access =
-        state
-            .authorization
-            .access(&context.connection, ApiKey::StreamsGroupHeartbeat, rights, || state.image());
-    if let Some(access) = access.filter(|access| !access.sees_cluster(Operation::Create)) {
+    let mut problems = Vec::new();
+    if let Some(access) = access(context, rights).filter(|access| !access.sees_cluster(Operation::Create)) {
         let may =
             |topic: &&CreatableTopic| access.may_also(Operation::Create, ResourceType::Topic, &topic.name);
         let (allowed, refused): (Vec<_>, Vec<_>) = topics.iter().partition(may);

@@ -149,3 +149,24 @@ async fn a_group_is_described_only_to_those_who_see_all_of_its_topics() {
     assert_eq!(describe(&eve).await.members.len(), 1);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_an_earlier_topology_needs_to_see_the_topics_of_the_group() {
+    let broker = broker().await;
+    // The changelog cannot be created, so that every reply names it.
+    let mut current = join(3);
+    current.topology.as_mut().unwrap().epoch = 1;
+    beat(&broker.client, current).await;
+    let eve = log_in(&broker, "eve").await;
+    allow(&broker, "eve", Read, Group, "app").await;
+    allow(&broker, "eve", Describe, Topic, "in").await;
+    let mut earlier = StreamsGroupHeartbeatRequest { member_id: "e".into(), ..join(0) };
+    earlier.topology.as_mut().unwrap().subtopologies[0].state_changelog_topics.clear();
+    let refused = beat(&eve, earlier.clone()).await;
+    assert_eq!(refused.error_code, code(ErrorCode::TopicAuthorizationFailed));
+    assert!(!format!("{refused:?}").contains("missing"), "{refused:?}");
+
+    allow(&broker, "eve", Describe, Topic, "log").await;
+    assert!(details(&beat(&eve, earlier).await)[1].contains("missing: log"));
+    broker.stop().await;
+}

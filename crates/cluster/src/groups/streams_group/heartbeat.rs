@@ -1,7 +1,6 @@
 //! StreamsGroupHeartbeat: members join, stay and leave, and are told their tasks, the group's status and each other's endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use ottla_protocol::generated::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatResponse, TaskIds, TopicPartition,
@@ -10,7 +9,7 @@ use ottla_protocol::wire::Str;
 
 use super::progress::Progress;
 use super::request::invalid;
-use super::tasks::{self, Role, Task};
+use super::tasks::{self, Role, Task, TaskId};
 use super::topology::{Topology, inputs};
 use super::{Process, StatusCode, Streams, StreamsHeartbeat};
 use crate::groups::context::Context;
@@ -42,7 +41,12 @@ fn refused(Refusal { code, message }: Refusal) -> Reply {
         error_message: message,
         ..Default::default()
     };
-    Reply::StreamsHeartbeat { response: Box::new(response), missing_topics: Arc::default() }
+    without_topics(response)
+}
+
+fn without_topics(response: StreamsGroupHeartbeatResponse) -> Reply {
+    let (missing_topics, revealed_topics) = Default::default();
+    Reply::StreamsHeartbeat { response: Box::new(response), missing_topics, revealed_topics }
 }
 
 impl ModernGroup<Streams> {
@@ -75,10 +79,7 @@ impl ModernGroup<Streams> {
         if request.member_epoch < JOIN_EPOCH {
             self.leave(cx, &beat)?;
             self.own.note_shutdown(request.shutdown_application, id);
-            return Ok(Reply::StreamsHeartbeat {
-                response: Box::new(response),
-                missing_topics: Arc::default(),
-            });
+            return Ok(without_topics(response));
         }
         self.check(cx, &beat)?;
         self.check_tasks(&beat)?;
@@ -119,9 +120,19 @@ impl ModernGroup<Streams> {
         response.task_offset_interval_ms = self.own.settings.task_offset_interval_ms;
         response.acceptable_recovery_lag = self.own.settings.acceptable_recovery_lag;
         response.status = Some(self.statuses(cx.now, &member.profile.subscription, version));
+        let reveals = response.active_tasks.is_some()
+            || response.partitions_by_user_endpoint.is_some()
+            || self.own.layout.obstacle.is_some();
         Ok(Reply::StreamsHeartbeat {
             response: Box::new(response),
             missing_topics: self.own.layout.missing.clone(),
+            revealed_topics: self
+                .own
+                .topology
+                .as_ref()
+                .filter(|_| reveals)
+                .map(Topology::names)
+                .unwrap_or_default(),
         })
     }
 
@@ -244,14 +255,16 @@ impl Streams {
         }
     }
 
-    /// The partitions that tasks read. An input may have fewer partitions than its subtopology has tasks.
+    /// The partitions that tasks, in ascending order, read. An input may have fewer partitions than its subtopology has tasks.
     fn partitions_of<'a>(&self, tasks: impl Iterator<Item = &'a Task>) -> Vec<TopicPartition> {
         let Some(topology) = &self.topology else { return Vec::new() };
         let mut topics: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
-        for Task { id, .. } in tasks {
-            let part = topology.index_of(&id.subtopology).map(|index| &topology.subtopologies()[index]);
+        let ids: Vec<&TaskId> = tasks.map(|task| &task.id).collect();
+        for ids in ids.chunk_by(|a, b| a.subtopology == b.subtopology) {
+            let part = topology.index_of(&ids[0].subtopology).map(|index| &topology.subtopologies()[index]);
             for topic in part.into_iter().flat_map(inputs) {
-                if self.layout.partitions.get(topic).is_some_and(|count| id.partition < *count) {
+                let count = self.layout.partitions.get(topic).copied().unwrap_or(0);
+                for id in ids.iter().take_while(|id| id.partition < count) {
                     topics.entry(topic).or_default().insert(id.partition);
                 }
             }

@@ -10,7 +10,7 @@ use super::Process;
 use super::tasks::{self, Task};
 use super::topology::Topology;
 use crate::groups::Refusal;
-use crate::groups::limits::{CLIENT_TAGS_MAX, TASKS_MAX};
+use crate::groups::limits::{CLIENT_TAGS_MAX, SUBTOPOLOGY_ID_BYTES_MAX, TASKS_MAX};
 use crate::groups::modern::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 
 /// A valid StreamsGroupHeartbeat.
@@ -117,6 +117,10 @@ fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), String> {
     let offsets = request.task_offsets.iter().chain(&request.task_end_offsets).map(Vec::len);
     if tasks.chain(offsets).any(|count: usize| count > TASKS_MAX) {
         return Err(format!("A list has more than {TASKS_MAX} tasks."));
+    }
+    let mut reported = lists.iter().flat_map(|(_, list)| list.iter().flatten());
+    if reported.any(|ids| ids.subtopology_id.len() > SUBTOPOLOGY_ID_BYTES_MAX) {
+        return Err(format!("A subtopology's id is longer than {SUBTOPOLOGY_ID_BYTES_MAX} bytes."));
     }
     if request.client_tags.as_ref().is_some_and(|tags| tags.len() > CLIENT_TAGS_MAX) {
         return Err(format!("There are more than {CLIENT_TAGS_MAX} client tags."));

@@ -1,6 +1,7 @@
 //! A topology as members send it, and what makes it valid whichever topics exist.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::streams_group::{
@@ -21,6 +22,8 @@ pub(super) struct Topology {
     value: StreamsGroupTopologyValue,
     /// By topic: the indexes of the subtopologies that read it.
     readers: BTreeMap<Str, Vec<usize>>,
+    /// [`Topology::topics`], each once.
+    names: Arc<[Str]>,
     bytes: usize,
 }
 
@@ -45,7 +48,13 @@ impl Topology {
             inputs(part).for_each(|topic| readers.entry(topic.clone()).or_default().push(index));
         }
         let bytes = value.subtopologies.iter().map(bytes).sum();
-        Self { value, readers, bytes }
+        let mut topology = Self { value, readers, names: Arc::default(), bytes };
+        topology.names = topology.topics().collect::<BTreeSet<_>>().into_iter().cloned().collect();
+        topology
+    }
+
+    pub(super) fn names(&self) -> Arc<[Str]> {
+        self.names.clone()
     }
 
     pub(super) fn record(&self) -> &StreamsGroupTopologyValue {
@@ -112,6 +121,12 @@ impl Topology {
 
     fn check(&self) -> Result<(), String> {
         let parts = self.subtopologies();
+        if self.epoch() < 0 {
+            return Err(format!("The topology's epoch is {}, but must not be negative.", self.epoch()));
+        }
+        if parts.is_empty() {
+            return Err("The topology has no subtopologies.".to_owned());
+        }
         if self.bytes > TOPOLOGY_BYTES_MAX {
             return Err(format!(
                 "The topology takes {} bytes; the limit is {TOPOLOGY_BYTES_MAX}.",

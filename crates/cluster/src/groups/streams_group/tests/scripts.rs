@@ -30,7 +30,7 @@ fn check(text: &str) {
         while fixture.finish(Ok(())) {}
         for (_, reply) in std::mem::take(&mut fixture.replies) {
             match reply {
-                Reply::StreamsHeartbeat { response, missing_topics } => {
+                Reply::StreamsHeartbeat { response, missing_topics, .. } => {
                     endpoints_epoch = response.endpoint_information_epoch;
                     out.extend(shown(&response));
                     out.extend(
@@ -349,6 +349,25 @@ fn missing_tags_are_named_to_clients_that_understand_it() {
         > beat a epoch=2
         epoch 2
         status 6 Missing required client tags for rack-aware standby assignment: [rack]. Configure them via 'client.tag.<tagKey>' in your Streams config.",
+    );
+}
+
+#[test]
+fn a_reported_task_has_a_short_id() {
+    let active_tasks = Some(tasks(&format!("{}_0", "x".repeat(300))));
+    let (standby_tasks, warmup_tasks) = (Some(Vec::new()), Some(Vec::new()));
+    let request =
+        StreamsGroupHeartbeatRequest { active_tasks, standby_tasks, warmup_tasks, ..heartbeat("a", 2) };
+    assert!(StreamsHeartbeat::new(request, 1).unwrap_err().message.unwrap().contains("id is longer than"));
+}
+
+#[test]
+fn endpoints_have_the_partitions_of_each_subtopology() {
+    check(
+        "> topics small*1,big*3
+        > join a host=x topology=0:small,in,small;1:big
+        epoch 2 0_0,0_1,1_0,1_1,1_2/
+        at x big[0, 1, 2]in[0, 1]small[0]/",
     );
 }
 

@@ -80,6 +80,8 @@ fn invalid_topologies_are_refused() {
     let many: Vec<String> = (0..20_000).map(|id| format!("{id}:a")).collect();
     check(&many.join(";"), "", "bytes; the limit is");
 
+    assert!(outcome(&wire::Topology::default(), "").contains("has no subtopologies"));
+    assert!(outcome(&wire::Topology { epoch: -1, ..topology("0:a") }, "").contains("must not be negative"));
     for index in [-1, 2] {
         let mut joined = topology("0:a&b");
         joined.subtopologies[0].copartition_groups[0].source_topics.push(index);
