@@ -12,7 +12,7 @@ use ottla_protocol::generated::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
 };
 use ottla_protocol::generated::consumer_group_heartbeat::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, RequestTopicPartitions,
 };
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::incremental_alter_configs::{
@@ -52,13 +52,22 @@ pub fn joining(member: &str, topics: &[&str], regex: Option<&str>) -> ConsumerGr
     }
 }
 
-/// The heartbeat after this response, which reports no change.
+/// The heartbeat after this response, which confirms its assignment.
 fn staying(last: &ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatRequest {
     let member_id = last.member_id.clone().unwrap();
+    let topic_partitions = last.assignment.as_ref().map(|assignment| {
+        let owned = assignment.topic_partitions.iter().map(|topic| RequestTopicPartitions {
+            topic_id: topic.topic_id,
+            partitions: topic.partitions.clone(),
+            ..Default::default()
+        });
+        owned.collect()
+    });
     ConsumerGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id,
         member_epoch: last.member_epoch,
+        topic_partitions,
         ..Default::default()
     }
 }
