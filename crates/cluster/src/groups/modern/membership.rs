@@ -132,11 +132,11 @@ impl<T: GroupType> ModernGroup<T> {
     pub fn remove_member(&mut self, cx: &mut Context<'_>, id: &str, departure: Departure) {
         self.stop_timers(cx, id);
         if let Some(member) = self.take_member(id) {
-            if self.members.is_empty() {
-                self.assigned_count = 0;
-            }
             self.changes.push(Change::Removed(member.id, departure));
             self.bump_epoch();
+            if self.members.is_empty() {
+                self.clear_target();
+            }
         }
     }
 

@@ -73,6 +73,12 @@ impl<T: GroupType> ModernGroup<T> {
         self.changes.push(Change::Assigned);
     }
 
+    /// The last member has gone, so no heartbeat will compute the empty target. As in a new group, the next one need not wait.
+    pub(super) fn clear_target(&mut self) {
+        (self.target_epoch, self.target_timestamp_ms, self.assigned_count) = (self.epoch, 0, 0);
+        self.dirty.insert(Key::TargetEpoch);
+    }
+
     /// The members in whose targets the first `PARTITIONS_EXPLAINED_MAX` partitions are. None for a type whose partitions have no single owner.
     pub(super) fn target_owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str> {
         let members = self.members.values();

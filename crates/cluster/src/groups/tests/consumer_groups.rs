@@ -306,6 +306,7 @@ fn a_regular_expression_follows_the_topics_and_ends_with_its_last_member() {
         store member a gone
         store regex t|u gone
         store epoch 5
+        store target-epoch 5
         #6 beat epoch=-1
         ",
     );
@@ -330,6 +331,7 @@ fn replies_wait_for_the_log_and_a_failed_write_is_repeated_before_later_ones() {
         store target a gone
         store member a gone
         store epoch 3
+        store target-epoch 3
         > fail too-large
         store member a
         > stored
@@ -337,6 +339,7 @@ fn replies_wait_for_the_log_and_a_failed_write_is_repeated_before_later_ones() {
         store target a gone
         store member a gone
         store epoch 3
+        store target-epoch 3
         > stored
         #4 beat UNKNOWN_MEMBER_ID
         ",
@@ -381,6 +384,19 @@ fn an_earlier_epoch_commits_only_partitions_that_the_member_has_had_since() {
         t-0:1
         ",
     );
+}
+
+#[test]
+fn the_assignment_of_an_empty_group_has_the_epoch_of_the_group() {
+    let mut script = Script::default();
+    for event in ["topic t partitions=1", "beat g id=a topics=t", "beat g id=a epoch=-1"] {
+        script.run(event);
+    }
+    for _ in 0..2 {
+        let group = script.shard.describe_consumer_group(&"g".into());
+        assert_eq!((group.group_state.as_str(), group.group_epoch, group.assignment_epoch), ("Empty", 3, 3));
+        script.run("restart");
+    }
 }
 
 #[test]

@@ -288,7 +288,7 @@ fn a_group_keeps_its_topology_until_it_is_deleted() {
         status 0 The member's topology epoch 0 is behind the group's topology epoch 1.
         > at 46000
         > state
-        Empty 5/3
+        Empty 5/5
         > delete
         NONE
         > records
