@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
+use super::reconcile::covers;
 use super::{Change, Current, Departure, GroupType, Member, ModernGroup, Profile, Refusal};
 use crate::groups::Client;
 use crate::groups::context::Context;
@@ -194,7 +195,7 @@ impl<T: GroupType> ModernGroup<T> {
 fn check_epoch<T: GroupType>(member: &Member<T>, beat: &Heartbeat<'_, T>) -> Result<(), Refusal> {
     let Current { epoch, previous_epoch, assigned, .. } = &member.current;
     let is_harmless = || match &beat.owned {
-        Some(owned) => owned.iter().all(|item| assigned.contains_key(item)),
+        Some(owned) => owned.iter().all(|item| covers::<T>(assigned, item)),
         // Members of share groups never report items.
         None => !T::HAS_OFFSETS,
     };

@@ -111,6 +111,11 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     ) -> bool {
         true
     }
+    /// The item with the same resource that this one can become in a single step. A member whose target has that item keeps this one
+    /// until it can get the other.
+    fn promoted(_item: &Self::Item) -> Option<Self::Item> {
+        None
+    }
     /// The item that a member needs to commit an offset of this partition with an earlier epoch (KIP-1251).
     fn item_of(&self, _topic: &str, _topic_id: Uuid, _partition: i32) -> Option<Self::Item> {
         None

@@ -22,7 +22,10 @@ impl<T: GroupType> ModernGroup<T> {
         }
 
         let wants = |item: &T::Item| self.own.wants(cx.image, &member.profile.subscription, item);
-        let keeps = |item: &T::Item| (stays || member.target.contains(item)) && wants(item);
+        let awaits_promotion =
+            |item: &T::Item| T::promoted(item).is_some_and(|to| member.target.contains(&to));
+        let keeps =
+            |item: &T::Item| (stays || member.target.contains(item) || awaits_promotion(item)) && wants(item);
         let (assigned, mut revoking): (BTreeMap<_, _>, BTreeMap<_, _>) =
             old.assigned.clone().into_iter().partition(|(item, _)| keeps(item));
         if is_revoking {
@@ -34,11 +37,17 @@ impl<T: GroupType> ModernGroup<T> {
             new.revoking = revoking;
         } else if old.epoch <= self.target_epoch {
             new.epoch = self.target_epoch;
+            let promotions: BTreeMap<_, _> =
+                old.assigned.keys().filter_map(|from| Some((T::promoted(from)?, from))).collect();
             for item in member.target.iter().filter(|item| wants(item)) {
                 if new.assigned.contains_key(item) {
                     continue;
                 }
-                if self.is_free(member, item, |own| new.assigned.contains_key(own)) {
+                let replaced = promotions.get(item).copied();
+                if self.is_free(member, item, |own| Some(own) != replaced && new.assigned.contains_key(own)) {
+                    if let Some(replaced) = replaced {
+                        new.assigned.remove(replaced);
+                    }
                     new.assigned.insert(item.clone(), new.epoch);
                 } else {
                     new.is_waiting = true;
@@ -83,7 +92,14 @@ impl<T: GroupType> ModernGroup<T> {
     }
 }
 
-/// Whether a member may still use one of these items in a way that matters to others.
+/// Whether a member may still use one of these items in a way that matters to others. It may not have carried out a promotion yet.
 fn uses_any<T: GroupType>(owned: Option<&BTreeSet<T::Item>>, items: &BTreeMap<T::Item, i32>) -> bool {
-    items.keys().any(|item| T::resource(item).is_some() && owned.is_none_or(|owned| owned.contains(item)))
+    let matters = |item: &T::Item| T::resource(item).is_some();
+    let Some(owned) = owned else { return items.keys().any(matters) };
+    !items.is_empty() && owned.iter().any(|item| matters(item) && covers::<T>(items, item))
+}
+
+/// Whether an item is one of these, or was promoted to one of them.
+pub(super) fn covers<T: GroupType>(items: &BTreeMap<T::Item, i32>, item: &T::Item) -> bool {
+    items.contains_key(item) || T::promoted(item).is_some_and(|to| items.contains_key(&to))
 }

@@ -166,6 +166,11 @@ impl GroupType for Streams {
         (wanted.role, held.role) == (Role::Active, Role::Active) || ours.id == theirs.id
     }
 
+    /// A client reuses the open stores of a standby task only if the same reply makes the task active.
+    fn promoted(task: &Task) -> Option<Task> {
+        (task.role != Role::Active).then(|| Task { id: task.id.clone(), role: Role::Active })
+    }
+
     fn item_of(&self, topic: &str, _topic_id: Uuid, partition: i32) -> Option<Task> {
         let topology = self.topology.as_ref()?;
         let subtopology = topology.subtopologies()[*topology.readers(topic).first()?].subtopology_id.clone();

@@ -57,8 +57,10 @@ impl Thread {
             self.in_step_ms = now_ms;
         }
         (self.epoch, self.reported) = (response.member_epoch, Some(sent));
-        // The worst case: new tasks start at once, and lost ones go on for a while.
-        self.running.iter_mut().zip(&self.told).for_each(|(running, told)| running.extend(told.clone()));
+        // The worst case: new tasks start at once, and lost ones go on for a while, as do standby tasks that were promoted.
+        let [active, standby] = &mut self.running;
+        active.extend(self.told[0].difference(standby).cloned());
+        standby.extend(self.told[1].clone());
     }
 }
 

@@ -237,6 +237,58 @@ fn a_task_moves_when_it_is_released_and_commits_follow_it() {
 }
 
 #[test]
+fn a_standby_task_stays_until_one_reply_makes_it_active() {
+    check(
+        "> set num.standby.replicas to=1
+        > topics in*4,log*4
+        > join a
+        epoch 2 0_0,0_1,0_2,0_3/
+        > join b
+        epoch 3 /0_0,0_1
+        > topics in*2,log*2
+        > beat b epoch=3 has=/0_0,0_1
+        epoch 4
+        > restart
+        > beat a epoch=2
+        epoch 2 0_0/
+        > beat b epoch=4
+        epoch 4
+        > beat a epoch=2 has=0_0/
+        epoch 4 0_0/0_1
+        > beat b epoch=4
+        epoch 4 0_1/0_0
+        > beat a epoch=-1
+        epoch -1
+        > beat b epoch=4 has=0_1/0_0
+        epoch 5 0_0,0_1/
+        > beat b epoch=4 has=0_1/0_0
+        epoch 5 0_0,0_1/",
+    );
+}
+
+#[test]
+fn a_promoted_task_is_not_released_while_it_is_reported_as_standby() {
+    check(
+        "> set num.standby.replicas to=1
+        > join a
+        epoch 2 0_0,0_1/
+        > join b
+        epoch 3 /0_0
+        > beat a epoch=-1
+        epoch -1
+        > beat b epoch=3 has=/0_0
+        epoch 4 0_0,0_1/
+        > topics in*0
+        > beat b epoch=4 has=/0_0
+        epoch 4 /
+        status 1 Source topics in are missing.
+        > beat b epoch=4 has=/
+        epoch 5
+        status 1 Source topics in are missing.",
+    );
+}
+
+#[test]
 fn a_member_whose_reply_was_lost_is_told_its_tasks_again() {
     check(
         "> join a
