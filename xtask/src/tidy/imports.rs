@@ -104,6 +104,7 @@ const TABLE: &[Row] = &[
         never: &[],
         words: &[],
     },
+    Row { package: "ottla-test", imports: &["ottla-broker"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
     Row { package: "xtask", imports: &[], never: &[], words: &[] },
 ];

@@ -1,0 +1,1 @@
+//! A broker, or a cluster of three, inside a Rust test.
