@@ -45,18 +45,20 @@ final class Queue {
     private double work() throws InterruptedException {
         String[] pairs = {"bootstrap.servers=" + load.bootstrap(), "group.id=" + group};
         try (KafkaShareConsumer<byte[], byte[]> consumer = new KafkaShareConsumer<>(Settings.forShareGroup(pairs))) {
-            consumer.setAcknowledgementCommitCallback((offsets, error) -> {
-                if (error == null) {
-                    offsets.values().forEach(some -> acknowledged.add(some.size()));
-                }
-            });
             consumer.subscribe(List.of(load.topic()));
             boolean hasRecords = !consumer.poll(PATIENCE).isEmpty();
+            // Locks that it kept while it waits could fill a partition's window, and leave a later member without records.
+            consumer.commitSync();
             joining.countDown();
             if (!hasRecords) {
                 throw new IllegalStateException("no record within " + PATIENCE);
             }
             joining.await();
+            consumer.setAcknowledgementCommitCallback((offsets, error) -> {
+                if (error == null) {
+                    offsets.values().forEach(some -> acknowledged.add(some.size()));
+                }
+            });
             long began = System.nanoTime();
             while (System.nanoTime() - began < load.nanos() && !isDrained.get()) {
                 // Each poll accepts the records of the last one.
