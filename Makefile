@@ -56,6 +56,7 @@ check: setup ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
 	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
+	$(TIMED) "Python" 1 scripts/check-python
 	$(TIMED) "generated files" 1 cargo xtask gen --check
 	$(TIMED) "public API" 1 cargo xtask api --check
 	$(TIMED) "house rules" 1 cargo xtask tidy
@@ -65,6 +66,7 @@ fix: setup ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
 	.venv/go/bin/gofmt -w integration-tests/clients/go
+	scripts/check-python --fix
 
 gen: tools ## write generated code and reference from protocol-spec, the listing of the client crate's API, and docs/configuration.md
 	cargo xtask gen
