@@ -2,11 +2,20 @@
 //!
 //! A frame is a 4-byte big-endian length, followed by that many bytes. This crate owns sockets, buffers and their limits. It does
 //! not interpret requests.
+//!
+//! The server is behind the default feature `server`, and needs Linux. The rest also compiles for macOS and Windows.
 #![warn(missing_docs)]
+
+#[cfg(all(feature = "server", not(target_os = "linux")))]
+compile_error!(
+    "the feature `server` of ottla-transport needs Linux; a client sets `default-features = false`"
+);
 
 pub mod client;
 pub mod limits;
 pub mod network;
+#[cfg(feature = "server")]
 mod pool;
+#[cfg(feature = "server")]
 pub mod server;
 pub mod tls;

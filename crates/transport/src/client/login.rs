@@ -76,7 +76,12 @@ impl Client {
 #[must_use]
 pub fn nonce() -> String {
     let mut bytes = [0_u8; 24];
-    let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
-    assert_eq!(filled, Ok(bytes.len()), "the system has random numbers");
+    // On Linux the kernel is asked, so that a client without TLS does not have to seed the library's generator.
+    #[cfg(target_os = "linux")]
+    let is_filled =
+        rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) == Ok(bytes.len());
+    #[cfg(not(target_os = "linux"))]
+    let is_filled = aws_lc_rs::rand::fill(&mut bytes).is_ok();
+    assert!(is_filled, "the system has random numbers");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -5,12 +5,15 @@
 
 mod client;
 mod explain;
+#[cfg(feature = "server")]
 mod java_pattern;
 mod jks;
 mod key_cost;
 mod keys;
+#[cfg(feature = "server")]
 mod principal;
 mod reload;
+#[cfg(feature = "server")]
 mod server;
 mod store;
 mod trust;
@@ -19,7 +22,9 @@ pub use client::ClientTls;
 pub use explain::explain;
 pub(crate) use explain::explain_handshake;
 pub use keys::BadKey;
+#[cfg(feature = "server")]
 pub use principal::{PrincipalRules, RuleError};
+#[cfg(feature = "server")]
 pub use server::{ServerTls, expiries};
 pub use store::{Secret, Store, StoreFormat};
 

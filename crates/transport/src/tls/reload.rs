@@ -1,10 +1,9 @@
 //! Objects that are made from files, and made again when the files have changed.
 
 use std::fs::Metadata;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use tokio::task::JoinHandle;
 
@@ -35,12 +34,17 @@ struct State<T> {
 
 /// Distinguishes a file from its replacement: inode, size, and modification time with nanoseconds. A pipe has none, since it can be
 /// read only once.
-type FileStamp = (u64, u64, i64, i64);
+type FileStamp = (u64, u64, Option<SystemTime>);
 
 fn stamps(files: &[PathBuf]) -> Vec<Option<FileStamp>> {
     let stamp = |path: &PathBuf| {
         let of = std::fs::metadata(path).ok().filter(Metadata::is_file)?;
-        Some((of.ino(), of.len(), of.mtime(), of.mtime_nsec()))
+        #[cfg(unix)]
+        let inode = std::os::unix::fs::MetadataExt::ino(&of);
+        // Stable Rust does not tell a file's index on Windows; the time of its creation comes closest.
+        #[cfg(windows)]
+        let inode = std::os::windows::fs::MetadataExt::creation_time(&of);
+        Some((inode, of.len(), of.modified().ok()))
     };
     files.iter().map(stamp).collect()
 }

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Read as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,7 +10,6 @@ use ottla_protocol::text;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use pem::PemError;
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustix::fs::OFlags;
 use rustls::InconsistentKeys;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{
@@ -369,11 +367,14 @@ impl Store {
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let unreadable =
         |error: io::Error| TlsError::Unreadable { path: path.to_owned(), error: Arc::new(error) };
+    let mut options = OpenOptions::new();
     // Reading some of the system's own files blocks forever, so files are read without blocking. A pipe has to wait for its data.
-    let is_file = std::fs::metadata(path).map_err(unreadable)?.is_file();
-    let flags = if is_file { OFlags::NONBLOCK } else { OFlags::empty() };
-    let flags = flags.bits().cast_signed();
-    let file = OpenOptions::new().read(true).custom_flags(flags).open(path).map_err(unreadable)?;
+    #[cfg(unix)]
+    if std::fs::metadata(path).map_err(unreadable)?.is_file() {
+        use std::os::unix::fs::OpenOptionsExt as _;
+        options.custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed());
+    }
+    let file = options.read(true).open(path).map_err(unreadable)?;
     let mut bytes = Vec::new();
     file.take(STORE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() as u64 <= STORE_BYTES_MAX {

@@ -10,8 +10,12 @@ use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::ParsedCertificate;
+#[cfg(feature = "server")]
+use rustls::server::{
+    WebPkiClientVerifier,
+    danger::{ClientCertVerified, ClientCertVerifier},
+};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
@@ -42,6 +46,10 @@ struct Trust {
     authorities: Arc<RootCertStore>,
     /// All of them; none of the system's.
     certificates: Vec<Certificate>,
+    #[cfg_attr(
+        not(feature = "server"),
+        expect(dead_code, reason = "only a server names them to the other end")
+    )]
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -310,6 +318,7 @@ impl ServerCertVerifier for Servers {
 }
 
 /// The clients that a server accepts.
+#[cfg(feature = "server")]
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
@@ -318,6 +327,7 @@ pub(super) struct Clients {
     is_required: bool,
 }
 
+#[cfg(feature = "server")]
 impl Clients {
     pub(super) fn new(
         store: &Store,
@@ -330,6 +340,7 @@ impl Clients {
     }
 }
 
+#[cfg(feature = "server")]
 impl ClientCertVerifier for Clients {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required
