@@ -2,9 +2,8 @@
 
 pub mod options;
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -22,15 +21,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::failure::{Failures, is_broken_pipe, unreadable};
 use crate::options::{Color, OutputFormat};
+use crate::platform;
 use crate::progress::Progress;
 use crate::settings::Settings;
 use options::{DumpCommand, FileArgs, FilterArgs, HexArgs, PcapArgs, ProxyArgs, ShowArgs};
 
 /// Size of the output buffer.
 const BUFFER_BYTES: usize = 256 << 10;
-
-/// Other users of this machine cannot read the file.
-const OWNER_ALONE: u32 = 0o600;
 
 /// Exit code if some of the data could not be decoded.
 const DAMAGED: u8 = 1;
@@ -90,8 +87,9 @@ fn proxy(args: ProxyArgs, bootstrap: &str, how: (OutputFormat, Color)) -> Result
     let recording = match &args.record {
         None => None,
         Some(path) => {
-            let file = private(path)
-                .with_context(|| format!("--record {}: name a file that can be written", path.display()))?;
+            // Recorded frames contain passwords.
+            let file =
+                platform::create_private(path).with_context(|| format!("--record {}", path.display()))?;
             Some(FrameWriter::new(BufWriter::with_capacity(BUFFER_BYTES, file)))
         }
     };
@@ -120,26 +118,11 @@ fn proxy(args: ProxyArgs, bootstrap: &str, how: (OutputFormat, Color)) -> Result
     Ok(ExitCode::SUCCESS)
 }
 
-/// Creates a file that only its owner can read, even if it already exists: recorded frames contain passwords.
-fn private(path: &Path) -> io::Result<File> {
-    let file = File::options().write(true).create(true).truncate(true).mode(OWNER_ALONE).open(path)?;
-    if file.metadata()?.is_file() {
-        file.set_permissions(Permissions::from_mode(OWNER_ALONE))?;
-    }
-    Ok(file)
-}
-
-/// SIGTERM and SIGINT stop the proxy gracefully: frames that were forwarded are still printed.
+/// A signal stops the proxy gracefully: frames that were forwarded are still printed.
 async fn stop_on_signals(stop: CancellationToken) -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let signal = platform::stop_signal()?;
     tokio::spawn(async move {
-        // Both are cancel-safe: a signal stays pending until it is received.
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        signal.await;
         stop.cancel();
     });
     Ok(())

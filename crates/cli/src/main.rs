@@ -14,6 +14,7 @@ mod login;
 mod manual;
 mod options;
 mod output;
+mod platform;
 mod produce;
 mod progress;
 mod record_json;

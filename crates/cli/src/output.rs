@@ -4,12 +4,12 @@ use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color as Shade, ContentArrangement, Table, presets};
 use ottla_protocol::text::{escaped, is_unprintable, printable};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::arguments::duration_text;
 use crate::options::{Color, OutputFormat};
+use crate::platform;
 
 /// Size of the output buffer.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -244,10 +244,7 @@ impl OutputWriter {
     /// # Errors
     /// A broken pipe.
     pub fn check_reader(&self) -> io::Result<()> {
-        let stdout = io::stdout();
-        let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
-        let is_known = poll(&mut asked, Some(&Timespec::default())).is_ok();
-        match is_known && asked[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
+        match platform::is_stdout_closed() {
             true => Err(ErrorKind::BrokenPipe.into()),
             false => Ok(()),
         }

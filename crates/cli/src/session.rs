@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ottla_client_sdk::{Acks, Admin, Client, ProducerOptions};
 use ottla_protocol::text::printable;
-use rustix::pipe::fcntl_setpipe_size;
 use serde_json::json;
 use tokio::time::timeout;
 
 use crate::failure::Failures;
 use crate::output::{OutputWriter, remark};
+use crate::platform;
 use crate::settings::Settings;
 
 /// One run against a cluster.
@@ -106,9 +106,6 @@ impl Session {
 pub const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// A supervisor may send a signal to the process and to its group. Signals within this time count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
-/// A pipe of this size needs no privileges. It holds everything that a command has buffered, unless a single record is
-/// as large.
-const PIPE_BYTES: usize = 1 << 20;
 /// The exit code that shells use after SIGINT.
 const INTERRUPTED: u8 = 130;
 
@@ -119,10 +116,8 @@ pub fn stopped() -> impl Future<Output = ()> {
     let (stop, first) = (signalled(), signalled());
     tokio::spawn(async move {
         first.await;
-        // A write that is blocked by a full pipe without a reader only continues when the pipe holds the rest. This has
-        // no effect on other output. Some kernels wake the writer before there is more room, so a second call is
-        // needed.
-        let _sizes = [(); 2].map(|()| fcntl_setpipe_size(std::io::stdout(), PIPE_BYTES));
+        // A write that is blocked by a full pipe without a reader only continues when the pipe holds the rest.
+        platform::enlarge_stdout_pipe();
         tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         let next = signalled();
         // In a thread of its own, since standard error may block.
@@ -141,17 +136,12 @@ pub fn interrupted(left: &str) -> ExitCode {
 
 /// Registers the handlers when called, not when first polled.
 fn signalled() -> impl Future<Output = ()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
+    let signal = platform::stop_signal();
     async move {
-        let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
+        match signal {
+            Ok(signal) => signal.await,
             // Without handlers the signals end the process by themselves.
-            return std::future::pending().await;
-        };
-        // Both are cancel-safe: a signal stays pending until it is received.
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            Err(_) => std::future::pending().await,
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
 use crate::options::{GlobalArgs, OutputFormat};
 use crate::output::{Column, OutputWriter, remark};
+use crate::platform;
 
 const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -117,7 +118,7 @@ impl Environment {
             profile: plain("OTTLA_PROFILE"),
             config: variable("OTTLA_CONFIG"),
             config_home: variable("XDG_CONFIG_HOME"),
-            home: variable("HOME"),
+            home: variable(platform::HOME_VARIABLE),
             user: plain("OTTLA_USER"),
             password: variable("OTTLA_PASSWORD"),
             ca_password: variable("OTTLA_CA_PASSWORD"),

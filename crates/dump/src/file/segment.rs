@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -66,6 +65,18 @@ fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| matches!(byte, 0 | 0xD6))
 }
 
+#[cfg(unix)]
+fn read_exact_at(file: &File, bytes: &mut [u8], position: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::read_exact_at(file, bytes, position)
+}
+
+#[cfg(not(unix))]
+fn read_exact_at(mut file: &File, bytes: &mut [u8], position: u64) -> io::Result<()> {
+    use std::io::{Read as _, Seek as _};
+    file.seek(io::SeekFrom::Start(position))?;
+    file.read_exact(bytes)
+}
+
 impl Segment {
     fn open(path: &Path) -> io::Result<Self> {
         let mut segment = Self { file: File::open(path)?, size: 0, at: 0 };
@@ -85,7 +96,7 @@ impl Segment {
 
     fn read(&self, at: usize, size: usize) -> io::Result<Bytes> {
         let mut bytes = vec![0; size.min(self.end()?.saturating_sub(at))];
-        self.file.read_exact_at(&mut bytes, at as u64)?;
+        read_exact_at(&self.file, &mut bytes, at as u64)?;
         Ok(Bytes::from(bytes))
     }
 
@@ -243,6 +254,8 @@ fn show_batch(
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt as _;
+
     use ottla_protocol::records::{Builder, Compression};
 
     use super::*;
