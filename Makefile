@@ -26,6 +26,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "upgrade" 10 scripts/released test
 	$(TIMED) "quick start" 8 scripts/quick-start
 	$(TIMED) "tour" 5 integration-tests/tour.sh
+	$(TIMED) "packaged crates" 8 scripts/examples rust
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
 
 # What `make test` does while its tests wait.
@@ -68,7 +69,7 @@ fix: setup ## format, and apply the fixes that lints suggest
 	.venv/go/bin/gofmt -w integration-tests/clients/go
 	scripts/check-python --fix
 
-gen: tools ## write generated code and reference from protocol-spec, the listing of the client crate's API, and docs/configuration.md
+gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, and docs/configuration.md
 	cargo xtask gen
 	cargo xtask api
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md

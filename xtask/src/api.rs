@@ -1,4 +1,4 @@
-//! Lists the public API of the client crate in `crates/client-sdk/public-api.txt`, so that the diff shows every change
+//! Lists the public API of each crate that users link in its `public-api.txt`, so that the diff shows every change
 //! and the next version can be chosen accordingly. Changes that break programs are refused until the version rises
 //! (`semver`). This reads the source, so it needs no particular compiler version. Types that are re-exported from other
 //! crates of the workspace are included. That is why cargo-semver-checks and cargo-public-api cannot do this: they read
@@ -15,17 +15,18 @@ use syn::{Attribute, Fields, ImplItem, Item, ItemMacro, TraitItem, Type, UseTree
 
 use crate::semver;
 
-const CRATE: &str = "crates/client-sdk";
-const HEAD: &str = "\
-# What programs see of ottla-client-sdk. Written by `make gen`, checked by `make check`.
-# What the last release has (released-api.txt) stays until the major version rises (before 1.0: the minor one).
-";
+/// The directories in `crates`. Each package has this name behind `ottla-`.
+const CRATES: [&str; 2] = ["client-sdk", "test"];
 
-/// Writes the page, or compares it with the existing one.
+/// Writes the pages, or compares them with the existing ones.
 pub fn run(root: &Path, write: bool) -> Result<()> {
-    let page = page(root)?;
-    let path = root.join(CRATE).join("public-api.txt");
-    semver::check(root, &page)?;
+    CRATES.iter().try_for_each(|name| update(root, name, write))
+}
+
+fn update(root: &Path, name: &str, write: bool) -> Result<()> {
+    let page = page(root, name)?;
+    let path = root.join("crates").join(name).join("public-api.txt");
+    semver::check(root, name, &page)?;
     if write {
         return fs::write(&path, page).with_context(|| path.display().to_string());
     }
@@ -36,12 +37,14 @@ pub fn run(root: &Path, write: bool) -> Result<()> {
     let (old, new): (BTreeSet<_>, BTreeSet<_>) = (known.lines().collect(), page.lines().collect());
     old.difference(&new).for_each(|line| println!("- {line}"));
     new.difference(&old).for_each(|line| println!("+ {line}"));
-    bail!("the public API of {CRATE} has changed: if that is wanted, run `make gen` and think of the version")
+    bail!(
+        "the public API of ottla-{name} has changed: if that is wanted, run `make gen` and think of the version"
+    )
 }
 
-/// Stores the page as that of a release.
+/// Stores the pages as those of a release.
 pub fn release(root: &Path) -> Result<()> {
-    semver::release(root, &page(root)?)
+    CRATES.iter().try_for_each(|name| semver::release(root, name, &page(root, name)?))
 }
 
 /// A public type with its members.
@@ -56,8 +59,8 @@ struct Page {
     entries: BTreeMap<String, Entry>,
 }
 
-fn page(root: &Path) -> Result<String> {
-    let directory = root.join(CRATE).join("src");
+fn page(root: &Path, name: &str) -> Result<String> {
+    let directory = root.join("crates").join(name).join("src");
     let mut page = Page { exported: BTreeSet::new(), entries: BTreeMap::new() };
     let mut others: BTreeMap<PathBuf, BTreeSet<String>> = BTreeMap::new();
     let lib = fs::read_to_string(directory.join("lib.rs"))?;
@@ -81,7 +84,10 @@ fn page(root: &Path) -> Result<String> {
         other.add_all(&directory)?;
         page.entries.append(&mut other.entries);
     }
-    let mut out = HEAD.to_owned();
+    let mut out = format!(
+        "# What programs see of ottla-{name}. Written by `make gen`, checked by `make check`.\n\
+         # What the last release has (released-api.txt) stays until the major version rises (before 1.0: the minor one).\n"
+    );
     for entry in page.entries.values() {
         out += &format!("\n{}\n", entry.title);
         entry.lines.iter().for_each(|line| out += &format!("    {line}\n"));

@@ -1,5 +1,5 @@
 //! Development tasks: `cargo xtask gen` and `cargo xtask api`, each also with `--check`; `cargo xtask api --release`
-//! when the client crate is published; `cargo xtask tidy`.
+//! when the crates are published; `cargo xtask tidy`.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
 mod api;

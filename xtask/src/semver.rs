@@ -1,18 +1,16 @@
-//! Semantic versioning of the client crate: programs written for the last release must still compile, unless the new
-//! version allows breaking changes. `crates/client-sdk/released-api.txt` lists the API of that release, with its
+//! Semantic versioning of the crates that users link: programs written for the last release must still compile, unless the new
+//! version allows breaking changes. A crate's `released-api.txt` lists the API of that release, with its
 //! version in the first line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-const RELEASED: &str = "crates/client-sdk/released-api.txt";
-
 /// Compares the listing with that of the last release.
-pub fn check(root: &Path, page: &str) -> Result<()> {
-    let path = root.join(RELEASED);
+pub fn check(root: &Path, name: &str, page: &str) -> Result<()> {
+    let path = released(root, name);
     let known = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let (released, known) = known.split_once('\n').context("the first line is a version")?;
     let version = version(root)?;
@@ -22,13 +20,17 @@ pub fn check(root: &Path, page: &str) -> Result<()> {
     }
     broken.iter().for_each(|what| println!("{what}"));
     bail!(
-        "programs written for ottla-client-sdk {released} do not compile any more: keep that, or raise the version {version}"
+        "programs written for ottla-{name} {released} do not compile any more: keep that, or raise the version {version}"
     )
 }
 
 /// Stores the listing as that of a release.
-pub fn release(root: &Path, page: &str) -> Result<()> {
-    Ok(fs::write(root.join(RELEASED), format!("{}\n{page}", version(root)?))?)
+pub fn release(root: &Path, name: &str, page: &str) -> Result<()> {
+    Ok(fs::write(released(root, name), format!("{}\n{page}", version(root)?))?)
+}
+
+fn released(root: &Path, name: &str) -> PathBuf {
+    root.join("crates").join(name).join("released-api.txt")
 }
 
 fn version(root: &Path) -> Result<String> {

@@ -24,7 +24,8 @@ impl Source {
 
     /// A manifest of the workspace; `fuzz`, `quick-start` and the examples are workspaces of their own.
     fn is_manifest(&self) -> bool {
-        let is_outside = ["fuzz/", "quick-start/", "examples/"].iter().any(|folder| self.path.starts_with(folder));
+        let is_outside =
+            ["fuzz/", "quick-start/", "examples/"].iter().any(|folder| self.path.starts_with(folder));
         self.path.ends_with("/Cargo.toml") && !is_outside
     }
 

@@ -36,4 +36,6 @@ mod limits;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use startup::embedded::Embedded;
 pub use startup::process::main;

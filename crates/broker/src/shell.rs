@@ -20,3 +20,15 @@ pub(crate) struct Shell {
     /// Requests an orderly stop of the process, and notifies all tasks when it begins.
     pub shutdown: Shutdown,
 }
+
+impl Shell {
+    /// For a broker that has yet to start.
+    pub(crate) fn new(control: tokio::runtime::Handle) -> Shell {
+        Shell {
+            metrics: Arc::new(Metrics::new()),
+            health: Arc::default(),
+            control,
+            shutdown: Shutdown::new(),
+        }
+    }
+}

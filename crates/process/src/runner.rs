@@ -39,7 +39,7 @@ pub fn exit_code(program: &str, done: anyhow::Result<()>) -> ExitCode {
 }
 
 /// An error with its causes on one line, without repetitions. If a permission is missing, it says for which user.
-fn in_one_line(error: &anyhow::Error) -> String {
+pub fn in_one_line(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.ends_with(&cause) {
@@ -155,7 +155,7 @@ pub fn watch_panics() {
 /// The cause, if the reason is a fatal error.
 pub fn outcome(reason: Reason) -> anyhow::Result<()> {
     match reason {
-        Reason::Signal(_) => Ok(()),
+        Reason::Signal(_) | Reason::Embedder { .. } => Ok(()),
         Reason::Fatal(cause) => Err(anyhow::anyhow!(cause)),
     }
 }

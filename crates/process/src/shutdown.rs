@@ -19,6 +19,11 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 pub enum Reason {
     /// SIGTERM, SIGINT or SIGHUP (the signal's name).
     Signal(&'static str),
+    /// The program in which the node is embedded stops it.
+    Embedder {
+        /// Whether other brokers are to lead first.
+        hand_over: bool,
+    },
     /// A fatal error, with the cause. The process ends with exit code 1.
     Fatal(String),
 }

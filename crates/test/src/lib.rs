@@ -1,1 +1,29 @@
-//! A broker, or a cluster of three, inside a Rust test.
+//! A Kafka-compatible broker, or a cluster of three, inside a Rust test. Any Kafka client can connect to it. Linux only.
+//!
+//! ```
+//! let broker = ottla_test::Broker::start()?;
+//! std::net::TcpStream::connect(broker.address())?; // what a client takes as `bootstrap.servers`
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! Each [`Broker`] and [`Cluster`] has free ports on 127.0.0.1, a temporary directory, and threads of its own. Dropping it stops the
+//! threads and removes the directory. All calls block, and work in `#[test]` as in any kind of `#[tokio::test]`.
+//!
+//! The process is left as it is: no signal handler, panic hook or logger is installed, no limit is changed, and `KAFKA_*` variables are not
+//! read. To see the brokers' log, install a global subscriber of `tracing`.
+//!
+//! # Settings
+//!
+//! Settings have Kafka's names. Unlike in the program `ottla-broker`, an unknown one is an error, groups rebalance without delay,
+//! and each internal topic has one partition. Those that say who and where a node is (`node.id`, `listeners`, `log.dirs` and the like)
+//! cannot be set.
+#![warn(missing_docs, unreachable_pub)]
+
+mod broker;
+mod cluster;
+mod error;
+mod node;
+
+pub use broker::Broker;
+pub use cluster::Cluster;
+pub use error::Error;

@@ -294,7 +294,7 @@ impl Broker {
         self.lifecycle.resign(&self.state.image()).await;
     }
 
-    /// [`Broker::stop`] without handing leadership over, for use after a fatal error.
+    /// [`Broker::stop`] without handing leadership over: after a fatal error, or if no other broker could take it.
     pub(crate) async fn stop_at_once(self) {
         self.heartbeats.stop().await;
         self.stop.cancel();

@@ -23,15 +23,14 @@ use tokio::time::timeout;
 use crate::admission::connection_limits;
 use crate::config::BrokerConfig;
 use crate::limits::FATAL_STOP_MAX;
-use crate::metrics::Metrics;
 use crate::metrics::exposition;
 use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use crate::startup::mending;
 use crate::startup::options::{Command, Options};
 use ottla_process::health;
-use ottla_process::health::{Health, State};
-use ottla_process::shutdown::{Reason, Shutdown, listen_for_signals};
+use ottla_process::health::State;
+use ottla_process::shutdown::{Reason, listen_for_signals};
 
 /// After polling this many tasks, a worker thread checks for I/O events. Where clients keep every thread busy, all other connections wait
 /// until then.
@@ -97,7 +96,7 @@ fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
     runner::raise_descriptor_limit();
     connection_limits::announce();
     let control = runner::control_runtime()?;
-    let main = main_runtime().context("starting the main runtime")?;
+    let main = main_runtime(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))?;
     let done = control.block_on(run(config, &main, started));
     main.shutdown_timeout(RUNTIME_STOP_MAX);
     control.shutdown_timeout(RUNTIME_STOP_MAX);
@@ -107,26 +106,20 @@ fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
     done
 }
 
-fn main_runtime() -> std::io::Result<Runtime> {
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+pub(super) fn main_runtime(workers: usize) -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores)
+        .worker_threads(workers)
         .event_interval(TURNS_PER_LOOK)
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_name("ottla-main")
         .enable_all()
         .build()
+        .context("starting the main runtime")
 }
 
 async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::Result<()> {
-    let shutdown = Shutdown::new();
-    let signals = listen_for_signals(shutdown.clone()).context("installing the signal handlers")?;
-    let shell = Shell {
-        metrics: Arc::new(Metrics::new()),
-        health: Arc::new(Health::default()),
-        control: tokio::runtime::Handle::current(),
-        shutdown: shutdown.clone(),
-    };
+    let shell = Shell::new(tokio::runtime::Handle::current());
+    let signals = listen_for_signals(shell.shutdown.clone()).context("installing the signal handlers")?;
     shell.health.set_workers(main.handle().clone());
     let metrics = shell.metrics.clone();
     let content = http::Content {
@@ -138,7 +131,8 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     if let Some(http) = &http {
         tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
     }
-    let done = run_broker(config, main, &shell, started).await;
+    let ready = || tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
+    let done = run_broker(config, main, &shell, ready).await;
     shell.health.set(State::Stopping);
     if let Some(http) = http {
         http.stop().await;
@@ -147,12 +141,12 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     done
 }
 
-/// Starts the broker on the main runtime, waits for a stop request, and stops it.
-async fn run_broker(
+/// Starts the broker on the main runtime, calls `ready`, waits for a stop request, and stops it.
+pub(super) async fn run_broker(
     config: BrokerConfig,
     main: &Runtime,
     shell: &Shell,
-    started: Instant,
+    ready: impl FnOnce(),
 ) -> anyhow::Result<()> {
     let mut starting = main.spawn(Broker::start(config, shell.clone()));
     // Both branches are cancel-safe: the task continues until it is aborted.
@@ -165,11 +159,12 @@ async fn run_broker(
         }
     };
     shell.health.set_started();
-    tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
+    ready();
     let reason = shell.shutdown.requested().await;
     shell.health.set(State::Stopping);
     let stopped = match &reason {
-        Reason::Signal(_) => main.spawn(broker.stop()).await,
+        Reason::Signal(_) | Reason::Embedder { hand_over: true } => main.spawn(broker.stop()).await,
+        Reason::Embedder { hand_over: false } => main.spawn(broker.stop_at_once()).await,
         Reason::Fatal(_) => {
             broker.resign().await;
             // The timeout runs on the control runtime: a disk that hangs may block all threads of the main one.

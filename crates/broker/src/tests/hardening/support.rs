@@ -7,12 +7,9 @@ use std::time::{Duration, Instant};
 
 use crate::config::BrokerConfig;
 use crate::config::StaticSettings;
-use crate::metrics::Metrics;
 use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use bytes::Bytes;
-use ottla_process::health::Health;
-use ottla_process::shutdown::Shutdown;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::ApiVersionsRequest;
 use ottla_protocol::generated::create_topics::{
@@ -110,12 +107,7 @@ fn config(overrides: &[&str]) -> BrokerConfig {
 }
 
 fn shell() -> Shell {
-    Shell {
-        metrics: Arc::new(Metrics::new()),
-        health: Arc::new(Health::default()),
-        control: CONTROL.handle().clone(),
-        shutdown: Shutdown::new(),
-    }
+    Shell::new(CONTROL.handle().clone())
 }
 
 impl TestBroker {

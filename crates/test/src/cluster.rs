@@ -1,0 +1,92 @@
+//! Three nodes that a test can stop and start.
+
+use crate::Error;
+use crate::node::{Node, Port, Voter};
+
+const IDS: [i32; 3] = [1, 2, 3];
+/// So many nodes must run for the cluster to decide anything.
+const MAJORITY: usize = 2;
+const DEFAULTS: &[(&str, &str)] = &[("default.replication.factor", "3"), ("min.insync.replicas", "2")];
+
+/// Three nodes with the ids 1, 2 and 3, each a broker and a voter of the metadata quorum. By default, topics have three replicas and
+/// `min.insync.replicas=2`, so the cluster serves while any one node is stopped. Dropping it stops all nodes and removes their data.
+#[derive(Debug)]
+#[must_use = "the cluster stops when this is dropped"]
+pub struct Cluster {
+    nodes: Vec<Node>,
+    address: String,
+}
+
+impl Cluster {
+    /// Starts a cluster, and returns when all nodes serve.
+    ///
+    /// # Errors
+    /// The system has no temporary directories, ports, threads or file descriptors for it.
+    pub fn start() -> Result<Cluster, Error> {
+        Cluster::start_with(&[])
+    }
+
+    /// [`Cluster::start`] with [settings](crate#settings) for all nodes, such as `&[("num.partitions", "3")]`.
+    ///
+    /// # Errors
+    /// As [`Cluster::start`], or a setting is unknown, invalid or reserved.
+    pub fn start_with(settings: &[(&str, &str)]) -> Result<Cluster, Error> {
+        let ports = IDS.iter().map(|_| Port::reserve()).collect::<Result<Vec<_>, _>>()?;
+        let voters: Vec<_> =
+            IDS.iter().zip(&ports).map(|(id, port)| format!("{id}@{}", port.address)).collect();
+        let settings = [DEFAULTS, settings].concat();
+        let node = |(id, port)| Node::new(id, Some(Voter { port, voters: voters.join(",") }), &settings);
+        let nodes = IDS.into_iter().zip(ports).map(node).collect::<Result<Vec<_>, _>>()?;
+        let address = nodes.iter().map(Node::address).collect::<Vec<_>>().join(",");
+        let mut cluster = Cluster { nodes, address };
+        cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
+        cluster.nodes.iter_mut().try_for_each(Node::wait_until_ready)?;
+        Ok(cluster)
+    }
+
+    /// The addresses of the nodes 1, 2 and 3, separated by commas, for a client's `bootstrap.servers`. They never change.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Stops a node in order, as SIGTERM does: other nodes take over its partitions first, if they can. Its port refuses connections when
+    /// this returns. Does nothing if the node is stopped.
+    ///
+    /// # Errors
+    /// There is no node with this id, or a fatal error had ended it.
+    pub fn stop_node(&mut self, id: i32) -> Result<(), Error> {
+        let hand_over = self.has_majority();
+        self.node(id)?.stop(hand_over)
+    }
+
+    /// Starts a stopped node with its address and data, and returns when it serves; its replicas may still be catching up. A node cannot
+    /// serve alone: if both others are stopped, this returns immediately, and the next start waits for both nodes. Does nothing if the node
+    /// is running.
+    ///
+    /// # Errors
+    /// There is no node with this id, or it cannot start.
+    pub fn start_node(&mut self, id: i32) -> Result<(), Error> {
+        self.node(id)?.spawn()?;
+        if self.has_majority() {
+            self.nodes.iter_mut().try_for_each(Node::wait_until_ready)?;
+        }
+        Ok(())
+    }
+
+    fn node(&mut self, id: i32) -> Result<&mut Node, Error> {
+        let index = IDS.iter().position(|known| *known == id);
+        let index = index.ok_or_else(|| Error(format!("there is no node {id}: the nodes are 1, 2 and 3")))?;
+        Ok(&mut self.nodes[index])
+    }
+
+    fn has_majority(&self) -> bool {
+        self.nodes.iter().filter(|node| node.is_running()).count() >= MAJORITY
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // All at once: one after the other, the last would wait for a quorum that is gone.
+        self.nodes.iter().for_each(Node::abandon);
+    }
+}

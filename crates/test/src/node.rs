@@ -1,0 +1,159 @@
+//! One node: its ports, directory and settings, which outlast its stops, and the broker while it runs.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use ottla_broker::Embedded;
+use socket2::{Domain, Socket, Type};
+use tempfile::TempDir;
+
+use crate::Error;
+
+/// A start takes milliseconds, but tests also run on overloaded machines.
+const START_MAX: Duration = Duration::from_secs(60);
+
+/// Groups form without waiting, and an internal topic is a single log.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.heartbeat.interval.ms", "1"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    ("group.share.min.heartbeat.interval.ms", "1"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.heartbeat.interval.ms", "500"),
+    ("group.streams.min.heartbeat.interval.ms", "1"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("offsets.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+];
+
+/// With another value of one of these, the address would be wrong, or data would be left behind.
+const RESERVED: &[&str] = &[
+    "advertised.listeners",
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "listeners",
+    "log.dir",
+    "log.dirs",
+    "metadata.log.dir",
+    "node.id",
+    "ottla.http.listener",
+    "process.roles",
+];
+
+/// A port that the system gives to nobody else, also while its node is stopped. The socket is bound and does not listen: connections are
+/// refused, and Linux lets the broker bind the same address since both set `SO_REUSEADDR`.
+#[derive(Debug)]
+pub(crate) struct Port {
+    pub address: String,
+    _socket: Socket,
+}
+
+impl Port {
+    pub(crate) fn reserve() -> Result<Port, Error> {
+        let reserve = || -> io::Result<Port> {
+            let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+            socket.set_reuse_address(true)?;
+            socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+            let address = socket.local_addr()?.as_socket().expect("the socket is one of IPv4").to_string();
+            Ok(Port { address, _socket: socket })
+        };
+        reserve().map_err(|error| Error(format!("reserving a port on 127.0.0.1: {error}")))
+    }
+}
+
+/// Its place in a cluster.
+#[derive(Debug)]
+pub(crate) struct Voter {
+    pub port: Port,
+    /// The value of `controller.quorum.voters`.
+    pub voters: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    id: i32,
+    port: Port,
+    settings: Vec<String>,
+    broker: Option<Embedded>,
+    _voter: Option<Voter>,
+    _directory: TempDir,
+}
+
+impl Node {
+    /// A node that is not running yet.
+    pub(crate) fn new(id: i32, voter: Option<Voter>, wanted: &[(&str, &str)]) -> Result<Node, Error> {
+        if let Some((key, _)) = wanted.iter().find(|(key, _)| RESERVED.contains(&key.trim())) {
+            return Err(Error(format!("{key} is chosen by ottla-test: leave it out")));
+        }
+        let directory = TempDir::with_prefix("ottla-test-")
+            .map_err(|error| Error(format!("creating a temporary directory: {error}")))?;
+        let port = Port::reserve()?;
+        let mut settings: Vec<String> =
+            DEFAULTS.iter().chain(wanted).map(|(key, value)| format!("{key}={value}")).collect();
+        settings.push(format!("node.id={id}"));
+        settings.push(format!("log.dirs={}", directory.path().display()));
+        let mut listeners = format!("listeners=PLAINTEXT://{}", port.address);
+        if let Some(Voter { port, voters }) = &voter {
+            listeners += &format!(",CONTROLLER://{}", port.address);
+            settings.push("controller.listener.names=CONTROLLER".to_owned());
+            settings.push(format!("controller.quorum.voters={voters}"));
+        }
+        settings.push(listeners);
+        Ok(Node { id, port, settings, broker: None, _voter: voter, _directory: directory })
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.port.address
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.broker.is_some()
+    }
+
+    /// Begins the start, unless the node is running.
+    pub(crate) fn spawn(&mut self) -> Result<(), Error> {
+        if self.broker.is_none() {
+            self.broker =
+                Some(Embedded::spawn(&self.settings).map_err(|why| self.error("cannot start", &why))?);
+        }
+        Ok(())
+    }
+
+    /// Waits until the node serves, if it is running.
+    pub(crate) fn wait_until_ready(&mut self) -> Result<(), Error> {
+        let ready = self.broker.take().map(|broker| broker.ready(START_MAX)).transpose();
+        self.broker = ready.map_err(|why| self.error("cannot start", &why))?;
+        Ok(())
+    }
+
+    pub(crate) fn stop(&mut self, hand_over: bool) -> Result<(), Error> {
+        let Some(broker) = self.broker.take() else { return Ok(()) };
+        broker.request_stop(hand_over);
+        broker.join().map_err(|why| self.error("had failed", &why))
+    }
+
+    /// Begins the stop that dropping the node waits for.
+    pub(crate) fn abandon(&self) {
+        self.broker.iter().for_each(|broker| broker.request_stop(false));
+    }
+
+    fn error(&self, what: &str, why: &str) -> Error {
+        Error(format!("Ottla's node {} {what}: {why}", self.id))
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // Not a panic: during that of a failing test, a second one would abort the process.
+        if let Err(error) = self.stop(false) {
+            eprintln!("{error}");
+        }
+    }
+}
