@@ -28,6 +28,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "packaged crates" 8 scripts/examples rust
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
+	$(TIMED) "examples with the image" 3 scripts/examples junit compose
 
 # What `make test` does while its tests wait.
 optimized:
@@ -81,7 +82,7 @@ bench: setup ## measure Ottla beside Kafka and the limits of this machine, and w
 fuzz: tools ## fuzz every decoder for FUZZ_SECONDS each (default 60; needs a nightly compiler)
 	scripts/fuzz
 
-images: tools ## build the images ottla-broker, ottla-coordinator and ottla: static binaries in empty images
+images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for apache/kafka
 	scripts/images
 
 faults: setup ## test clusters of containers that are killed, paused, disconnected, wiped and filled up; needs Docker

@@ -106,6 +106,7 @@ const TABLE: &[Row] = &[
     },
     Row { package: "ottla-test", imports: &["ottla-broker"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
+    Row { package: "testcontainers", imports: &[], never: &[], words: &[] },
     Row { package: "xtask", imports: &[], never: &[], words: &[] },
 ];
 

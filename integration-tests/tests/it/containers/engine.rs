@@ -3,12 +3,17 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// Whether there is an engine with the local images. If not, the test prints what is missing; with `CI=true` it fails.
+/// Whether there is an engine with the images of both servers.
 pub fn is_there() -> bool {
+    has(&["ottla-broker", "ottla-coordinator"])
+}
+
+/// Whether there is an engine with these local images. If not, the test prints what is missing; with `CI=true` it fails.
+pub fn has(images: &[&str]) -> bool {
     let missing = if !run(&["version"]).is_ok_and(|output| output.status.success()) {
-        "a Docker engine that this user may use (Debian's package: docker.io)"
-    } else if !["ottla-broker", "ottla-coordinator"].into_iter().all(has_image) {
-        "the images ottla-broker and ottla-coordinator: make images builds them"
+        "a Docker engine that this user may use (Debian's package: docker.io)".to_owned()
+    } else if let Some(image) = images.iter().find(|image| !has_image(image)) {
+        format!("the image {image}: make images builds it")
     } else {
         return true;
     };

@@ -5,6 +5,7 @@ mod cluster;
 mod compose;
 mod engine;
 mod faults;
+mod kafka_image;
 mod machine;
 pub mod readers;
 mod refusals;
