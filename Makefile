@@ -70,10 +70,11 @@ fix: setup ## format, and apply the fixes that lints suggest
 	.venv/go/bin/gofmt -w integration-tests/clients/go
 	scripts/check-python --fix
 
-gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, and docs/configuration.md
+gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, docs/configuration.md and docs/metrics.md
 	cargo xtask gen
 	cargo xtask api
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
+	page=$$(cargo run --quiet -p ottla-broker -- print-metrics-docs); printf '%s\n' "$$page" > docs/metrics.md
 
 bench: setup ## measure Ottla beside Kafka and the limits of this machine, and write the figures to docs/benchmarks.md
 	cargo build --release -p ottla-broker -p ottla-coordinator -p ottla

@@ -1,5 +1,5 @@
 """Checks deploy/monitoring: promtool accepts the files and the cases of alerts.test.yaml, the dashboard's expressions are valid PromQL,
-docs/operations.md lists every metric that is used and explains every alert, and every alert fires in at least one case."""
+docs/metrics.md lists every metric that is used, docs/operations.md explains every alert, and every alert fires in at least one case."""
 import json
 import pathlib
 import re
@@ -45,15 +45,16 @@ with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
     promtool("check", "rules", file.name)
 
 text = (ROOT / "docs/operations.md").read_text()
+metrics = (ROOT / "docs/metrics.md").read_text()
 # Rows of the table of metrics begin with the metric's name. Histograms have these suffixes in Prometheus.
-known = set(re.findall(r"^\| `((?:ottla|process)_\w+)", text, re.M))
+known = set(re.findall(r"^\| `((?:ottla|process)_\w+)", metrics, re.M))
 known |= {f"{name}_{part}" for name in known for part in ("bucket", "sum", "count")}
 known |= {rule["record"] for rule in rules if "record" in rule} | {"up"}
 for expression in drawn + [rule["expr"] for rule in rules]:
     bare = re.sub(r'"[^"]*"', "", expression)
     for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", bare):
         if name not in known:
-            sys.exit(f"{name} is used in deploy/monitoring, and docs/operations.md does not list it")
+            sys.exit(f"{name} is used in deploy/monitoring, and docs/metrics.md does not list it")
 stories = yaml.safe_load((MONITORING / "alerts.test.yaml").read_text())["tests"]
 fired = {test["alertname"] for story in stories for test in story.get("alert_rule_test", []) if test.get("exp_alerts")}
 for alert in (rule["alert"] for rule in rules if "alert" in rule):

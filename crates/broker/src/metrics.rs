@@ -2,6 +2,7 @@
 //! and labels are created only when `/metrics` is requested.
 
 pub(crate) mod cluster;
+pub(crate) mod docs;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod share;

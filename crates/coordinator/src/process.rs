@@ -4,6 +4,8 @@ mod config;
 mod disk_space;
 mod exposition;
 
+pub use exposition::sample_metrics;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;

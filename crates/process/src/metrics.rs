@@ -45,7 +45,7 @@ pub fn label(name: &str) -> String {
 /// # Errors
 /// Those of the encoder.
 pub fn build(e: &mut DescriptorEncoder) -> Result<(), Error> {
-    let mut family = e.encode_descriptor("build", "The version that runs", None, MetricType::Info)?;
+    let mut family = e.encode_descriptor("build", "The `version` that runs", None, MetricType::Info)?;
     family.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])
 }
 
@@ -54,7 +54,10 @@ pub fn build(e: &mut DescriptorEncoder) -> Result<(), Error> {
 /// # Errors
 /// Those of the encoder.
 pub fn certificates(e: &mut DescriptorEncoder) -> Result<(), Error> {
-    let (name, help) = ("certificate_expires_timestamp_seconds", "When a certificate expires, since 1970");
+    let (name, help) = (
+        "certificate_expires_timestamp_seconds",
+        "When the certificate in a listener's file `keystore` expires, in seconds since 1970",
+    );
     gauges(e, name, help, "keystore", tls::expiries().into_iter().map(|(place, at)| (place, signed(at))))
 }
 

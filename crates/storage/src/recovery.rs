@@ -6,6 +6,9 @@
 //! After a power loss, a later page of a file may be on disk while an earlier one is missing. No fdatasync has covered what follows the
 //! missing page, so the log ends there. The checksum of a batch covers neither its base offset nor its leader epoch: the offset is judged
 //! by the neighbouring batches.
+//!
+//! A missing page reads as filler inside a batch, or as zeros where a batch should begin. A disk that returns zeros for lost data looks
+//! the same, so this rule applies only after the recovery point, to what was written in about the last minute.
 
 pub(crate) mod batch_scanner;
 mod missing;

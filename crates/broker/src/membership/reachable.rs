@@ -1,5 +1,9 @@
 //! Checks whether other nodes can connect to this broker at its advertised address. Otherwise the cluster would rely on it, and give it
 //! partitions that nobody could write to or replicate.
+//!
+//! The broker first connects to itself. Lost packets prove nothing, since a firewall or NAT may block only that way: other brokers are
+//! asked to try then. The first broker of a cluster has nobody to ask, and only warns. Names of listeners that are only for clients are
+//! merely resolved, and an unknown one is a warning, since clients may know it.
 
 use std::io;
 use std::sync::Arc;

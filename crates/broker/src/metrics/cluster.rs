@@ -138,19 +138,31 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
     for (name, help, value) in [
         ("metadata_index", "Last metadata entry that this broker has applied", now.metadata_index),
         ("cluster_brokers", "Brokers that are registered", now.brokers),
-        ("cluster_brokers_fenced", "Registered brokers that may not serve", now.brokers_fenced),
+        (
+            "cluster_brokers_fenced",
+            "Registered brokers that may not serve: they are starting, or their heartbeats are missing",
+            now.brokers_fenced,
+        ),
         ("cluster_partitions", "Partitions of all topics", now.partitions),
         ("cluster_partitions_leaderless", "Partitions of all topics without a leader", now.leaderless),
         ("partitions_led", "Partitions that this broker leads", now.led),
-        ("partitions_under_replicated", "Led partitions whose ISR lacks a replica", now.under_replicated),
+        ("partitions_under_replicated", "Led partitions with a replica out of sync", now.under_replicated),
         (
             "partitions_under_min_isr",
-            "Led partitions that refuse acks=all for want of replicas",
+            "Led partitions that refuse acks=all because too few replicas are in sync",
             now.under_min_isr,
         ),
-        ("partitions_at_min_isr", "Led partitions that cannot lose another replica", now.at_min_isr),
-        ("partitions_not_preferred", "Led partitions that another broker should lead", now.not_preferred),
-        ("partitions_reassigning", "Led partitions whose replicas are being changed", now.reassigning),
+        (
+            "partitions_at_min_isr",
+            "Led partitions that will refuse acks=all if one more replica is lost",
+            now.at_min_isr,
+        ),
+        (
+            "partitions_not_preferred",
+            "Led partitions whose preferred leader is another broker",
+            now.not_preferred,
+        ),
+        ("partitions_reassigning", "Led partitions whose replicas are being moved", now.reassigning),
     ] {
         gauge(e, name, help, value)?;
     }

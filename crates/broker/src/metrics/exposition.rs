@@ -63,13 +63,14 @@ fn seen(metrics: &Metrics) -> impl Iterator<Item = (Cow<'static, str>, &ApiMetri
 }
 
 fn requests(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
-    let mut family = e.encode_descriptor("requests", "Requests answered", None, MetricType::Counter)?;
+    let mut family =
+        e.encode_descriptor("requests", "Requests answered, by `api`", None, MetricType::Counter)?;
     for (name, api) in seen(metrics) {
         let labels = [("api", name.as_ref())];
         let mut sample = family.encode_family(&labels)?;
         sample.encode_counter::<NoLabelSet, _, f64>(&api.latency.count(), None)?;
     }
-    let help = "Error codes in replies, one for each topic or partition that has one";
+    let help = "Errors in responses, one for each topic or partition, by `api` and `error`";
     let mut family = e.encode_descriptor("request_errors", help, None, MetricType::Counter)?;
     for (name, api) in seen(metrics) {
         for (code, count) in api.errors() {
@@ -77,7 +78,7 @@ fn requests(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
             family.encode_family(&labels)?.encode_counter::<NoLabelSet, _, f64>(&count, None)?;
         }
     }
-    let help = "From the arrival of a request's last byte to its finished reply, waiting included";
+    let help = "Time from a request's last byte to its response, including waits for data, by `api`";
     let unit = Unit::Seconds;
     let mut family = e.encode_descriptor("request_duration", help, Some(&unit), MetricType::Histogram)?;
     for (name, api) in seen(metrics) {
@@ -93,49 +94,71 @@ fn requests(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
 
 fn network(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let now = look(&metrics.network);
-    counter(e, "network_received_bytes", "Bytes read from clients", now.received_bytes)?;
-    counter(e, "network_sent_bytes", "Bytes written to clients", now.sent_bytes)?;
-    gauge(e, "connections", "Connections open", now.connections)?;
+    counter(
+        e,
+        "network_received_bytes",
+        "Bytes of requests from clients and brokers, without records fetched from leaders",
+        now.received_bytes,
+    )?;
+    counter(e, "network_sent_bytes", "Bytes sent to clients and brokers", now.sent_bytes)?;
+    gauge(e, "connections", "Open connections", now.connections)?;
     counter(e, "connections_accepted", "Connections accepted", now.connections_accepted)?;
     counter(e, "connections_refused", "Connections closed because of a limit", now.connections_refused)?;
-    counter(e, "accept_errors", "Accepts that failed", now.accept_errors)?;
-    let help = "Bytes of requests that are not answered yet, and of replies that are not read";
+    counter(e, "accept_errors", "Failed attempts to accept a connection", now.accept_errors)?;
+    let help = "Memory of unanswered requests, and of responses that clients have not read";
     gauge(e, "request_memory_bytes", help, now.request_memory_bytes)
 }
 
 fn logs(e: &mut DescriptorEncoder, m: &Metrics) -> Result<(), Error> {
-    counter(e, "appended_bytes", "Bytes appended to logs", m.appended_bytes.get())?;
-    counter(e, "appended_batches", "Record batches appended to logs", m.appended_batches.get())?;
-    counter(e, "appended_records", "Records appended to logs", m.appended_records.get())?;
-    counter(e, "fetched_bytes", "Bytes of records handed to consumers", m.fetched_bytes.get())?;
-    histogram(e, "append_duration", "One append to a log's page cache", &m.append)?;
-    histogram(e, "fdatasync_duration", "One fdatasync of a log", &m.fdatasync)
+    counter(
+        e,
+        "appended_bytes",
+        "Bytes of batches from producers, in led partitions",
+        m.appended_bytes.get(),
+    )?;
+    counter(e, "appended_batches", "Batches from producers, in led partitions", m.appended_batches.get())?;
+    counter(e, "appended_records", "Records from producers, in led partitions", m.appended_records.get())?;
+    counter(e, "fetched_bytes", "Bytes of records sent to consumers", m.fetched_bytes.get())?;
+    histogram(e, "append_duration", "Time of one append to the page cache", &m.append)?;
+    histogram(e, "fdatasync_duration", "Time of one fdatasync of a log or a journal", &m.fdatasync)
 }
 
 fn cleaner(e: &mut DescriptorEncoder, m: &CleanerMetrics) -> Result<(), Error> {
     counter(e, "cleaner_runs", "Compactions of a log", m.runs.get())?;
     counter(e, "cleaner_cleaned_bytes", "Bytes of segments that compaction replaced", m.cleaned_bytes.get())?;
-    counter(e, "cleaner_kept_bytes", "Bytes of the segments in their place", m.kept_bytes.get())?;
+    counter(e, "cleaner_kept_bytes", "Bytes of segments that compaction wrote", m.kept_bytes.get())?;
     let last_run_seconds = m.last_run_ms.load(Relaxed) / 1000;
-    let help = "When the last compaction ended, since 1970";
+    let help = "End of the last compaction, in seconds since 1970";
     gauge(e, "cleaner_last_run_timestamp_seconds", help, last_run_seconds)?;
-    let help = "Logs that are not compacted because that failed";
+    let help = "Logs that are not compacted because compaction failed or the disk lacks space";
     gauge(e, "cleaner_uncleanable_logs", help, m.uncleanable.load(Relaxed))
 }
 
 fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let now = look(&metrics.groups);
     let groups = now.groups.iter().map(|(state, count)| (state, signed(*count)));
-    gauges(e, "groups", "Groups that this broker coordinates, by state", "state", groups)?;
-    let help = "Groups that this broker coordinates, by type and state";
+    gauges(e, "groups", "Groups that this broker coordinates, by `state`", "state", groups)?;
+    let help =
+        "Groups that this broker coordinates, by `type` (classic, consumer, share, streams) and `state`";
     let mut family = e.encode_descriptor("groups_by_type", help, None, MetricType::Gauge)?;
     for (&(group_type, state), count) in &now.by_type {
         family.encode_family(&[("type", group_type), ("state", state)])?.encode_gauge(&signed(*count))?;
     }
     let members = now.members.iter().map(|(group, members)| (label(group), signed(*members)));
-    gauges(e, "group_members", "Members of groups that this broker coordinates", "group", members)?;
-    gauge(e, "group_offsets", "Committed offsets, one for each group and partition", now.offsets)?;
-    let help = "The next offset that a group reads, as it has committed it";
+    gauges(
+        e,
+        "group_members",
+        "Members of groups that this broker coordinates, by `group`",
+        "group",
+        members,
+    )?;
+    gauge(
+        e,
+        "group_offsets",
+        "Number of committed offsets of the groups that this broker coordinates",
+        now.offsets,
+    )?;
+    let help = "Committed offset, by `group`, `topic` and `partition`";
     let mut family = e.encode_descriptor("group_committed_offset", help, None, MetricType::Gauge)?;
     for committed in &now.committed {
         let index = committed.index.to_string();
@@ -143,48 +166,54 @@ fn groups(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
         let labels = [("group", group.as_str()), ("topic", &committed.topic), ("partition", &index)];
         family.encode_family(&labels)?.encode_gauge(&committed.offset)?;
     }
-    counter(
-        e,
-        "group_rebalances",
-        "Rebalances of groups that came to their end",
-        metrics.group_rebalances.get(),
-    )?;
+    counter(e, "group_rebalances", "Completed rebalances", metrics.group_rebalances.get())?;
     gauge(
         e,
         "group_shards_loading",
-        "Partitions of the groups' topic that are being loaded",
+        "Partitions of `__consumer_offsets` that are being loaded",
         now.shards_loading,
     )?;
     gauge(
         e,
         "group_shards_failed",
-        "Partitions of the groups' topic that could not be loaded",
+        "Partitions of `__consumer_offsets` that could not be loaded",
         now.shards_failed,
     )?;
-    histogram(e, "group_load_duration", "Loading one partition of the groups' topic", &metrics.group_load)
+    histogram(
+        e,
+        "group_load_duration",
+        "Time to load one partition of `__consumer_offsets`",
+        &metrics.group_load,
+    )
 }
 
 fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> {
     let now = look(&metrics.logs);
     let partitions = now.topics.iter().map(|topic| topic.partitions).sum();
-    gauge(e, "partitions", "Partitions on this broker", partitions)?;
-    let help = "Partitions that a failed write or sync took offline";
+    gauge(e, "partitions", "Partitions with a replica on this broker", partitions)?;
+    let help = "Replicas on this broker whose log cannot be used";
     gauge(e, "partitions_offline", help, now.partitions_offline)?;
-    gauge(e, "log_dirs_offline", "Log directories that are fenced", now.log_dirs_offline)?;
+    gauge(e, "log_dirs_offline", "Failed log directories", now.log_dirs_offline)?;
     log_dirs(e, &now.log_dirs)?;
-    gauge(e, "journal_bytes", "Bytes in the journals, which a start would replay", now.journal_bytes)?;
+    gauge(
+        e,
+        "journal_bytes",
+        "Bytes in the journals, which a start after a crash would replay",
+        now.journal_bytes,
+    )?;
     counter(e, "journal_syncs", "Syncs of a journal, each in place of several logs", now.journal_syncs)?;
-    let help = "Partitions set aside in a log directory, for an operator to remove";
+    let help = "Partitions that were set aside in the log directory `path`";
     let counts = now.strays.iter().map(|(path, strays)| (path, signed(strays.partitions)));
     gauges(e, "log_dir_stray_partitions", help, "path", counts)?;
-    let help = "Bytes of the partitions set aside in a log directory";
+    let help = "Disk space that partitions set aside in `path` use until an operator removes them";
     let sizes = now.strays.iter().map(|(path, strays)| (path, signed(strays.size_bytes)));
     gauges(e, "log_dir_stray_bytes", help, "path", sizes)?;
     let sizes = now.topics.iter().map(|logs| (&logs.topic, signed(logs.size_bytes)));
-    gauges(e, "log_size_bytes", "Bytes of a topic's logs on this broker", "topic", sizes)?;
+    gauges(e, "log_size_bytes", "Size of the logs on this broker, by `topic`", "topic", sizes)?;
     let counts = now.topics.iter().map(|logs| (&logs.topic, signed(logs.partitions)));
-    gauges(e, "topic_partitions", "A topic's partitions on this broker", "topic", counts)?;
-    let help = "First offset of a led partition that consumers do not see yet";
+    gauges(e, "topic_partitions", "Partitions on this broker, by `topic`", "topic", counts)?;
+    let help =
+        "End of a led partition as consumers see it, by `topic` and `partition`; missing without records";
     let mut family = e.encode_descriptor("partition_high_watermark", help, None, MetricType::Gauge)?;
     for partition in &now.led {
         let index = partition.index.to_string();
@@ -193,9 +222,9 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
     }
     let help = "Age of the oldest open transaction in any led partition";
     gauge(e, "partition_transaction_oldest_open_seconds", help, now.oldest_transaction_ms / 1000)?;
-    let help = "Records of led partitions that read_committed consumers do not see yet";
+    let help = "Records of led partitions that open transactions hide from `read_committed` consumers";
     gauge(e, "unstable_records", help, now.unstable_records)?;
-    let help = "Records that a follower lacks in the led partition in which it lacks most";
+    let help = "Records that the follower `broker` lacks, in the led partition where it lacks most";
     let lags = now.follower_lag.iter().map(|(broker, records)| (broker.to_string(), signed(*records)));
     gauges(e, "follower_lag_records", help, "broker", lags)
 }

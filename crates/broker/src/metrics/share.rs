@@ -47,7 +47,7 @@ impl ShareMetrics {
             ("share_sessions", "Sessions of share consumers", &self.sessions),
             (
                 "share_partitions",
-                "Partitions that are being delivered, once for each share group",
+                "Led partitions that are being delivered, once for each share group",
                 &self.partitions,
             ),
             ("share_locks", "Records that are locked by share consumers", &self.locks),
@@ -59,7 +59,7 @@ impl ShareMetrics {
             ("share_accepted_records", "Records that share consumers have accepted", &self.accepted),
             (
                 "share_released_records",
-                "Records that share consumers have released or left behind",
+                "Records that share consumers have released, or left behind when their session ended",
                 &self.released,
             ),
             ("share_rejected_records", "Records that share consumers have rejected", &self.rejected),
@@ -73,7 +73,7 @@ impl ShareMetrics {
             ("share_dead_letters", "Records written to dead-letter topics", &self.dead_letters),
             (
                 "share_failed_dead_letters",
-                "Dead letters that could not be written",
+                "Dead letters that could not be written; the log says why",
                 &self.dead_letters_failed,
             ),
         ] {

@@ -37,14 +37,15 @@ pub(super) fn encode(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(),
     gauge(
         e,
         "transactions_open",
-        "Transactions that this broker coordinates and that have not ended",
+        "Transactions that this broker coordinates and that are ongoing or wait for markers",
         now.open,
     )?;
     let help = "Age of the oldest open transaction that this broker coordinates";
     gauge(e, "transaction_oldest_open_seconds", help, now.oldest_ms / 1000)?;
-    let help = "Bytes of transactional ids and their transactions";
+    let help =
+        "Memory of transactional ids and their transactions, limited by `ottla.transactions.bytes.max`";
     gauge(e, "transaction_memory_bytes", help, now.held_bytes)?;
-    let help = "Transactions that have ended, by outcome";
+    let help = "Transactions that this broker has ended, by `outcome` (commit, abort)";
     let mut family = e.encode_descriptor("transactions_ended", help, None, MetricType::Counter)?;
     for (outcome, count) in [("commit", &counted.committed), ("abort", &counted.aborted)] {
         family
@@ -54,17 +55,17 @@ pub(super) fn encode(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(),
     counter(
         e,
         "transactions_timed_out",
-        "Transactions that were aborted after their timeout",
+        "Aborts that a transaction's timeout has caused",
         counted.timed_out.get(),
     )?;
-    let help = "Partitions of the transactions' topic that are being loaded";
+    let help = "Partitions of `__transaction_state` that are being loaded";
     gauge(e, "transaction_shards_loading", help, now.shards_loading)?;
-    let help = "Partitions of the transactions' topic that could not be loaded";
+    let help = "Partitions of `__transaction_state` that could not be loaded";
     gauge(e, "transaction_shards_failed", help, now.shards_failed)?;
     histogram(
         e,
         "transaction_load_duration",
-        "Loading one partition of the transactions' topic",
+        "Time to load one partition of `__transaction_state`",
         &counted.load,
     )
 }

@@ -56,6 +56,9 @@ pub(crate) enum Command {
     /// Writes the reference of all settings in Markdown
     #[command(hide = true)]
     PrintConfigDocs,
+    /// Writes the reference of all metrics in Markdown
+    #[command(hide = true)]
+    PrintMetricsDocs,
 }
 
 #[cfg(test)]

@@ -62,14 +62,15 @@ pub fn main() -> ExitCode {
         }
         Some(Command::RecoverQuorum(recover)) => runner::gather(&options.sources.with(recover))
             .and_then(|settings| recover_quorum::run(&settings, &recover.args)),
-        Some(Command::PrintConfigDocs) => print_config_docs(),
+        Some(Command::PrintConfigDocs) => print(&ottla_cluster::config::docs::render()),
+        Some(Command::PrintMetricsDocs) => print(&crate::metrics::docs::render()),
     };
     runner::exit_code(PROGRAM, done)
 }
 
-fn print_config_docs() -> anyhow::Result<()> {
+fn print(page: &str) -> anyhow::Result<()> {
     let mut stdout = std::io::stdout().lock();
-    stdout.write_all(ottla_cluster::config::docs::render().as_bytes()).context("writing to standard output")
+    stdout.write_all(page.as_bytes()).context("writing to standard output")
 }
 
 fn configured(sources: &ConfigArgs) -> anyhow::Result<BrokerConfig> {

@@ -4,6 +4,7 @@ use std::fmt::Error;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use ottla_cluster::image::MetadataImage;
 use ottla_process::metrics::{
     self, DirectorySpace, LatencyHistogram, build, certificates, gauge, histogram, log_dirs,
 };
@@ -45,34 +46,49 @@ struct CoordinatorCollector(Arc<Source>);
 
 impl Collector for CoordinatorCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), Error> {
-        let e = &mut encoder;
-        build(e)?;
-        certificates(e)?;
-        histogram(e, "fdatasync_duration", "One fdatasync of a log", &self.0.fdatasync)?;
-        log_dirs(e, &[DirectorySpace::of(&self.0.dir)])?;
+        encode_process(&mut encoder, &self.0)?;
         let Some(handle) = self.0.handle.get() else { return Ok(()) };
-        let image = handle.image();
-        let index = u64::try_from(image.index() + 1).unwrap_or(0);
-        gauge(
-            e,
-            "metadata_entries",
-            "Committed entries of the metadata log, those in the snapshot included",
-            index,
-        )?;
-        if let Some(quorum) = handle.quorum() {
-            quorum.encode(e)?;
-        }
-        let brokers = image.brokers().count() as u64;
-        let fenced = image.brokers().filter(|broker| broker.fenced).count() as u64;
-        gauge(e, "brokers", "Brokers that are registered", brokers)?;
-        gauge(
-            e,
-            "brokers_fenced",
-            "Registered brokers that lead nothing, because they are not heard of or start",
-            fenced,
-        )?;
-        gauge(e, "topics", "Topics of the cluster", image.topics().count() as u64)
+        encode_metadata(&mut encoder, &handle.image(), handle.quorum())
     }
+}
+
+/// The metrics of an imaginary coordinator with this status, for their reference page.
+#[must_use]
+pub fn sample_metrics(quorum: QuorumStatus) -> String {
+    metrics::exposition(Box::new(SampleCollector(quorum)))
+}
+
+#[derive(Debug)]
+struct SampleCollector(QuorumStatus);
+
+impl Collector for SampleCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), Error> {
+        encode_process(&mut encoder, &Source::new(PathBuf::new()))?;
+        encode_metadata(&mut encoder, &MetadataImage::default(), Some(self.0))
+    }
+}
+
+fn encode_process(e: &mut DescriptorEncoder, source: &Source) -> Result<(), Error> {
+    build(e)?;
+    certificates(e)?;
+    histogram(e, "fdatasync_duration", "Time of one fdatasync of a log or a journal", &source.fdatasync)?;
+    log_dirs(e, &[DirectorySpace::of(&source.dir)])
+}
+
+fn encode_metadata(
+    e: &mut DescriptorEncoder,
+    image: &MetadataImage,
+    quorum: Option<QuorumStatus>,
+) -> Result<(), Error> {
+    let help = "Committed entries of the metadata log, including those in the snapshot";
+    gauge(e, "metadata_entries", help, u64::try_from(image.index() + 1).unwrap_or(0))?;
+    if let Some(quorum) = quorum {
+        quorum.encode(e)?;
+    }
+    gauge(e, "brokers", "Brokers that are registered", image.brokers().count() as u64)?;
+    let help = "Registered brokers that may not serve: they are starting, or their heartbeats are missing";
+    gauge(e, "brokers_fenced", help, image.brokers().filter(|broker| broker.fenced).count() as u64)?;
+    gauge(e, "topics", "Topics of the cluster", image.topics().count() as u64)
 }
 
 impl QuorumStatus {
@@ -84,15 +100,19 @@ impl QuorumStatus {
         let number = |id: i32| u64::try_from(id).unwrap_or(0);
         let has_leader = u64::from(self.leader_id.is_some());
         for (name, help, value) in [
-            ("quorum_term", "Term of the metadata quorum that this node knows", number(self.term)),
+            ("quorum_term", "Term of the quorum; grows with each election", number(self.term)),
             ("quorum_voters", "Nodes that vote in the metadata quorum", self.voters as u64),
-            ("quorum_has_leader", "Whether this node hears a leader, or is one with a majority", has_leader),
-            ("quorum_is_leader", "Whether this node leads, and so is the controller", self.is_leader.into()),
+            ("quorum_has_leader", "1 if this node hears a leader, or leads with a majority", has_leader),
+            (
+                "quorum_is_leader",
+                "1 if this node leads, and so is the active controller",
+                self.is_leader.into(),
+            ),
         ] {
             gauge(e, name, help, value)?;
         }
         match self.leader_id {
-            Some(id) => gauge(e, "quorum_leader_id", "node.id of the leader; absent without one", number(id)),
+            Some(id) => gauge(e, "quorum_leader_id", "The leader's `node.id`, if there is one", number(id)),
             None => Ok(()),
         }
     }

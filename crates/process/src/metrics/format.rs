@@ -93,7 +93,7 @@ mod tests {
         let text = Format::Classic.write(exposition(Box::new(Few)));
         let version = env!("CARGO_PKG_VERSION");
         let begin = format!(
-            "# HELP ottla_build_info The version that runs\n\
+            "# HELP ottla_build_info The `version` that runs\n\
              # TYPE ottla_build_info gauge\n\
              ottla_build_info{{version=\"{version}\"}} 1\n\
              # HELP ottla_requests_total Requests answered\n\

@@ -29,7 +29,7 @@ impl Collector for ProcessCollector {
             e.encode_descriptor("process_cpu", help, Some(&Unit::Seconds), MetricType::Counter)?;
         sample.encode_counter::<NoLabelSet, _, f64>(&cpu, None)?;
         if let Some(started) = start_time_seconds() {
-            gauge(e, "process_start_time_seconds", "When the process started, since 1970", started)?;
+            gauge(e, "process_start_time_seconds", "Start of the process, in seconds since 1970", started)?;
         }
         if let Some(max) = getrlimit(Resource::Nofile).current {
             gauge(e, "process_max_fds", "File descriptors that the process may open", max)?;

@@ -38,7 +38,13 @@ impl DirectorySpace {
 /// Those of the encoder.
 pub fn log_dirs(e: &mut DescriptorEncoder, directories: &[DirectorySpace]) -> Result<(), Error> {
     let sizes = directories.iter().map(|dir| (&dir.path, dir.total_bytes));
-    gauges(e, "log_dir_size_bytes", "Size of a log directory's file system", "path", sizes)?;
+    gauges(e, "log_dir_size_bytes", "Size of the file system of the log directory `path`", "path", sizes)?;
     let usable = directories.iter().map(|dir| (&dir.path, dir.usable_bytes));
-    gauges(e, "log_dir_usable_bytes", "Room left in a log directory", "path", usable)
+    gauges(
+        e,
+        "log_dir_usable_bytes",
+        "Free space in the file system of the log directory `path`",
+        "path",
+        usable,
+    )
 }
