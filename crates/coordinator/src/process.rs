@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 pub use config::CoordinatorConfig;
 use ottla_process::health::{self, Health, State};
+use ottla_process::manual::ManualCommand;
 use ottla_process::options::{ConfigArgs, HealthArgs, SubcommandArgs};
 use ottla_process::runner::{self, RUNTIME_STOP_MAX, outcome};
 use ottla_process::shutdown::{Reason, Shutdown, listen_for_signals};
@@ -70,6 +71,9 @@ pub enum Command {
     Health(SubcommandArgs<HealthArgs>),
     /// Makes this node the only voter of the metadata quorum after most voters were lost permanently; all coordinators have to be stopped
     RecoverQuorum(SubcommandArgs<RecoverQuorumArgs>),
+    /// `completions` and `man`.
+    #[command(flatten)]
+    Manual(ManualCommand),
 }
 
 /// Runs the process to its end.
@@ -87,6 +91,7 @@ pub fn main() -> ExitCode {
         Some(Command::Health(health)) => {
             health::ask(&health.args, || runner::gather(&options.sources.with(health)))
         }
+        Some(Command::Manual(manual)) => runner::exit_code(PROGRAM, manual.run::<Options>()),
         Some(Command::RecoverQuorum(recover)) => {
             let done = runner::gather(&options.sources.with(recover))
                 .and_then(|settings| recover_quorum::run(&settings, &recover.args));

@@ -7,6 +7,7 @@ pub mod health;
 pub mod http;
 pub mod logging;
 pub mod login_backoff;
+pub mod manual;
 pub mod metrics;
 pub mod options;
 pub mod random;

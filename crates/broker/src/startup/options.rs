@@ -2,6 +2,7 @@
 
 use clap::{Parser, Subcommand};
 use ottla_coordinator::recover_quorum::RecoverQuorumArgs;
+use ottla_process::manual::ManualCommand;
 use ottla_process::options::{ConfigArgs, HealthArgs, SubcommandArgs};
 
 use crate::startup::mending::{CheckArgs, MendArgs};
@@ -53,6 +54,9 @@ pub(crate) enum Command {
     Mend(SubcommandArgs<MendArgs>),
     /// Makes this node the only voter of the metadata quorum after most voters were lost permanently; all coordinators have to be stopped
     RecoverQuorum(SubcommandArgs<RecoverQuorumArgs>),
+    /// `completions` and `man`.
+    #[command(flatten)]
+    Manual(ManualCommand),
     /// Writes the reference of all settings in Markdown
     #[command(hide = true)]
     PrintConfigDocs,

@@ -64,6 +64,7 @@ pub fn main() -> ExitCode {
             .and_then(|settings| recover_quorum::run(&settings, &recover.args)),
         Some(Command::PrintConfigDocs) => print(&ottla_cluster::config::docs::render()),
         Some(Command::PrintMetricsDocs) => print(&crate::metrics::docs::render()),
+        Some(Command::Manual(manual)) => manual.run::<Options>(),
     };
     runner::exit_code(PROGRAM, done)
 }
