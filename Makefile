@@ -9,7 +9,7 @@ TIMED := scripts/timed
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test optimized check fix gen bench fuzz sim sim-bugs quick tour images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test optimized check fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -26,6 +26,8 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "upgrade" 10 scripts/released test
 	$(TIMED) "quick start" 8 scripts/quick-start
 	$(TIMED) "tour" 5 integration-tests/tour.sh
+	$(TIMED) "packages" 2 scripts/dist
+	$(TIMED) "installation" 1 integration-tests/dist.sh
 	$(TIMED) "packaged crates" 8 scripts/examples rust
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
 	$(TIMED) "examples with the image" 3 scripts/examples junit compose
@@ -82,6 +84,9 @@ bench: setup ## measure Ottla beside Kafka and the limits of this machine, and w
 
 fuzz: tools ## fuzz every decoder for FUZZ_SECONDS each (default 60; needs a nightly compiler)
 	scripts/fuzz
+
+dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/
+	scripts/dist
 
 images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for apache/kafka
 	scripts/images

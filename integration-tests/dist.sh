@@ -1,0 +1,198 @@
+#!/usr/bin/env bash
+# Installs the tarball and the .deb of `make dist` outside of the checkout, and writes and reads records. The .deb goes into an overlay of
+# this machine's root, with its own processes and network, so the machine stays as it is. That needs root: without it, the .deb is
+# skipped, except with CI=true.
+set -euo pipefail
+shopt -s inherit_errexit
+programs=(ottla-broker ottla-coordinator ottla)
+pid=
+
+fail() {
+    echo "failed: $*" >&2
+    exit 1
+}
+
+# has_manuals PREFIX ZSH_DIRECTORY
+has_manuals() {
+    local program
+    for program in "${programs[@]}"; do
+        [[ $("$1/bin/$program" --version) == "$program "* ]] || fail "$program does not run"
+        zgrep -q "^\.TH $program 1" "$1/share/man/man1/$program".1* || fail "no manual page of $program"
+        zgrep -q '^\.TH' "$1/share/man/man1/$program-health".1* || fail "no manual page of $program health"
+        # shellcheck disable=SC2016
+        [[ $(bash -c 'source "$1"; read -ra spec < <(complete -p "$2"); COMP_WORDS=("$2" hea) COMP_CWORD=1
+            "${spec[-2]}" "$2" hea "$2"; echo "${COMPREPLY[*]}"' - "$1/share/bash-completion/completions/$program" "$program") == health ]] ||
+            fail "bash does not complete $program"
+        grep -qx "#compdef $program" "$1/share/zsh/$2/_$program" || fail "no completions of $program for zsh"
+        grep -q "^complete -c $program " "$1/share/fish/vendor_completions.d/$program.fish" || fail "no completions of $program for fish"
+    done
+}
+
+# start COMMAND...
+start() {
+    "$@" >>broker.log 2>&1 &
+    pid=$!
+    ottla health --timeout 30s >/dev/null
+}
+
+stop() {
+    kill "$pid"
+    wait "$pid" || fail "the broker did not stop cleanly"
+    pid=
+}
+
+# appends RECORD ALL: writes a record, and expects these in the topic.
+appends() {
+    local records
+    echo "$1" | ottla produce kept
+    records=$(ottla consume kept | xargs)
+    [[ $records == "$2" ]] || fail "read '$records' instead of '$2'"
+}
+
+tarball() {
+    local program port
+    mkdir prefix
+    tar --extract --file ottla-*.tar.gz --strip-components 1 --no-overwrite-dir --directory prefix
+    has_manuals prefix site-functions
+    port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+    local -x PATH=$PWD/prefix/bin:$PATH OTTLA_BOOTSTRAP=127.0.0.1:$port OTTLA_CONFIG=/dev/null
+    start ottla-broker --override "listeners=PLAINTEXT://127.0.0.1:$port" --override ottla.http.listener=127.0.0.1:0
+    ottla topic create kept >/dev/null
+    appends one "one"
+    stop
+    echo "the tarball works"
+}
+
+# Runs in new namespaces, with which all these mounts and processes end.
+overlay() {
+    mkdir layers
+    mount -t tmpfs layers layers
+    mkdir layers/{upper,work,root}
+    mount -t overlay root -o lowerdir=/,upperdir=layers/upper,workdir=layers/work layers/root
+    local root=layers/root directory device
+    for directory in dev run tmp; do mount -t tmpfs "$directory" "$root/$directory"; done
+    for device in null random urandom; do
+        touch "$root/dev/$device"
+        mount --bind "/dev/$device" "$root/dev/$device"
+    done
+    ln -s /proc/self/fd "$root/dev/fd"
+    mount -t proc proc "$root/proc"
+    ip link set lo up
+    cp ./*.deb "$root/tmp/ottla.deb"
+    cp "$0" "$root/tmp/dist.sh"
+    exec chroot "$root" env --ignore-environment --chdir /tmp PATH=/usr/sbin:/usr/bin:/sbin:/bin bash dist.sh deb
+}
+
+# unit KEY: a value of the installed unit.
+unit() { sed -n "s/^$1=//p" /lib/systemd/system/ottla.service; }
+
+# Does what systemd does with the unit.
+start_service() {
+    local user command
+    user=$(unit User)
+    read -ra command < <(unit ExecStart)
+    install --directory --owner "$user" --group "$user" --mode "$(unit StateDirectoryMode)" "/var/lib/$(unit StateDirectory)"
+    start setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs --reset-env env --chdir "$(unit WorkingDirectory)" "${command[@]}"
+}
+
+# package ASKED ARGUMENT...: runs dpkg, and expects that the package asks systemd for this and for nothing else.
+package() {
+    local asked
+    : >/tmp/systemctl.log
+    dpkg --no-triggers --force-unsafe-io "${@:2}" >/dev/null
+    asked=$(grep -owE '(try-restart|restart|start|stop) ottla.service' /tmp/systemctl.log || true)
+    [[ $asked == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked' instead of '$1'"
+}
+
+deb() {
+    local settings=/etc/ottla/server.properties complaints
+    trap '(($? == 0)) || tail -n 20 broker.log' EXIT
+    touch broker.log
+    # A machine that never had Ottla, and lacks the rules of containers against manual pages and services. Its systemd only takes notes.
+    dpkg --no-triggers --purge ottla &>/dev/null
+    rm -rf /{etc,var/lib}/ottla /etc/systemd/system/{,*/}ottla.service* /etc/dpkg/dpkg.cfg.d/* /usr/sbin/policy-rc.d /bin/systemctl
+    mkdir -p /run/systemd/system
+    printf '#!/bin/sh\necho "$*" >>/tmp/systemctl.log\n' >/bin/systemctl
+    chmod +x /bin/systemctl
+
+    package "" --install ottla.deb
+    has_manuals /usr vendor-completions
+    [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla.service ]] || fail "the service would start before it is configured"
+    [[ $(stat --format '%U:%G %a' /etc/ottla) == "root:ottla 750" ]] || fail "others can read the settings"
+    # It only warns of unknown keys and bad values.
+    complaints=$(systemd-analyze verify --man=no /lib/systemd/system/ottla.service 2>&1) || fail "$complaints"
+    [[ $complaints != *ottla* ]] || fail "$complaints"
+    start_service
+    ottla topic create kept >/dev/null
+    appends one "one"
+    [[ $(stat --format %U /var/lib/ottla/kept-0) == ottla ]] || fail "the data are not the service's"
+
+    # The next version comes with other settings, too. From here on, the broker is only found if the edited ones are kept.
+    sed -i 's/:9092$/:19092/' "$settings"
+    export OTTLA_BOOTSTRAP=127.0.0.1:19092
+    dpkg-deb --raw-extract ottla.deb next
+    sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
+    echo "# A new remark." >>"next$settings"
+    dpkg-deb -Znone --build next next.deb >/dev/null
+    package "try-restart ottla.service" --force-confdef --install next.deb 2>/dev/null
+    [[ -f $settings.dpkg-dist ]] || fail "the new settings are not offered"
+    stop
+    start_service
+    appends two "one two"
+
+    package "stop ottla.service" --remove ottla
+    stop
+    [[ ! -e /usr/bin/ottla-broker ]] || fail "the programs are not removed"
+    package "try-restart ottla.service" --install next.deb
+    start_service
+    appends three "one two three"
+
+    package "stop ottla.service" --purge ottla
+    stop
+    [[ ! -e $settings ]] || fail "the settings are not purged"
+    package "" --install ottla.deb
+    unset OTTLA_BOOTSTRAP
+    start_service
+    appends four "one two three four"
+    stop
+    echo "the .deb works, and keeps data at upgrade, removal and purge"
+}
+
+leave() {
+    local status=$?
+    [[ -z $pid ]] || kill -9 "$pid" 2>/dev/null || true
+    ((status == 0)) || tail -n 20 "$work/broker.log" 2>/dev/null || true
+    rm -rf "$work"
+}
+
+case ${1:-} in
+overlay | deb)
+    [[ $$ == 1 ]] || fail "this step mounts or deletes, and only runs in the test's own namespaces"
+    "$1"
+    exit
+    ;;
+esac
+
+script=$(realpath "$0")
+cd "$(dirname "$script")/.."
+source scripts/packages
+[[ -f dist/SHA256SUMS ]] || fail "no packages: run make dist"
+work=$(mktemp -d "${TMPDIR:-/tmp}/ottla-dist-test.XXXXXX")
+trap leave EXIT
+cp dist/* "$work"
+cd "$work"
+sha256sum --check --strict --quiet SHA256SUMS
+for file in ottla*; do grep -qF "  $file" SHA256SUMS || fail "no checksum of $file"; done
+tarball
+
+namespaces=(unshare --mount --net --pid --fork --kill-child)
+if command -v dpkg >/dev/null && may_be_root && "${as_root[@]}" "${namespaces[@]}" true; then
+    command -v systemd-analyze >/dev/null || install_packages "systemd-analyze" systemd
+    PATH=$PATH:/usr/sbin command -v ip >/dev/null || install_packages "ip" iproute2
+    PATH=$PATH:/usr/sbin command -v adduser >/dev/null || install_packages "adduser" adduser
+    "${as_root[@]}" env PATH="$PATH:/usr/sbin:/sbin" "${namespaces[@]}" "$script" overlay
+elif [[ ${CI:-} == true ]]; then
+    fail "the test of the .deb needs dpkg, and root with the right to create namespaces"
+else
+    echo "left out: the test of the .deb, which needs dpkg, and root with the right to create namespaces"
+fi
