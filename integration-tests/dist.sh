@@ -12,6 +12,17 @@ fail() {
     exit 1
 }
 
+# completed PREFIX PROGRAM SUBCOMMAND WORD: what bash offers for the word.
+completed() (
+    set +eu
+    # shellcheck source=/dev/null
+    source "$1/share/bash-completion/completions/$2"
+    read -ra registered < <(complete -p "$2")
+    COMP_WORDS=("${@:2}") COMP_CWORD=2
+    "${registered[-2]}" "$2" "$4" "$3"
+    echo "${COMPREPLY[*]}"
+)
+
 # has_manuals PREFIX ZSH_DIRECTORY
 has_manuals() {
     local program
@@ -19,10 +30,7 @@ has_manuals() {
         [[ $("$1/bin/$program" --version) == "$program "* ]] || fail "$program does not run"
         zgrep -q "^\.TH $program 1" "$1/share/man/man1/$program".1* || fail "no manual page of $program"
         zgrep -q '^\.TH' "$1/share/man/man1/$program-health".1* || fail "no manual page of $program health"
-        # shellcheck disable=SC2016
-        [[ $(bash -c 'source "$1"; read -ra spec < <(complete -p "$2"); COMP_WORDS=("$2" hea) COMP_CWORD=1
-            "${spec[-2]}" "$2" hea "$2"; echo "${COMPREPLY[*]}"' - "$1/share/bash-completion/completions/$program" "$program") == health ]] ||
-            fail "bash does not complete $program"
+        [[ $(completed "$1" "$program" health --hel) == --help ]] || fail "bash does not complete $program"
         grep -qx "#compdef $program" "$1/share/zsh/$2/_$program" || fail "no completions of $program for zsh"
         grep -q "^complete -c $program " "$1/share/fish/vendor_completions.d/$program.fish" || fail "no completions of $program for fish"
     done

@@ -33,7 +33,12 @@ impl ManualCommand {
         match self {
             Self::Completions { shell } => {
                 let program = command.get_name().to_owned();
-                clap_complete::generate(*shell, &mut command, program, &mut text);
+                clap_complete::generate(*shell, &mut command, &program, &mut text);
+                // clap_complete's script for bash spells a hyphen in the program's name in two ways, and then finds no subcommand.
+                let (wrong, right) = (program.replace('-', "__subcmd__"), program.replace('-', "__"));
+                if *shell == clap_complete::Shell::Bash {
+                    text = String::from_utf8(text)?.replace(&wrong, &right).into_bytes();
+                }
             }
             Self::Man { directory: None } => clap_mangen::Man::new(command).render(&mut text)?,
             Self::Man { directory: Some(directory) } => {
