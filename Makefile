@@ -28,6 +28,8 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "packages" 2 scripts/dist
 	$(TIMED) "installation" 1 integration-tests/dist.sh
+	$(TIMED) "wheel" 1 scripts/test-wheel
+	$(TIMED) "example for pytest" 1 scripts/examples pytest
 	$(TIMED) "packaged crates" 8 scripts/examples rust
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
 	$(TIMED) "examples with the image" 3 scripts/examples junit compose
