@@ -20,6 +20,7 @@ mod trust;
 
 pub use client::ClientTls;
 pub use explain::explain;
+#[cfg(feature = "server")]
 pub(crate) use explain::explain_handshake;
 pub use keys::BadKey;
 #[cfg(feature = "server")]
