@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tarball and the .deb of `make dist` outside of the checkout, and writes and reads records. The .deb goes into an overlay of
-# this machine's root, with its own processes and network, so the machine stays as it is. That needs root: without it, the .deb is
-# skipped, except with CI=true.
+# this machine's root, with its own processes and network, so only the tools for that are installed on the machine. That needs root:
+# without it, the .deb is skipped, except with CI=true.
 set -euo pipefail
 shopt -s inherit_errexit
 programs=(ottla-broker ottla-coordinator ottla)
@@ -60,7 +60,7 @@ appends() {
 tarball() {
     local program port
     mkdir prefix
-    tar --extract --file ottla-*.tar.gz --strip-components 1 --no-overwrite-dir --directory prefix
+    tar --extract --file ottla-*.tar.gz --strip-components 1 --no-overwrite-dir --keep-directory-symlink --directory prefix
     has_manuals prefix site-functions
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
     local -x PATH=$PWD/prefix/bin:$PATH OTTLA_BOOTSTRAP=127.0.0.1:$port OTTLA_CONFIG=/dev/null

@@ -94,6 +94,12 @@ impl Node {
         }
         let directory = TempDir::with_prefix("ottla-test-")
             .map_err(|error| Error(format!("creating a temporary directory: {error}")))?;
+        // `log.dirs` is a list.
+        if directory.path().to_str().is_none_or(|path| path.contains(',')) {
+            return Err(Error(
+                "the temporary directory's path must be UTF-8 without commas: set TMPDIR".to_owned(),
+            ));
+        }
         let port = Port::reserve()?;
         let mut settings: Vec<String> =
             DEFAULTS.iter().chain(wanted).map(|(key, value)| format!("{key}={value}")).collect();

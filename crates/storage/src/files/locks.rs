@@ -55,6 +55,13 @@ impl FileLock {
     }
 }
 
+impl Drop for FileLock {
+    /// Closing is not enough: a child that another thread is starting has a copy of the descriptor until it runs its program.
+    fn drop(&mut self) {
+        flock(&self.file, FlockOperation::Unlock).ok();
+    }
+}
+
 fn reports_failures(linux_release: &str) -> bool {
     let mut numbers = linux_release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().ok());
     numbers.next().flatten().zip(numbers.next().flatten()).is_some_and(|version| version >= REPORTING_LINUX)
