@@ -67,9 +67,12 @@ fn a_classic_group_is_loaded() {
 }
 
 #[test]
-fn the_offsets_of_a_group_of_the_new_protocol_are_loaded() {
+fn a_group_of_the_consumer_protocol_is_loaded() {
     let (shard, skipped) = load(32);
-    assert!(skipped > 0);
+    assert_eq!(skipped, 0);
+    let group = shard.describe_consumer_group(&"g-consumer".into());
+    assert_eq!((group.error_code, &*group.group_state), (0, "Empty"));
+    assert!(group.group_epoch > 1, "{group:?}");
     let expected = "codecs-0 471 epoch 0 ''\ncodecs-1 254 epoch 0 ''\ncodecs-2 277 epoch 0 ''\n";
     assert_eq!(offsets(&shard, "g-consumer"), expected);
 }

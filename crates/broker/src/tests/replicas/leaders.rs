@@ -133,6 +133,8 @@ async fn who_waits_for_a_commit_when_the_leadership_ends_is_told_who_leads_now()
     let election = async {
         let end = || partition.with_open_log(|log| log.end_offset().0);
         until("a second record in the leader's log alone", || end() == Some(2)).await;
+        // A follower that learns of the election first tells the leader only that it is deposed, not by whom.
+        cluster.metadata.cut_off(new.id);
         cluster.metadata.pass(20_000, &[new]);
     };
     let (said, ()) = tokio::join!(produce(&client, &topic, -1, NEWEST_PRODUCE), election);
