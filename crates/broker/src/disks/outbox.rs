@@ -84,6 +84,12 @@ impl Outbox {
         self.ticks_wanted.notified().await;
     }
 
+    /// Drops what no task takes any more. Partitions refer to their outbox, so one that stayed in it would keep its directory locked.
+    pub(crate) fn clear(&self) {
+        let proposals = std::mem::take(&mut *lock(&self.proposals));
+        drop((proposals, self.take_ticking()));
+    }
+
     /// Adds a report to the leader of what is on disk here.
     pub(crate) fn report(&self, key: &PartitionKey, following: Following, durable: Offset) {
         let mut reports = lock(&self.reports);

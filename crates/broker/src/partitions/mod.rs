@@ -82,5 +82,6 @@ impl Partitions {
     pub(crate) fn close(&self, broker_epoch: i64) {
         self.observer.syncs.stop();
         self.logs.close(&self.topics.partitions(), broker_epoch);
+        self.observer.outbox.clear();
     }
 }
