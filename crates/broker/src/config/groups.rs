@@ -36,7 +36,7 @@ const MS_PER_MINUTE: i64 = 60_000;
 
 pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> GroupsConfig {
     let mut warnings = Vec::new();
-    if let Err((_, error)) = (Layers { fixed: &r.fixed(), ..Layers::default() }).validate_group_defaults() {
+    if let Err(error) = (Layers { fixed: &r.fixed(), ..Layers::default() }).validate_group_defaults() {
         warnings.push(format!(
             "a setting of groups is wrong, and values are kept within their bounds: {}",
             error.0

@@ -43,15 +43,12 @@ impl Layers<'_> {
     /// Checks a broker's defaults for groups against its bounds.
     ///
     /// # Errors
-    /// The broker key that is wrong, and why.
-    pub fn validate_group_defaults(&self) -> Result<(), (String, ConfigError)> {
-        let of_broker = |name: &str| format!("group.{name}");
+    /// The text names the broker key that is wrong.
+    pub fn validate_group_defaults(&self) -> Result<(), ConfigError> {
         for key in group_keys().filter(|key| key.is_honoured()) {
-            self.check_bounds(key, "group.").map_err(|error| (of_broker(key.name), error))?;
+            self.check_bounds(key, "group.")?;
         }
-        TYPES.into_iter().try_for_each(|kind| {
-            self.check_heartbeats(kind, "group.").map_err(|error| (of_broker(&session_timeout(kind)), error))
-        })
+        TYPES.into_iter().try_for_each(|kind| self.check_heartbeats(kind, "group."))
     }
 
     fn check_bounds(&self, key: &Key, prefix: &str) -> Result<(), ConfigError> {
@@ -139,7 +136,7 @@ mod tests {
     fn a_brokers_default_has_to_be_within_its_bounds() {
         assert_eq!(Layers::default().validate_group_defaults(), Ok(()));
         let fixed = map(&[("group.consumer.heartbeat.interval.ms", "100")]);
-        let (key, _) = Layers { fixed: &fixed, ..Layers::default() }.validate_group_defaults().unwrap_err();
-        assert_eq!(key, "group.consumer.heartbeat.interval.ms");
+        let error = Layers { fixed: &fixed, ..Layers::default() }.validate_group_defaults().unwrap_err();
+        assert_eq!(error.0.split(' ').next(), Some("group.consumer.heartbeat.interval.ms"));
     }
 }
