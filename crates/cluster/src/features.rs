@@ -15,7 +15,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 6;
+pub const OTTLA_FEATURE_LEVEL: i16 = 7;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -29,6 +29,11 @@ pub const JOURNAL_LEVEL: i16 = 5;
 /// From this level on there are consumer, share and streams groups. A broker that skips their records would take such a group for an empty
 /// one, and expire its offsets.
 pub const GROUP_TYPES_LEVEL: i16 = 6;
+/// From this level on the metadata has client quotas. A node that does not know their records cannot apply the log.
+pub const QUOTAS_LEVEL: i16 = 7;
+/// From this level on replicas move between log directories. A broker that does not finish an interrupted move could find a log twice, or
+/// not at all.
+pub const DIRECTORY_MOVES_LEVEL: i16 = 7;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

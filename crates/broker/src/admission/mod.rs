@@ -3,4 +3,5 @@
 pub(crate) mod budget;
 pub(crate) mod connection_limits;
 pub(crate) mod response_budget;
+pub(crate) mod token_bucket;
 pub(crate) mod work_queues;
