@@ -54,9 +54,10 @@ mod tls;
 
 pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
-    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, GroupEvent,
-    GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory, NewPartitions, NewTopic,
-    OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, ShareOffset, User,
+    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, FutureReplica,
+    GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory, NewPartitions,
+    NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, ShareOffset,
+    User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

@@ -2,6 +2,7 @@
 
 mod acls;
 mod configs;
+mod directories;
 mod explain;
 mod group_types;
 mod groups;
@@ -16,6 +17,7 @@ mod users;
 
 pub use acls::{Acl, AclFilter};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym, Resource};
+pub use directories::FutureReplica;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use groups::{DescribedGroup, GroupListing, GroupMember, GroupType};
 pub use nodes::Feature;

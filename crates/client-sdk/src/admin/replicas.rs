@@ -246,7 +246,7 @@ impl Admin {
 }
 
 /// Groups entries by topic, as requests require.
-fn by_topic<'a, T, P>(
+pub(super) fn by_topic<'a, T, P>(
     places: impl Iterator<Item = (&'a TopicPartition, P)>,
     new: impl Fn(Str) -> T,
     add: impl Fn(&mut T, P),

@@ -15,7 +15,7 @@ use ottla_protocol::generated::describe_log_dirs::{DescribeLogDirsRequest, Descr
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::wire::Str;
 
-use super::{Admin, unless_done_before};
+use super::{Admin, FutureReplica, unless_done_before};
 use crate::ErrorCode;
 use crate::consumer::Isolation;
 use crate::error::{Error, check, code_of};
@@ -143,6 +143,8 @@ pub struct LogDirectory {
     pub usable_bytes: Option<i64>,
     /// The replicas in it, with their sizes in bytes.
     pub replicas: Vec<(TopicPartition, i64)>,
+    /// The replicas that are being moved into it. Until that is done, they are among the `replicas` of another directory.
+    pub future_replicas: Vec<FutureReplica>,
     /// Why the broker cannot describe it: `KafkaStorageError` if it is offline. It then has no replicas and no sizes.
     pub error: Option<ErrorCode>,
 }
@@ -386,21 +388,28 @@ impl Admin {
         let mut directories = Vec::new();
         for (broker, response) in self.ask_brokers(&request, DESCRIBE_LOG_DIRS_VERSIONS, judge).await? {
             for result in response.results {
-                let replicas = result.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|partition| {
+                let (mut replicas, mut future_replicas) = (Vec::new(), Vec::new());
+                for topic in &result.topics {
+                    for partition in &topic.partitions {
                         let place = TopicPartition {
                             topic: topic.name.clone(),
                             partition: partition.partition_index,
                         };
-                        (place, partition.partition_size)
-                    })
-                });
+                        let (size_bytes, offset_lag) = (partition.partition_size, partition.offset_lag);
+                        if partition.is_future_key {
+                            future_replicas.push(FutureReplica { place, size_bytes, offset_lag });
+                        } else {
+                            replicas.push((place, size_bytes));
+                        }
+                    }
+                }
                 directories.push(LogDirectory {
                     broker,
                     path: result.log_dir.to_string(),
                     total_bytes: known(result.total_bytes),
                     usable_bytes: known(result.usable_bytes),
-                    replicas: replicas.collect(),
+                    replicas,
+                    future_replicas,
                     error: Some(code_of(result.error_code)).filter(|code| *code != ErrorCode::None),
                 });
             }
