@@ -1,8 +1,10 @@
-//! Describes for the log what a request changes of users, rights and settings. Passwords and values are omitted, since values may be
-//! secrets.
+//! Describes for the log what a request changes of users, rights, quotas and settings. Passwords and the values of settings are omitted,
+//! since these may be secrets.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, RequestEntryData};
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
@@ -14,13 +16,14 @@ use ottla_protocol::wire::Str;
 use crate::acl::{Operation, PatternType, Permission, ResourceType};
 use crate::config::{broker_key, group_key, listener_key, topic_key};
 use crate::limits::{REQUEST_RECORDS_BYTES_MAX, RESOURCE_SETTINGS_BYTES_MAX};
+use crate::quotas::Entity;
 
 /// `ConfigResource.Type` of the resources that have settings.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
-/// A request that may change users, rights or settings.
+/// A request that may change users, rights, quotas or settings.
 pub trait Changes {
     /// One description for each change; `None` when nothing changes.
     fn changes(&self) -> Option<Vec<String>>;
@@ -70,6 +73,30 @@ impl Changes for DeleteAclsRequest {
         });
         Some(removed.collect())
     }
+}
+
+impl Changes for AlterClientQuotasRequest {
+    fn changes(&self) -> Option<Vec<String>> {
+        let told: Vec<String> = self.entries.iter().filter_map(of_quotas).collect();
+        (!self.validate_only && !told.is_empty()).then_some(told)
+    }
+}
+
+/// `user "alice" client-id default: producer_byte_rate=1000, no request_percentage`; `None` for an entry that cannot change anything.
+fn of_quotas(entry: &RequestEntryData) -> Option<String> {
+    let entity = Entity::of_entry(entry).ok()?;
+    let names = entity.parts().map(|(kind, name)| match name {
+        Some(name) => format!("{kind} {name:?}"),
+        None => format!("{kind} default"),
+    });
+    // By key, so that an entry that repeats one is not long.
+    let ops = entry.ops.iter().filter_map(|op| Some((entity.key(&op.key).ok()?, op)));
+    let values = ops.collect::<BTreeMap<_, _>>().into_iter().map(|(key, op)| match op.remove {
+        true => format!("no {key}"),
+        false => format!("{key}={}", op.value),
+    });
+    let (names, values) = (names.collect::<Vec<_>>(), values.collect::<Vec<_>>());
+    (!values.is_empty()).then(|| format!("{}: {}", names.join(" "), values.join(", ")))
 }
 
 impl Changes for AlterConfigsRequest {

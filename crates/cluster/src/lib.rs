@@ -11,6 +11,7 @@ pub mod image;
 pub mod limits;
 pub mod machine;
 pub mod planted;
+pub mod quotas;
 pub mod replica;
 pub mod share;
 mod state_record;

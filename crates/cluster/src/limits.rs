@@ -34,3 +34,7 @@ pub const ACLS_COMPARED_MAX: usize = 1_000_000;
 pub const ACL_BYTES_MAX: usize = 4096;
 /// Length of the salt of a stored password.
 pub const SALT_BYTES_MAX: usize = 1024;
+/// Length of a user's name or a client id that has a quota.
+pub const QUOTA_NAME_BYTES_MAX: usize = 1024;
+/// Bytes that all client quotas may take: enough for about 100,000 with usual names. One response lists them all.
+pub const QUOTAS_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -8,6 +8,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
+use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::generated::alter_configs::{AlterConfigsRequest, AlterConfigsResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::alter_partition_reassignments::{
@@ -269,6 +270,16 @@ impl ControllerRequest for AlterUserScramCredentialsRequest {
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterUserScramCredentialsResponse> {
         scope.controller.alter_user_scram_credentials(self)
+    }
+}
+
+impl ControllerRequest for AlterClientQuotasRequest {
+    type Response = AlterClientQuotasResponse;
+    // Removing a quota that is not set counts as success.
+    const RULES: Rules = Rules { may_repeat: true, ..Rules::NONE };
+
+    fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterClientQuotasResponse> {
+        scope.controller.alter_client_quotas(self)
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_cluster::controller::quota_result;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
+use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::generated::alter_configs::{
     AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
@@ -76,6 +78,17 @@ with_one_error! {
     RemoveRaftVoterRequest,
     UnregisterBrokerRequest,
     UpdateFeaturesRequest within timeout_ms,
+}
+
+impl ErrorResponse for AlterClientQuotasRequest {
+    fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    fn error_response(&self, code: ErrorCode, error_message: Option<Str>) -> AlterClientQuotasResponse {
+        let entries = self.entries.iter().map(|entry| quota_result(entry, code, error_message.clone()));
+        AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
+    }
 }
 
 impl ErrorResponse for AlterConfigsRequest {

@@ -1,4 +1,4 @@
-//! The audit log, which has the target `audit`: denied requests, refused logins, and changes of users, rights and settings.
+//! The audit log, which has the target `audit`: denied requests, refused logins, and changes of users, rights, quotas and settings.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

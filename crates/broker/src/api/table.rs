@@ -125,8 +125,8 @@ const TABLE: &[Api] = &[
     // This broker's metadata could be older than a move that another broker has already confirmed.
     row(ApiKey::ListPartitionReassignments, &[(Cluster, Describe)], LARGE, |raw| raw.forward::<ListPartitionReassignmentsRequest>()),
     row(ApiKey::OffsetDelete, &[(Group, Delete), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_delete::handle)),
-    row(ApiKey::DescribeClientQuotas, &[(Cluster, DescribeConfigs)],
-        LARGE, |raw| raw.now(|_, request| cluster::describe_client_quotas::handle(request))),
+    row(ApiKey::DescribeClientQuotas, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(cluster::client_quotas::describe)),
+    row(ApiKey::AlterClientQuotas, &[(Cluster, AlterConfigs)], LARGE, |raw| raw.later(cluster::client_quotas::alter)),
     row(ApiKey::DescribeUserScramCredentials, &[(Cluster, Describe)],
         Always, |raw| raw.now(security::describe_user_scram_credentials::handle)),
     row(ApiKey::AlterUserScramCredentials, &[(Cluster, Alter)], LARGE, |raw| raw.later(security::alter_user_scram_credentials::handle)),

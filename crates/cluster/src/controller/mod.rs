@@ -2,6 +2,7 @@
 //! metadata, to which every decision is applied immediately, so that requests that are decided together see each other's effects.
 
 mod allocate_producer_ids;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition;
 mod alter_partition_reassignments;
@@ -41,6 +42,7 @@ use crate::features::Features;
 use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
 use crate::limits::{ERROR_TEXT_BYTES_MAX, SETTINGS_BYTES_MAX};
 
+pub use alter_client_quotas::quota_result;
 pub use alter_user_scram_credentials::describe_user_scram_credentials;
 pub use auto_create_topics::auto_create_request;
 pub use delete_topics::UNKNOWN_TOPIC_ID;

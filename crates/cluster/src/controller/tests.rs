@@ -588,6 +588,7 @@ fn auto_creation_takes_what_exists_for_success() {
 }
 
 mod access;
+mod client_quotas;
 mod cluster;
 mod features;
 mod first_epochs;

@@ -59,6 +59,10 @@ impl MetadataImage {
             MetadataRecord::RemoveAccessControlEntry(record) => self.remove_acl(record, delta)?,
             MetadataRecord::UserScramCredential(record) => self.set_credential(record, delta)?,
             MetadataRecord::RemoveUserScramCredential(record) => self.remove_credential(record, delta)?,
+            MetadataRecord::ClientQuota(record) => {
+                Arc::make_mut(&mut self.client_quotas).apply(record).map_err(ApplyError)?;
+                delta.client_quotas_changed = true;
+            }
             MetadataRecord::NoOp(_) => {}
         }
         Ok(())

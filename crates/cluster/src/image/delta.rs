@@ -28,6 +28,8 @@ pub struct MetadataDelta {
     pub acls_changed: bool,
     /// Users whose passwords were set, changed or deleted.
     pub users_changed: BTreeSet<String>,
+    /// Whether client quotas changed.
+    pub client_quotas_changed: bool,
 }
 
 impl MetadataDelta {
@@ -46,6 +48,7 @@ impl MetadataDelta {
         delta.features_changed.extend(image.features().map(|(name, _)| name.to_owned()));
         delta.acls_changed = !image.acls().is_empty();
         delta.users_changed.extend(image.users().keys().cloned());
+        delta.client_quotas_changed = image.client_quotas().bytes() > 0;
         delta
     }
 

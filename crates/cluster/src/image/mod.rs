@@ -17,6 +17,7 @@ use rpds::RedBlackTreeMapSync;
 use crate::acl::Acls;
 use crate::config::{ConfigMap, Layers};
 use crate::controller::{FULL_DIRECTORY, LOST_DIRECTORY};
+use crate::quotas::ClientQuotas;
 
 pub use access::Users;
 pub(crate) use access::{HAD_USERS, acl_record, credential_record};
@@ -41,6 +42,7 @@ pub struct MetadataImage {
     first_leader_epoch: LeaderEpoch,
     acls: Arc<Acls>,
     users: Arc<Users>,
+    client_quotas: Arc<ClientQuotas>,
     usage: Arc<Usage>,
 }
 
@@ -319,6 +321,12 @@ impl MetadataImage {
     #[must_use]
     pub fn users(&self) -> &Arc<Users> {
         &self.users
+    }
+
+    /// The client quotas. An image that is made from this one by applying records shares them, unless one of them changes.
+    #[must_use]
+    pub fn client_quotas(&self) -> &Arc<ClientQuotas> {
+        &self.client_quotas
     }
 
     /// The lowest producer id that has never been allocated.

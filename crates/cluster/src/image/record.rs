@@ -3,10 +3,11 @@
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::{
-    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ConfigRecord, FeatureLevelRecord,
-    FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord, ProducerIdsRecord,
-    RegisterBrokerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord,
-    TopicRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
+    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
+    FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
+    ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
+    RemoveUserScramCredentialRecord, TopicRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
+    UserScramCredentialRecord,
 };
 use ottla_protocol::wire::{DecodeError, EncodeError, Message, Reader, Writer};
 
@@ -126,6 +127,8 @@ metadata_records! {
     UserScramCredential(UserScramCredentialRecord) written 0,
     /// A user's password was deleted.
     RemoveUserScramCredential(RemoveUserScramCredentialRecord) written 0,
+    /// A client quota was set or removed.
+    ClientQuota(ClientQuotaRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

@@ -35,7 +35,8 @@ impl MetadataImage {
             ..ProducerIdsRecord::default()
         });
         let all = features.chain(brokers).chain(topics).chain(configs);
-        all.chain(given_out.map(MetadataRecord::from)).chain(self.access_records())
+        let all = all.chain(given_out.map(MetadataRecord::from));
+        all.chain(self.access_records()).chain(self.client_quotas.records())
     }
 }
 
@@ -46,6 +47,7 @@ impl MetadataDelta {
         let mut delta = Self {
             producer_ids_changed: old.next_producer_id() != new.next_producer_id(),
             acls_changed: old.acls() != new.acls(),
+            client_quotas_changed: old.client_quotas() != new.client_quotas(),
             ..Self::default()
         };
         for topic in new.topics() {

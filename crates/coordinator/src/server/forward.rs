@@ -8,6 +8,7 @@ use ottla_process::audit::{Change, ClientIdentity};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::allocate_producer_ids::AllocateProducerIdsRequest;
+use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
 use ottla_protocol::generated::alter_partition::AlterPartitionRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
@@ -119,6 +120,7 @@ async fn decide(
         Some(ApiKey::AlterUserScramCredentials) => {
             ask_audited::<AlterUserScramCredentialsRequest>(from, identity).await
         }
+        Some(ApiKey::AlterClientQuotas) => ask_audited::<AlterClientQuotasRequest>(from, identity).await,
         Some(ApiKey::CreateAcls) => ask_audited::<CreateAclsRequest>(from, identity).await,
         Some(ApiKey::DeleteAcls) => ask_audited::<DeleteAclsRequest>(from, identity).await,
         Some(ApiKey::ElectLeaders) => ask::<ElectLeadersRequest>(from).await,

@@ -5,6 +5,9 @@ use ottla_protocol::generated::ErrorCode::{
     SecurityDisabled,
 };
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ottla_protocol::generated::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
+};
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
@@ -67,7 +70,7 @@ pub(super) fn administration(fixture: &mut Fixture, topic: &Topic) {
         |_| {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
-                max_version_level: 6,
+                max_version_level: 7,
                 ..Default::default()
             };
             UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }
@@ -77,6 +80,31 @@ pub(super) fn administration(fixture: &mut Fixture, topic: &Topic) {
     quorum(fixture);
     users(fixture);
     rights(fixture);
+    quotas(fixture);
+}
+
+fn quotas(fixture: &mut Fixture) {
+    fixture.each(
+        |version| {
+            let user = RequestEntityData {
+                entity_type: "user".into(),
+                entity_name: Some(format!("of-{version}").into()),
+                ..Default::default()
+            };
+            let set = OpData { key: "request_percentage".into(), value: 2.5, ..Default::default() };
+            let entry = RequestEntryData { entity: vec![user], ops: vec![set], ..Default::default() };
+            AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }
+        },
+        |version, reply: AlterClientQuotasResponse| assert_eq!(reply.entries[0].error_code, 0, "{version}"),
+    );
+    fixture.each(
+        |_| DescribeClientQuotasRequest::default(),
+        |version, reply: DescribeClientQuotasResponse| {
+            let values: Vec<f64> =
+                reply.entries.iter().flatten().map(|entry| entry.values[0].value).collect();
+            assert_eq!(values, [2.5, 2.5], "{version}");
+        },
+    );
 }
 
 /// The listener is open: there is nothing to log in to.
@@ -92,10 +120,6 @@ fn users(fixture: &mut Fixture) {
         |version, reply: SaslAuthenticateResponse| {
             assert_eq!(reply.error_code, IllegalSaslState.code(), "{version}");
         },
-    );
-    fixture.each(
-        |_| DescribeClientQuotasRequest::default(),
-        |version, reply: DescribeClientQuotasResponse| assert_eq!(reply.entries, Some(vec![]), "{version}"),
     );
     fixture.each(
         |_| DescribeUserScramCredentialsRequest::default(),

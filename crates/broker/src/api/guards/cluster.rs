@@ -6,6 +6,7 @@ use ottla_cluster::acl::ResourceType;
 use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
+use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
@@ -88,6 +89,7 @@ macro_rules! forwarded {
 
 forwarded! {
     AddRaftVoterRequest,
+    AlterClientQuotasRequest: with changes,
     AlterPartitionReassignmentsRequest,
     AlterUserScramCredentialsRequest: with changes,
     CreateAclsRequest: with changes,

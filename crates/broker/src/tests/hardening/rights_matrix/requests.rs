@@ -424,6 +424,19 @@ async fn configs(matrix: &mut Matrix<'_>) {
     }
     matrix.each(never, |_, _| list_config_resources::ListConfigResourcesRequest::default()).await;
     matrix.each(never, |_, _| describe_client_quotas::DescribeClientQuotasRequest::default()).await;
+    matrix
+        .each(never, |_, target| alter_client_quotas::AlterClientQuotasRequest {
+            entries: vec![alter_client_quotas::RequestEntryData {
+                entity: vec![alter_client_quotas::RequestEntityData {
+                    entity_type: "user".into(),
+                    entity_name: Some(target.name.clone()),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+        .await;
 }
 
 async fn cluster(matrix: &mut Matrix<'_>) {
