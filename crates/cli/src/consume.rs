@@ -85,6 +85,10 @@ pub struct ConsumeArgs {
     /// Includes records of open and aborted transactions; by default only committed records are read
     #[arg(long)]
     uncommitted: bool,
+    /// Reads from replicas in this rack (the brokers' broker.rack), if the brokers have a replica.selector.class; by
+    /// default client.rack of --command-config
+    #[arg(long, value_name = "NAME", conflicts_with = "share")]
+    rack: Option<String>,
 }
 
 /// How the members of a consumer group get their partitions.
@@ -121,7 +125,10 @@ pub async fn run(args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
         (None, None) => "{value}\n".to_owned(),
     };
     let isolation = if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
-    let options = session.client.consumer().isolation(isolation);
+    let mut options = session.client.consumer().isolation(isolation);
+    if let Some(rack) = &args.rack {
+        options = options.rack(rack);
+    }
     let format = Format::parse(&text)?;
     let is_interrupted = if let Some(group) = &args.share {
         share::run(&args, group, options, format, session).await?

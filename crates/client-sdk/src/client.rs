@@ -37,6 +37,7 @@ pub struct ClientOptions {
     call_max: Duration,
     unknown_topic_max: Duration,
     metadata_age_max: Duration,
+    pub(crate) rack: Option<Str>,
 }
 
 impl ClientOptions {
@@ -50,6 +51,13 @@ impl ClientOptions {
     /// The client id that is sent with each request; `ottla` by default.
     pub fn client_id(mut self, id: impl Into<String>) -> Self {
         self.connection.client_id = id.into();
+        self
+    }
+
+    /// The rack or availability zone that this program runs in (`client.rack`): the default of
+    /// [`ConsumerOptions::rack`] for all consumers of the client. Empty, as by default, means none.
+    pub fn rack(mut self, rack: &str) -> Self {
+        self.rack = (!rack.is_empty()).then(|| rack.into());
         self
     }
 
@@ -209,6 +217,7 @@ impl Client {
             call_max: Duration::from_secs(60),
             unknown_topic_max: Duration::from_secs(5),
             metadata_age_max: Duration::from_secs(300),
+            rack: None,
         };
         options.bootstrap(bootstrap)
     }
@@ -301,6 +310,10 @@ impl Client {
 
     pub(crate) fn metadata_age_max(&self) -> Duration {
         self.shared.options.metadata_age_max
+    }
+
+    pub(crate) fn rack(&self) -> Option<Str> {
+        self.shared.options.rack.clone()
     }
 
     pub(crate) fn cluster(&self) -> Arc<ClusterMetadata> {

@@ -48,8 +48,16 @@ pub(crate) type PartitionId = (Uuid, i32);
 /// The type of the group, and what the member asks of it.
 #[derive(Clone, Debug)]
 pub(crate) enum Subscription {
-    Consumer { topics: Vec<Str>, pattern: Option<Str>, assignor: Option<Str>, rebalance_ms: i32 },
-    Share { topics: Vec<Str> },
+    Consumer {
+        topics: Vec<Str>,
+        pattern: Option<Str>,
+        assignor: Option<Str>,
+        rebalance_ms: i32,
+        rack: Option<Str>,
+    },
+    Share {
+        topics: Vec<Str>,
+    },
 }
 
 /// Sends heartbeats from joining until the coordinator refuses one, or until it is dropped.
@@ -251,7 +259,7 @@ impl Sender {
             })
         };
         match &self.subscription {
-            Subscription::Consumer { topics, pattern, assignor, rebalance_ms } => {
+            Subscription::Consumer { topics, pattern, assignor, rebalance_ms, rack } => {
                 let owned = owned.map(|owned| {
                     let topics = by_topic(owned.iter().map(|id| (*id, id.1))).into_iter();
                     let topic = |(topic_id, partitions)| RequestTopicPartitions {
@@ -266,6 +274,7 @@ impl Sender {
                     member_id: me.member.clone(),
                     member_epoch,
                     instance_id: me.instance.clone(),
+                    rack_id: rack.clone().filter(|_| is_full),
                     rebalance_timeout_ms: if is_full { *rebalance_ms } else { -1 },
                     subscribed_topic_names: is_full.then(|| topics.clone()),
                     subscribed_topic_regex: pattern.clone().filter(|_| is_full),

@@ -42,6 +42,8 @@ const KEYS: [&str; 28] = [
     "ssl.truststore.password",
     "ssl.truststore.type",
 ];
+/// It has an effect, too, but a value that cannot be used refuses no file.
+const RACK_KEY: &str = "client.rack";
 /// Keys of librdkafka that only resemble those.
 const OTHER_KEYS: [&str; 1] = ["ssl.crl.location"];
 
@@ -59,7 +61,7 @@ struct SecuritySettings {
 
 impl ClientOptions {
     /// Applies the settings of a properties file as used by Kafka's clients and tools: `bootstrap.servers`,
-    /// `client.id`, `request.timeout.ms`, `default.api.timeout.ms`, `socket.connection.setup.timeout.ms`,
+    /// `client.id`, `client.rack`, `request.timeout.ms`, `default.api.timeout.ms`, `socket.connection.setup.timeout.ms`,
     /// `metadata.max.age.ms`, `security.protocol`, `sasl.mechanism` and `sasl.jaas.config` (or librdkafka's
     /// `sasl.username` and `sasl.password`), and Kafka's `ssl.*` (or librdkafka's `ssl.ca.location`,
     /// `ssl.certificate.location` and `ssl.key.location`). Other settings are ignored. If the file requires a login but
@@ -96,7 +98,7 @@ impl ClientOptions {
             let key = entry.key.as_str();
             if KEYS.contains(&key) {
                 refuse_placeholder(key, &entry.value, &listed)?;
-            } else if let Some(meant) = typed::misspelled(key, &KEYS).filter(|_| !OTHER_KEYS.contains(&key)) {
+            } else if let Some(meant) = misspelled(key) {
                 tracing::warn!(
                     "line {} of the client's properties: {key} is ignored: did you mean {meant}?",
                     entry.line
@@ -106,6 +108,10 @@ impl ClientOptions {
             match key {
                 "bootstrap.servers" => self = self.bootstrap(&value),
                 "client.id" => self = self.client_id(value),
+                RACK_KEY => match refuse_placeholder(key, &value, &listed) {
+                    Ok(()) => self = self.rack(&value),
+                    Err(error) => tracing::warn!(%error, "{key} is ignored, so consumers read from leaders"),
+                },
                 "request.timeout.ms" => self = self.request_max(millis(key, &value)?),
                 "default.api.timeout.ms" => self = self.call_max(millis(key, &value)?),
                 "socket.connection.setup.timeout.ms" => self = self.connect_max(millis(key, &value)?),
@@ -184,12 +190,19 @@ impl SecuritySettings {
     }
 }
 
+/// The key that was probably meant.
+fn misspelled(key: &str) -> Option<&'static str> {
+    let meant = typed::misspelled(key, &KEYS).or_else(|| typed::misspelled(key, &[RACK_KEY]));
+    meant.filter(|_| !OTHER_KEYS.contains(&key))
+}
+
 /// The value without what people type around it, unless it is free text.
 fn understood(key: &str, value: &str) -> String {
     match key.rsplit('.').next() {
         Some("location") => typed::path(value.trim()).display().to_string(),
         Some(
-            "ms" | "servers" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites",
+            "ms" | "servers" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites"
+            | "rack",
         ) => typed::plain(value).to_owned(),
         _ => value.trim().to_owned(),
     }
@@ -239,6 +252,15 @@ mod tests {
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=PLAIN\nsasl.username=bob\nsasl.password=x\n";
         assert_eq!(read(librdkafka).unwrap().connection.login, Some(SaslLogin::plain("bob", "x")));
         assert!(read("sasl.username=bob\nsasl.password=x\n").unwrap().connection.login.is_none());
+    }
+
+    #[test]
+    fn a_rack_is_taken_unless_it_is_empty_or_a_placeholder() {
+        let rack = |value: &str| read(&format!("client.rack={value}\r\n")).unwrap().rack;
+        for value in ["eu-1a", "eu-1a ", "\"eu-1a\" # here"] {
+            assert_eq!(rack(value).as_deref(), Some("eu-1a"));
+        }
+        assert_eq!((rack(""), rack("${env:ZONE}")), (None, None));
     }
 
     #[test]

@@ -37,6 +37,12 @@ pub enum PartitionError {
         /// The bound for this reader.
         end: Offset,
     },
+    /// A follower does not know the offset to be committed. Its leader may.
+    #[error("offset {asked} is not available on this follower yet")]
+    OffsetNotAvailable {
+        /// The requested offset.
+        asked: Offset,
+    },
     /// acks=all while the ISR is smaller than `min.insync.replicas`.
     #[error("the ISR has {isr} members, {needed} are required")]
     NotEnoughReplicas {
@@ -108,6 +114,7 @@ impl PartitionError {
             Self::FencedEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::UnknownEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
             Self::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            Self::OffsetNotAvailable { .. } => ErrorCode::OffsetNotAvailable,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             Self::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,

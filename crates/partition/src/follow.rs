@@ -167,7 +167,9 @@ impl Partition {
         let appended = self.append_fetched(inner, &batches, data, now_ms);
         if let Some(log) = inner.open_log() {
             let local = progress_of(log);
-            inner.replica.handle_appended(local, data.high_watermark);
+            if inner.replica.handle_appended(local, data.high_watermark) {
+                inner.release();
+            }
         }
         if !is_known {
             self.report(inner);

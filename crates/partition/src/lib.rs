@@ -7,6 +7,7 @@ pub mod damage;
 pub mod error;
 pub mod flush;
 pub mod follow;
+mod follower_reads;
 mod guard;
 pub mod partition;
 pub mod read;

@@ -11,6 +11,7 @@ use ottla_storage::log::{
 };
 
 use crate::error::PartitionError;
+use crate::follower_reads;
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
@@ -30,6 +31,8 @@ enum Until {
 pub enum ReadFrom {
     /// Only the leader, in this epoch; -1 matches any.
     Leader(LeaderEpoch),
+    /// Only a follower of this epoch that has all that is committed (KIP-392); -1 matches any.
+    Follower(LeaderEpoch),
     /// Followers too, by their own high watermark: for tools that compare replicas.
     AnyReplica,
 }
@@ -142,6 +145,21 @@ impl Partition {
     }
 
     fn read_until(
+        self: &Arc<Self>,
+        from: Offset,
+        limits: ReadLimits,
+        source: ReadFrom,
+        now_ms: i64,
+        until: Until,
+    ) -> Result<Read, PartitionError> {
+        let read = self.read_from_first_records(from, limits, source, now_ms, until);
+        match source {
+            ReadFrom::Follower(_) => follower_reads::checked(from, read),
+            ReadFrom::Leader(_) | ReadFrom::AnyReplica => read,
+        }
+    }
+
+    fn read_from_first_records(
         self: &Arc<Self>,
         from: Offset,
         limits: ReadLimits,
@@ -300,6 +318,7 @@ impl Partition {
     fn check_source(inner: &Inner, source: ReadFrom) -> Result<LeaderEpoch, PartitionError> {
         match source {
             ReadFrom::Leader(asked) => Self::check_serving(inner, asked),
+            ReadFrom::Follower(asked) => Self::check_following(inner, asked),
             ReadFrom::AnyReplica => {
                 let led = inner.replica.leadership().map(|leadership| leadership.epoch);
                 let followed = || inner.replica.following().map(|following| following.epoch);

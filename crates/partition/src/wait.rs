@@ -152,7 +152,7 @@ impl ReadyList {
     }
 }
 
-/// The followers that wait for one partition's log to grow. Each is listed once, so there are at most as many as sessions.
+/// The followers that wait for one partition's log to grow, or its high watermark. Each is listed once, so there are at most as many as sessions.
 #[derive(Debug, Default)]
 pub(crate) struct EndWaiters {
     entries: Vec<(Offset, Weak<ReadyList>, u32)>,
@@ -206,6 +206,8 @@ pub(crate) struct PartitionWaiters {
     pub(crate) starts: Waiters,
     /// Followers, which wait for the log to grow.
     pub(crate) ends: EndWaiters,
+    /// Followers that serve consumers, which wait for the high watermark.
+    pub(crate) high_watermarks: EndWaiters,
     released: Released,
 }
 
@@ -213,6 +215,7 @@ impl PartitionWaiters {
     /// Releases the waiters whose offset is committed.
     pub(crate) fn release_committed(&mut self, high_watermark: Offset) {
         self.commits.release_below(high_watermark, &mut self.released);
+        self.high_watermarks.release_below(high_watermark, &mut self.released);
     }
 
     /// Releases all that wait for a commit, whatever is committed.

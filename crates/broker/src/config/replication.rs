@@ -6,8 +6,12 @@ use ottla_partition::sessions::follower::FetchLimits;
 
 use super::Reader;
 
+const SELECTOR: &str = "replica.selector.class";
+/// The only replica selector that Kafka comes with.
+const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
 /// `replica.*`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ReplicationConfig {
     /// `replica.fetch.wait.max.ms`.
     pub fetch_wait_max: Duration,
@@ -21,6 +25,12 @@ pub(crate) struct ReplicationConfig {
     pub request_max: Duration,
     /// `replica.lag.time.max.ms`.
     pub lag_ms_max: i64,
+    /// `replica.selector.class`, unless it is empty.
+    selector: Option<String>,
+    /// Whether that is the rack-aware one: leaders send consumers to a follower in their rack.
+    pub is_rack_aware: bool,
+    /// `broker.rack`, if followers here serve consumers.
+    pub served_rack: Option<String>,
 }
 
 impl ReplicationConfig {
@@ -34,9 +44,26 @@ impl ReplicationConfig {
             pause_ms_max: i64::try_from(self.backoff_max.as_millis()).unwrap_or(i64::MAX),
         }
     }
+
+    /// Warns of a selector that does not have its effect.
+    pub(crate) fn warn_of_selector(&self) {
+        let Some(class) = &self.selector else { return };
+        if !self.is_rack_aware {
+            tracing::warn!(
+                ?class,
+                "{SELECTOR} is ignored, so consumers read from leaders: Ottla only has {RACK_AWARE}"
+            );
+        } else if self.served_rack.is_none() {
+            tracing::warn!(
+                "{SELECTOR} is set, but broker.rack is not: no consumer reads from this broker's followers"
+            );
+        }
+    }
 }
 
 pub(super) fn read(r: &Reader<'_>) -> ReplicationConfig {
+    let selector = r.text(SELECTOR).filter(|class| !class.is_empty());
+    let is_rack_aware = selector.as_deref() == Some(RACK_AWARE);
     ReplicationConfig {
         fetch_wait_max: r.millis("replica.fetch.wait.max.ms"),
         partition_bytes_max: r.number("replica.fetch.max.bytes"),
@@ -44,5 +71,8 @@ pub(super) fn read(r: &Reader<'_>) -> ReplicationConfig {
         backoff_max: r.millis("replica.fetch.backoff.ms"),
         request_max: r.millis("replica.socket.timeout.ms"),
         lag_ms_max: r.number("replica.lag.time.max.ms"),
+        selector,
+        is_rack_aware,
+        served_rack: r.text("broker.rack").filter(|rack| is_rack_aware && !rack.is_empty()),
     }
 }

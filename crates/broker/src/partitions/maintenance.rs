@@ -84,6 +84,10 @@ pub(crate) fn retain(partitions: &Partitions) {
             match partition.maintain(now_ms()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
+                    if done.start_moved && partitions.config.replication.served_rack.is_some() {
+                        // After the sync, a follower tells its leader, which then no longer sends consumers here for these records.
+                        partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+                    }
                     if done.removed_segments > 0 {
                         let removed = done.removed_segments;
                         tracing::info!(partition = %partition.key(), removed, "retention removed segments");

@@ -84,6 +84,7 @@ pub(super) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::TransactionDeferred(_)
         | PartitionError::NoSpace => StoreError::NotAvailable,
         PartitionError::OffsetOutOfRange { .. }
+        | PartitionError::OffsetNotAvailable { .. }
         | PartitionError::StaleBrokerEpoch
         | PartitionError::Corrupt(_)
         | PartitionError::OutOfOrderSequence(_)

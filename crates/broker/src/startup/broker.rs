@@ -94,6 +94,7 @@ impl Broker {
         shell: Shell,
         files: Arc<dyn Files>,
     ) -> anyhow::Result<Broker> {
+        config.replication.warn_of_selector();
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
         let joined = join(&mut config, &files, &mut bound, &shell).await?;
@@ -342,7 +343,7 @@ pub(crate) fn assemble(
     let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
     let (credentials, outbox) = (credentials(config)?, observer.outbox.clone());
     let replication =
-        Replication::new(config.replication, me, listener, credentials, outbox, controller.images());
+        Replication::new(config.replication.clone(), me, listener, credentials, outbox, controller.images());
     replication.set_broker_epoch(lifecycle.epoch());
     let groups = Arc::new(Groups::new(
         config.groups.clone(),

@@ -2,6 +2,7 @@
 //! what to fetch and what to return; must not know connections.
 
 mod failures;
+mod followers;
 mod partition_state;
 mod uncommitted;
 
@@ -19,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::failures::RETRY_PAUSE;
+use self::followers::Source;
 use self::partition_state::PartitionState;
 use self::uncommitted::Removed;
 use super::decode::FetchedBatches;
@@ -59,6 +61,8 @@ pub(super) struct FetchTarget {
     pub version: u64,
     /// Whether the end of the partition is known.
     pub has_end: bool,
+    /// The broker that is asked, unless it is the leader.
+    pub follower: Option<i32>,
 }
 
 /// What a fetcher can request now.
@@ -68,6 +72,14 @@ pub(super) struct FetchPlan {
     /// Buffered bytes of the partitions that are left out because they have enough of them; 0 when none is left out.
     pub held_bytes: usize,
     pub retry_at: Option<Instant>,
+    /// Whether the rack is left out, so that the broker names no follower.
+    pub hides_rack: bool,
+}
+
+impl FetchPlan {
+    fn retry_by(&mut self, when: Instant) {
+        self.retry_at = Some(self.retry_at.map_or(when, |at| at.min(when)));
+    }
 }
 
 /// What the supervisor has to look up.
@@ -289,14 +301,19 @@ impl Assignment {
         }
         let now = Instant::now();
         for (place, state) in &self.places {
-            if state.leader != Some(broker) || state.paused || state.failed {
+            let lease = state.source.follower(now);
+            if let Some((_, until)) = lease.filter(|_| state.leader == Some(broker)) {
+                plan.retry_by(until);
+            }
+            let follower = lease.map(|(follower, _)| follower);
+            if follower.or(state.leader) != Some(broker) || state.paused || state.failed {
                 continue;
             }
             let Some(fetch_offset) = state.fetch_offset.filter(|_| !state.needs_truncation_check()) else {
                 continue;
             };
             if let Some(until) = state.retry_at.filter(|until| *until > now) {
-                plan.retry_at = Some(plan.retry_at.map_or(until, |at| at.min(until)));
+                plan.retry_by(until);
                 continue;
             }
             if state.ready_bytes > options.partition_bytes {
@@ -310,7 +327,9 @@ impl Assignment {
                 leader_epoch: state.leader_epoch,
                 version: state.version,
                 has_end: state.end.is_some(),
+                follower,
             });
+            plan.hides_rack |= state.source.hides_rack(now);
         }
         plan
     }
@@ -326,6 +345,13 @@ impl Assignment {
             ErrorCode::None => {
                 state.failures.reset();
                 state.end = Some(end_of(&data, options.isolation));
+                let preferred = data.preferred_read_replica;
+                if preferred >= 0 && state.leader != Some(preferred) && !state.has_newer_leader(target) {
+                    state.source = Source::leased(preferred, options.client.metadata_age_max());
+                    if let Some(fetcher) = self.fetchers.get(&preferred) {
+                        fetcher.notify_one();
+                    }
+                }
                 let Some(bytes) = data.records.as_bytes().filter(|bytes| !bytes.is_empty()) else { return };
                 let place = (target.place.topic.clone(), target.place.partition);
                 let rules = (options.isolation, options.check_crcs);
@@ -345,6 +371,12 @@ impl Assignment {
                 self.ready.push_back(batches);
             }
             _ if state.has_newer_leader(target) => {}
+            code if target.follower.is_some() => {
+                self.fetch_failed(
+                    target,
+                    Error::partition(&target.place.topic, target.place.partition, code),
+                );
+            }
             // What was fetched before is returned first. After that the broker may repeat the error.
             ErrorCode::OffsetOutOfRange if state.has_unseen() => {
                 state.retry_at = Some(Instant::now() + RETRY_PAUSE);
@@ -438,6 +470,7 @@ impl Assignment {
             if !state.topic_id.is_zero() && !topic.id.is_zero() && state.topic_id != topic.id {
                 renewed.push(place.clone());
             }
+            state.check_follower(partition);
             state.topic_id = topic.id;
             state.leader = partition.leader;
             state.leader_epoch = partition.leader_epoch;
@@ -468,12 +501,14 @@ impl Assignment {
         }
     }
 
-    /// Registers a fetcher for each broker that leads a partition and has none yet.
+    /// Registers a fetcher for each broker that a partition is read from, and that has none yet.
     pub fn add_fetchers(&mut self) -> Vec<(i32, Arc<Notify>)> {
-        let mut added = Vec::new();
-        for leader in self.places.values().filter_map(|state| state.leader) {
-            if let Entry::Vacant(place) = self.fetchers.entry(leader) {
-                added.push((leader, place.insert(Arc::default()).clone()));
+        let (mut added, now) = (Vec::new(), Instant::now());
+        let brokers =
+            |state: &PartitionState| [state.leader, state.source.follower(now).map(|(follower, _)| follower)];
+        for broker in self.places.values().flat_map(brokers).flatten() {
+            if let Entry::Vacant(place) = self.fetchers.entry(broker) {
+                added.push((broker, place.insert(Arc::default()).clone()));
             }
         }
         added

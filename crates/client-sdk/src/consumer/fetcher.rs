@@ -11,13 +11,15 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, sleep_until};
 
 use super::Shared;
-use super::assignment::{FetchTarget, end_of};
+use super::assignment::{FetchPlan, FetchTarget, end_of};
 use super::session::{Session, TOPIC_IDS_SINCE};
 use crate::connection::Connection;
 use crate::error::{Error, code_of};
 
 /// From version 4 on, batches have the current format.
 const FETCH_VERSIONS: (i16, i16) = (4, 18);
+/// The first version with the consumer's rack (KIP-392).
+const RACK_SINCE: i16 = 11;
 /// How long a broker may wait at first if some partitions are left out of the request.
 const PARTIAL_WAIT: Duration = Duration::from_millis(20);
 /// A broker that has not answered for this long, in addition to the time that it may wait for records, may no longer
@@ -70,7 +72,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
         }
         let fetched = {
             let wait = wait.next(plan.held_bytes, shared.options.wait_max);
-            let fetch = fetch(&shared, broker, &mut connection, &mut session, &plan.targets, wait);
+            let fetch = fetch(&shared, broker, &mut connection, &mut session, &plan, wait);
             let mut fetch = pin!(fetch);
             loop {
                 tokio::select! {
@@ -99,10 +101,10 @@ async fn fetch(
     broker: i32,
     connection: &mut Option<Connection>,
     session: &mut Session,
-    targets: &[FetchTarget],
+    plan: &FetchPlan,
     wait: Duration,
 ) -> Result<FetchResponse, Error> {
-    let options = &shared.options;
+    let (options, targets) = (&shared.options, &plan.targets);
     let connection = match connection {
         Some(connection) => connection,
         None => connection.insert(options.client.dedicated_connection(broker).await?),
@@ -118,6 +120,11 @@ async fn fetch(
         min_bytes: options.min_bytes,
         max_bytes: size(options.fetch_bytes),
         isolation_level: options.isolation.code(),
+        rack_id: options
+            .rack
+            .clone()
+            .filter(|_| version >= RACK_SINCE && !plan.hides_rack)
+            .unwrap_or_default(),
         ..FetchRequest::default()
     };
     session.fill(&mut request, targets, version, size(options.partition_bytes));

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_protocol::wire::Str;
+
 use crate::client::Client;
 use crate::error::Error;
 use crate::group::GroupOptions;
@@ -46,11 +48,13 @@ pub struct ConsumerOptions {
     pub(crate) partition_bytes: usize,
     pub(crate) prefetch_bytes: usize,
     pub(crate) check_crcs: bool,
+    pub(crate) rack: Option<Str>,
 }
 
 impl ConsumerOptions {
     pub(crate) fn new(client: Client) -> ConsumerOptions {
         ConsumerOptions {
+            rack: client.rack(),
             client,
             start_at: StartAt::End,
             isolation: Isolation::Committed,
@@ -112,6 +116,17 @@ impl ConsumerOptions {
         self
     }
 
+    /// The rack or availability zone that this consumer runs in, as in the brokers' `broker.rack`; empty for none. By
+    /// default that of [`ClientOptions::rack`](crate::ClientOptions::rack).
+    ///
+    /// If the brokers have a `replica.selector.class`, a leader may send the consumer to a follower in its rack (KIP-392).
+    /// The consumer asks the leader again when that follower fails, and after
+    /// [`ClientOptions::metadata_age_max`](crate::ClientOptions::metadata_age_max).
+    pub fn rack(mut self, rack: &str) -> Self {
+        self.rack = (!rack.is_empty()).then(|| rack.into());
+        self
+    }
+
     /// Options of a member of a consumer group. The group assigns the partitions.
     pub fn group(self, id: &str) -> GroupOptions {
         GroupOptions::new(self, id)
@@ -136,6 +151,9 @@ impl ConsumerOptions {
         let fits = |bytes: usize| bytes > 0 && i32::try_from(bytes).is_ok();
         if !fits(self.fetch_bytes) || !fits(self.partition_bytes) || self.prefetch_bytes == 0 {
             return Err(Error::Options("the sizes of fetches must be from 1 byte to 2 GiB".to_owned()));
+        }
+        if self.rack.as_ref().is_some_and(|rack| i16::try_from(rack.len()).is_err()) {
+            return Err(Error::Options("the name of a rack may have at most 32767 bytes".to_owned()));
         }
         Ok(())
     }

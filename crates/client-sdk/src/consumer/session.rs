@@ -147,7 +147,15 @@ mod tests {
     fn target(partition: i32, fetch_offset: i64) -> FetchTarget {
         let place = TopicPartition::new("t", partition);
         let topic_id = Uuid([7; 16]);
-        FetchTarget { place, topic_id, fetch_offset, leader_epoch: 0, version: 1, has_end: true }
+        FetchTarget {
+            place,
+            topic_id,
+            fetch_offset,
+            leader_epoch: 0,
+            version: 1,
+            has_end: true,
+            follower: None,
+        }
     }
 
     fn requested(session: &mut Session, targets: &[FetchTarget]) -> (i32, Vec<(i32, i64)>, Vec<i32>) {

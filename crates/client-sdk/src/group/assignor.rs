@@ -214,6 +214,7 @@ mod tests {
             topics: topics.iter().map(|topic| Str::from(*topic)).collect(),
             owned: owned.iter().map(|(topic, partition)| TopicPartition::new(topic, *partition)).collect(),
             generation: 1,
+            rack: None,
         };
         Member { id: Str::from(id), instance: None, subscription }
     }

@@ -160,6 +160,7 @@ impl Member {
                 topics: self.options.topics.clone(),
                 owned: self.owned.clone(),
                 generation: me.generation,
+                rack: self.options.consumer.rack.clone(),
             };
             let joining = calls::join(connection, &self.options, &me, &subscription, self.reason);
             let response = self.while_coordinated_by(broker, joining).await?;

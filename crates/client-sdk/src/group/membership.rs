@@ -12,6 +12,8 @@ use crate::offsets::TopicPartition;
 
 /// The version that this crate writes. Version 1 added the owned partitions, version 2 their generation.
 const SUBSCRIPTION_VERSION: i16 = 2;
+/// The version of members that have a rack, for the assignors of Java and librdkafka.
+const SUBSCRIPTION_VERSION_WITH_RACK: i16 = 3;
 const SUBSCRIPTION_VERSION_MAX: i16 = 3;
 const ASSIGNMENT_VERSION: i16 = 1;
 const ASSIGNMENT_VERSION_MAX: i16 = 3;
@@ -23,6 +25,7 @@ pub(crate) struct Subscription {
     pub owned: Vec<TopicPartition>,
     /// The generation in which the owned partitions were assigned; -1 if unknown.
     pub generation: i32,
+    pub rack: Option<Str>,
 }
 
 /// `user_data` is additional data for the assignor.
@@ -42,11 +45,13 @@ pub(crate) fn write_subscription(subscription: &Subscription, user_data: Option<
         user_data,
         owned_partitions: owned,
         generation_id: subscription.generation,
-        ..ConsumerProtocolSubscription::default()
+        rack_id: subscription.rack.clone(),
     };
+    let version =
+        if message.rack_id.is_some() { SUBSCRIPTION_VERSION_WITH_RACK } else { SUBSCRIPTION_VERSION };
     let mut writer = Writer::new();
-    writer.i16(SUBSCRIPTION_VERSION);
-    message.write(&mut writer, SUBSCRIPTION_VERSION);
+    writer.i16(version);
+    message.write(&mut writer, version);
     writer.finish_bytes().expect("a subscription has no field that its version lacks")
 }
 
@@ -70,6 +75,7 @@ pub(crate) fn read_subscription(bytes: &Bytes) -> Result<Subscription, DecodeErr
         topics: message.topics.iter().map(Str::detached).collect(),
         owned: owned.collect(),
         generation: if version >= 2 { message.generation_id } else { old_generation(message.user_data) },
+        rack: message.rack_id.as_ref().map(Str::detached),
     })
 }
 
@@ -126,7 +132,10 @@ mod tests {
             topics: vec![Str::from("t")],
             owned: vec![TopicPartition::new("t", 1)],
             generation: 7,
+            rack: None,
         };
+        let near = Subscription { rack: Some("a".into()), ..subscription.clone() };
+        assert_eq!(read_subscription(&write_subscription(&near, None)).unwrap(), near);
         let bytes = write_subscription(&subscription, None);
         // version, topics, user data (null), owned partitions, generation
         let expected: &[u8] = &[

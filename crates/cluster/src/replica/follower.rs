@@ -46,11 +46,13 @@ pub(super) struct FollowerState {
     following: Following,
     /// Whether the leader has found that its log contains all of this one.
     matches: bool,
+    /// See [`Replica::has_all_committed`].
+    has_all_committed: bool,
 }
 
 impl FollowerState {
     pub(super) fn new(following: Following) -> Self {
-        Self { following, matches: false }
+        Self { following, matches: false, has_all_committed: false }
     }
 
     pub(super) fn following(&self) -> Following {
@@ -105,6 +107,7 @@ impl Replica {
         let Role::Follower(state) = &mut self.role else { return false };
         // This is not set earlier: the driver may first have to delete what the leader could not compare, and retries that if it fails.
         state.matches = true;
+        state.has_all_committed = leaders_high_watermark <= self.local.end;
         let known = leaders_high_watermark.min(self.local.end);
         let moved = known > self.high_watermark;
         if moved {
@@ -117,11 +120,26 @@ impl Replica {
     /// such a loss, and only then does the high watermark go back.
     pub fn handle_truncated(&mut self, local: Progress) -> Option<(Offset, Offset)> {
         self.handle_local_progress(local);
+        self.handle_leader_lost();
         let before = self.high_watermark;
         (local.end < before).then(|| {
             self.high_watermark = local.end;
             (local.end, before)
         })
+    }
+
+    /// The leader cannot be reached, or refuses to be followed. More may be committed than is known here.
+    pub fn handle_leader_lost(&mut self) {
+        if let Role::Follower(state) = &mut self.role {
+            state.has_all_committed = false;
+        }
+    }
+
+    /// Whether this replica follows, and by its leader's last answer has everything that is committed, and nothing that the leader lacks.
+    /// Only then may it serve consumers (KIP-392).
+    #[must_use]
+    pub fn has_all_committed(&self) -> bool {
+        matches!(&self.role, Role::Follower(state) if state.has_all_committed)
     }
 
     /// The durable offset to report to the leader; `None` until the logs have been compared, since what is on disk may not be the

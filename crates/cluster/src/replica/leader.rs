@@ -511,6 +511,20 @@ impl Replica {
         starts.chain([local_start]).min()
     }
 
+    /// The one of `candidates` from which a consumer should read `offset` (KIP-392): the most caught-up follower in the ISR that has it.
+    /// `None` above the high watermark, where a follower would refuse, while the leader lets the consumer wait.
+    #[must_use]
+    pub fn preferred_replica(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let Role::Leader(state) = &self.role else { return None };
+        let end_of = |id: &BrokerId| {
+            let follower = state.followers.get(id).filter(|_| state.leadership.isr.contains(id))?;
+            let (start, end) = (follower.log_start, follower.progress.end);
+            let has_offset = (start..=end.min(self.high_watermark)).contains(&offset);
+            (follower.matches && !follower.has_left && has_offset).then_some((end, *id))
+        };
+        candidates.iter().filter_map(end_of).max().map(|(_, id)| id)
+    }
+
     /// Time has passed. To be called at [`Replica::next_deadline_ms`], and occasionally on partitions whose high watermark is behind.
     pub fn tick(&mut self, now_ms: i64, serving: Serving<'_>) -> Vec<Action> {
         self.update_isr(now_ms, serving)

@@ -9,7 +9,7 @@ use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData, ReplicaState,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use ottla_protocol::wire::Records;
+use ottla_protocol::wire::{Records, Str};
 use ottla_storage::producers::ProducerStates;
 
 use super::{Key, epoch_after};
@@ -66,6 +66,8 @@ pub enum Notice<'a> {
 pub struct FollowerSession {
     leader: BrokerId,
     limits: FetchLimits,
+    /// See [`FollowerSession::serve_consumers`]; empty if this broker does not.
+    rack: Str,
     followed: BTreeMap<Key, FollowedPartition>,
     /// Partitions to be named in the next request.
     changed: BTreeSet<Key>,
@@ -102,8 +104,12 @@ impl FollowedPartition {
     /// not at the last request. DeleteRecords waits for this, and a leader learns a follower's log start only from fetches. So the request
     /// is sent even without new records, and even if retention has raised the start long ago.
     fn has_new_start(&self) -> bool {
+        self.is_start_due && self.has_start_moved()
+    }
+
+    fn has_start_moved(&self) -> bool {
         let told = self.asked.map(|(asked, _)| asked.log_start_offset);
-        self.is_start_due && told.is_some() && self.partition.durable_start() > told
+        told.is_some() && self.partition.durable_start() > told
     }
 }
 
@@ -114,6 +120,7 @@ impl FollowerSession {
         Self {
             leader,
             limits,
+            rack: Str::default(),
             followed: BTreeMap::new(),
             changed: BTreeSet::new(),
             forgotten: BTreeSet::new(),
@@ -123,6 +130,19 @@ impl FollowerSession {
             epoch: 0,
             broker_epoch: -1,
             requests: 0,
+        }
+    }
+
+    /// Tells the leader with each request that this broker serves the consumers of `rack` (KIP-392). A leader sends none to a follower
+    /// that does not say so, such as one of an earlier release.
+    pub fn serve_consumers(&mut self, rack: &str) {
+        self.rack = rack.into();
+    }
+
+    /// The connection has failed: consumers have to read elsewhere until the leader answers again.
+    pub fn handle_leader_lost(&self) {
+        if !self.rack.is_empty() {
+            self.followed.values().for_each(|entry| entry.partition.handle_leader_lost());
         }
     }
 
@@ -144,7 +164,9 @@ impl FollowerSession {
 
     /// A sync of the partition has ended. If its log has a new start, another request has to tell the leader.
     pub fn synced(&mut self, key: Key) {
-        if self.followed.get(&key).is_some_and(FollowedPartition::has_new_start) {
+        let Some(entry) = self.followed.get(&key) else { return };
+        // The leader must not send consumers here for what only this replica's retention has deleted.
+        if entry.has_new_start() || (!self.rack.is_empty() && entry.has_start_moved()) {
             self.changed.insert(key);
         }
     }
@@ -254,6 +276,7 @@ impl FollowerSession {
             session_epoch: self.epoch,
             topics,
             forgotten_topics_data: forgotten.collect(),
+            rack_id: self.rack.clone(),
             ..FetchRequest::default()
         };
         let number = self.requests;
@@ -342,6 +365,7 @@ impl FollowerSession {
             // The leader does not know of its leadership yet, or this broker does not know of the next one.
             Err(code) => {
                 notice(Notice::Refused(entry.partition.key(), code));
+                entry.partition.handle_leader_lost();
                 return self.ask_later(key, now);
             }
         };

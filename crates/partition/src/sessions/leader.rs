@@ -60,6 +60,8 @@ struct SessionState {
     queue: VecDeque<u32>,
     /// Slots whose high watermark is below the follower's offset: checked with each answer.
     behind: Vec<u32>,
+    /// Whether the follower serves consumers, which it says by naming its rack. Then a new high watermark is worth an answer of its own.
+    serves_consumers: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,8 @@ struct SessionPartition {
     told: Option<(Offset, Offset)>,
     is_queued: bool,
     is_behind: bool,
+    /// Whether a follower that serves consumers is about to name the partition again. It would ignore a high watermark until then.
+    awaits_request: bool,
 }
 
 impl FollowerSessions {
@@ -148,6 +152,7 @@ impl Session {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         inner.epoch = request.session_epoch;
+        inner.serves_consumers = !request.rack_id.is_empty();
         let mut left = Vec::new();
         for topic in &request.forgotten_topics_data {
             for &index in &topic.partitions {
@@ -200,6 +205,7 @@ impl SessionState {
             *high_watermark = Offset(-1);
         }
         slot.fetch = fetch;
+        slot.awaits_request = false;
         slot.partition = Some(partition);
         slot.max_bytes = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
         self.enqueue(number);
@@ -230,6 +236,7 @@ impl SessionState {
                     told,
                     is_queued,
                     is_behind,
+                    awaits_request: false,
                 });
                 u32::try_from(self.slots.len() - 1).expect("fewer partitions than 2^32")
             }
@@ -270,7 +277,7 @@ impl SessionState {
         {
             let slot = &mut self.slots[number as usize];
             slot.is_queued = false;
-            let Some(partition) = &slot.partition else { continue };
+            let Some(partition) = slot.partition.as_ref().filter(|_| !slot.awaits_request) else { continue };
             let max_bytes = slot.max_bytes.min(bytes_max - answers.bytes);
             let limits = ReadLimits { max_bytes, at_least_one_batch: answers.bytes == 0 };
             let read = match partition {
@@ -284,13 +291,18 @@ impl SessionState {
                 Ok(read) => {
                     // A follower whose log diverges, or that got records, sends another request for the partition.
                     let asks_again = read.diverging.is_some() || read.slice.is_some();
-                    let start = read.log_start_offset;
-                    answers.read(slot, read);
+                    let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
+                    answers.read(slot, read, self.serves_consumers);
                     if !asks_again && let Some(Ok(partition)) = &slot.partition {
                         let (from, epoch) = (slot.fetch.offset, slot.fetch.leader_epoch);
                         partition.watch_bounds((start, from), epoch, ready_list, number);
+                        if self.serves_consumers && high_watermark < from {
+                            partition.watch_high_watermark(high_watermark, ready_list, number);
+                        }
                     }
-                    if !slot.is_behind {
+                    if self.serves_consumers {
+                        slot.awaits_request = asks_again;
+                    } else if !slot.is_behind {
                         slot.is_behind = true;
                         self.behind.push(number);
                     }
@@ -356,10 +368,11 @@ impl Answers {
     }
 
     /// Adds the result of a read, if that is worth an answer.
-    fn read(&mut self, slot: &mut SessionPartition, read: FollowerRead) {
+    fn read(&mut self, slot: &mut SessionPartition, read: FollowerRead, serves_consumers: bool) {
         let bounds = (read.log_start_offset, read.high_watermark);
-        let starts_elsewhere = slot.told.is_none_or(|(start, _)| start != read.log_start_offset);
-        if read.slice.is_none() && read.diverging.is_none() && !starts_elsewhere {
+        let has_news =
+            slot.told.is_none_or(|told| told.0 != bounds.0 || (serves_consumers && told != bounds));
+        if read.slice.is_none() && read.diverging.is_none() && !has_news {
             return;
         }
         let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);

@@ -600,6 +600,26 @@ fn a_parked_follower_is_woken_by_an_append_and_by_the_end_of_the_leadership() {
 }
 
 #[test]
+fn a_follower_serves_consumers_only_while_it_is_known_to_have_all_that_is_committed() {
+    let (leader, follower) = (Node::new(1), Node::new(2));
+    leader.lead(0, 0, &[1], 1);
+    follower.follow(1, 0);
+    let source = ottla_partition::read::ReadFrom::Follower(LeaderEpoch::NONE);
+    let serves = || follower.partition.read(Offset(0), node::LIMITS, source, NOW).is_ok();
+    assert!(!serves(), "its log was not compared yet");
+    leader.append(1);
+    leader.append(1);
+    leader.partition.flush_now();
+    // The checksum of the second batch is wrong.
+    assert!(leader.serve_with(&follower, |records| *records.last_mut().unwrap() ^= 1).is_err());
+    assert!(follower.high_watermark() == 1 && !serves(), "it is behind");
+    leader.catch_up(&follower);
+    assert!(serves());
+    follower.follow(1, 1);
+    assert!(!serves(), "it may have to truncate");
+}
+
+#[test]
 fn a_deletion_is_not_confirmed_from_a_directory_that_has_failed() {
     let leader = Node::new(1);
     leader.lead(0, 0, &[1], 1);

@@ -1,6 +1,7 @@
 //! Clusters of processes in which nodes fail.
 
 mod by_script;
+mod closest_replica;
 mod combined;
 mod exactly_once;
 pub mod history;

@@ -1,6 +1,6 @@
 //! Handles Fetch of consumers: plans by session and limits, reads each partition, and responds immediately or waits for enough data.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use ottla_protocol::generated::fetch::{
     AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::wire::Records;
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::ConnectionInfo;
@@ -28,6 +28,7 @@ use crate::admission::budget::Reservation;
 use crate::api::call::Call;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::fetch_sessions::{FetchPlan, FetchTarget, Session, SessionRequest, TopicRef};
+use crate::api::records::replica_selector::ReplicaSelector;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
@@ -81,6 +82,8 @@ pub(crate) struct FetchWait {
     version: i16,
     /// Whether the request has [`DEBUGGING_REPLICA_ID`].
     is_debugging: bool,
+    /// `None` if only leaders answer.
+    selector: Option<ReplicaSelector>,
     waiter: Arc<Waiter>,
     deadline: Option<Pin<Box<tokio::time::Sleep>>>,
     max_wait: Duration,
@@ -123,6 +126,10 @@ struct ReadRound {
     failed: bool,
     /// An offset is out of range on a partition that another broker might lead.
     is_leader_uncertain: bool,
+    /// The followers that the client shall read from instead, by index in `parts`. It is told immediately.
+    preferred: BTreeMap<usize, BrokerId>,
+    /// Indexes of the parts that were read as a follower.
+    followed: BTreeSet<usize>,
 }
 
 impl ReadRound {
@@ -191,6 +198,7 @@ fn handle(
         FetchPlan::Round { session, wanted, full } => (Some(session), wanted, full),
     };
     let max_bytes = as_bytes(request.max_bytes).min(state.config.fetch_max_bytes as usize);
+    let is_debugging = [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID);
     Ok(FetchWait {
         state: state.clone(),
         connection: connection.clone(),
@@ -208,7 +216,8 @@ fn handle(
             read_committed: request.isolation_level == READ_COMMITTED,
         },
         version,
-        is_debugging: [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID),
+        is_debugging,
+        selector: ReplicaSelector::new(state, version, &request.rack_id).filter(|_| !is_debugging),
         waiter: Waiter::new(),
         deadline: None,
         max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
@@ -325,15 +334,33 @@ impl FetchWait {
             has_more: false,
             failed: false,
             is_leader_uncertain: false,
+            preferred: BTreeMap::new(),
+            followed: BTreeSet::new(),
         };
+        let selection = self.selector.as_ref().zip(self.resolved_by.as_deref());
+        let candidates = selection.map_or_else(Vec::new, |(selector, image)| {
+            selector.candidates(&self.state, image, self.connection.listener())
+        });
         let (mut unreadable, mut aborted_bytes) = (0, 0);
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
-            let is_full = round.slices >= self.limits.slices_max;
+            let source = match (selection, found) {
+                (Some((_, image)), Ok(partition)) => {
+                    ReplicaSelector::source(&self.state, image, partition, wanted.epoch)
+                }
+                _ if self.is_debugging => ReadFrom::AnyReplica,
+                _ => wanted.epoch.into(),
+            };
+            let preferred = match found {
+                Ok(partition) if !candidates.is_empty() => {
+                    partition.preferred_replica(wanted.offset, &candidates)
+                }
+                Ok(_) | Err(_) => None,
+            };
+            let is_full = round.slices >= self.limits.slices_max || preferred.is_some();
             let left =
                 if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes + aborted_bytes) };
-            let limits =
-                ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch: round.bytes == 0 };
-            let source = if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() };
+            let at_least_one_batch = round.bytes == 0 && preferred.is_none();
+            let limits = ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch };
             let read = |partition: &Arc<Partition>| match self.limits.read_committed {
                 true => partition.read_committed(wanted.offset, limits, source, now_ms),
                 false => partition.read(wanted.offset, limits, source, now_ms),
@@ -354,6 +381,11 @@ impl FetchWait {
                     aborted_bytes += read.aborted.len() * size_of::<AbortedTransaction>();
                     round.slices += usize::from(read.slice.is_some());
                     round.has_more |= read.has_more;
+                    if let Some(preferred) = preferred {
+                        round.preferred.insert(round.parts.len(), preferred);
+                    } else if matches!(source, ReadFrom::Follower(_)) {
+                        round.followed.insert(round.parts.len());
+                    }
                 }
                 Err(code) if is_lasting(*code) => unreadable += 1,
                 Err(_) => round.failed = true,
@@ -392,12 +424,17 @@ impl FetchWait {
             // Partitions without changes still have the old waiter, and forget it once it is dropped.
             self.waiter = Waiter::new();
         }
-        for ((wanted, found), part) in self.wanted.iter().zip(&self.found).zip(&round.parts) {
+        for (at, ((wanted, found), part)) in self.wanted.iter().zip(&self.found).zip(&round.parts).enumerate()
+        {
             // A replica that does not lead would wake the waiter at once, again and again: tools wait until the deadline.
             if let (Ok(read), Ok(partition)) = (part, found)
                 && !self.is_debugging
             {
-                partition.watch(read.high_watermark.max(wanted.offset), &self.waiter);
+                let beyond = read.high_watermark.max(wanted.offset);
+                match round.followed.contains(&at) {
+                    true => partition.watch_as_follower(beyond, &self.waiter),
+                    false => partition.watch(beyond, &self.waiter),
+                }
             }
         }
         self.parked = true;
@@ -410,10 +447,13 @@ impl FetchWait {
         let mut response = FetchResponse { session_id, ..FetchResponse::default() };
         let mut answered = Vec::new();
         let mut last_topic: Option<&TopicRef> = None;
-        for (wanted, part) in self.wanted.iter().zip(round.parts) {
-            let (data, slice, bounds) = answer(wanted, part, self.limits.read_committed);
+        for (at, (wanted, part)) in self.wanted.iter().zip(round.parts).enumerate() {
+            let (mut data, slice, bounds) = answer(wanted, part, self.limits.read_committed);
+            let preferred = round.preferred.get(&at);
+            data.preferred_read_replica = preferred.map_or(-1, |id| id.0);
             let has_records = data.records.size_bytes() > 0;
-            let has_news = data.error_code != 0 || has_records || wanted.told != Some(bounds);
+            let has_news =
+                data.error_code != 0 || has_records || preferred.is_some() || wanted.told != Some(bounds);
             if !self.full && !has_news {
                 continue;
             }
@@ -562,7 +602,8 @@ impl Future for FetchWait {
                 // There is no memory for waiting: the client has to retry.
                 round.redirect_to_leader();
             }
-            let has_enough = round.bytes >= self.limits.min_bytes || round.has_more;
+            let has_enough =
+                round.bytes >= self.limits.min_bytes || round.has_more || !round.preferred.is_empty();
             if has_enough || round.failed || self.wanted.is_empty() || self.max_wait.is_zero() {
                 return Poll::Ready(self.finish(round));
             }

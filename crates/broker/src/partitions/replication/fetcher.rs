@@ -57,7 +57,10 @@ enum FetcherError {
 
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, leader: BrokerId, mailbox: Arc<Mailbox>) -> Self {
-        let session = FollowerSession::new(leader, shared.config.limits());
+        let mut session = FollowerSession::new(leader, shared.config.limits());
+        if let Some(rack) = &shared.config.served_rack {
+            session.serve_consumers(rack);
+        }
         Self { shared, leader, mailbox, session, connection: None, failures: 0 }
     }
 
@@ -91,6 +94,7 @@ impl Fetcher {
                 }
                 self.failures += 1;
                 if self.failures == 1 {
+                    self.session.handle_leader_lost();
                     tracing::warn!(leader = self.leader.0, %why, "cannot fetch from a leader; retrying");
                 }
                 let pause_ms =

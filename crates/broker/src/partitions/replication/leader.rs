@@ -1,10 +1,11 @@
 //! Serves the fetches of followers: `ottla_partition::sessions` makes the decisions, this module waits. Also detects whether an isolated
 //! leader has been replaced.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -18,15 +19,30 @@ use crate::partitions::Partitions;
 use crate::partitions::replication::clock;
 use crate::partitions::topics::Topics;
 
+/// How much longer than its last fetch could wait a follower may be silent before no more consumers are sent to it. On an idle partition
+/// it stays in the ISR, but may never learn the last high watermark.
+const SILENCE_MS_MAX: i64 = 2000;
+
 /// This broker's followers.
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     sessions: FollowerSessions,
     /// When any follower fetched last, by the monotonic clock.
     heard_ms: AtomicI64,
+    /// Until when each follower that serves consumers counts as present, by the monotonic clock. Guards nothing else.
+    serves_until_ms: Mutex<BTreeMap<BrokerId, i64>>,
 }
 
 impl Followers {
+    /// Whether a broker has said lately that it serves consumers as a follower (KIP-392).
+    pub(crate) fn serves_consumers(&self, id: BrokerId) -> bool {
+        self.serves_until_ms().get(&id).is_some_and(|until_ms| clock::steady_ms() <= *until_ms)
+    }
+
+    fn serves_until_ms(&self) -> MutexGuard<'_, BTreeMap<BrokerId, i64>> {
+        self.serves_until_ms.lock().expect("no code panics while it holds the followers")
+    }
+
     /// Whether other brokers have replaced `me`: the last metadata had it fenced, it leads nothing, its followers have left it, or none of
     /// them has fetched for `silence_max`. Does not wait for partitions.
     pub(crate) fn are_gone(
@@ -84,7 +100,12 @@ pub(crate) fn handle(
         partitions.partition(topic, index)
     };
     let parked = followers.sessions.handle(request, &image, find)?;
-    followers.heard_ms.store(clock::steady_ms(), Ordering::Relaxed);
+    let now_ms = clock::steady_ms();
+    followers.heard_ms.store(now_ms, Ordering::Relaxed);
+    if !request.rack_id.is_empty() {
+        let until_ms = now_ms + i64::from(request.max_wait_ms) + SILENCE_MS_MAX;
+        followers.serves_until_ms().insert(BrokerId(request.replica_state.replica_id), until_ms);
+    }
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     Ok(FollowerWait { partitions: partitions.clone(), parked, max_wait, deadline: None })
 }

@@ -251,7 +251,8 @@ impl IsrController for Metadata {
 pub struct Cluster {
     pub metadata: Arc<Metadata>,
     pub nodes: BTreeMap<i32, Node>,
-    settings: &'static [&'static str],
+    /// Of the brokers that are started from now on.
+    pub settings: &'static [&'static str],
     /// What handlers need that ask the controller; no broker here does.
     pub handle: CoordinatorHandle,
     coordinator: Coordinator,
@@ -275,7 +276,7 @@ impl Cluster {
         Self::start_with(brokers, &[]).await
     }
 
-    /// With these settings of all brokers.
+    /// With these settings of all brokers, in which `{id}` stands for the broker's id.
     pub async fn start_with(brokers: i32, settings: &'static [&'static str]) -> Self {
         let files = FaultyFiles::new().shared();
         let options =
@@ -454,7 +455,7 @@ pub fn config(id: i32, settings: &[&str]) -> Arc<BrokerConfig> {
         "replica.lag.time.max.ms=1500".to_owned(),
         "group.initial.rebalance.delay.ms=0".to_owned(),
     ];
-    overrides.extend(settings.iter().map(ToString::to_string));
+    overrides.extend(settings.iter().map(|setting| setting.replace("{id}", &id.to_string())));
     let settings = StaticSettings::gather(None, [], &overrides).unwrap();
     Arc::new(BrokerConfig::from_settings(settings).unwrap())
 }

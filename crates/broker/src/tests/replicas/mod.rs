@@ -1,5 +1,6 @@
 //! Several brokers in one process that replicate over sockets: what producers, consumers and groups see of it.
 
+mod closest_replica;
 mod cluster;
 mod failover;
 mod group_types;

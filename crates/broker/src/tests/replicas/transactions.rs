@@ -37,7 +37,7 @@ pub async fn started(coordinators: &[i32], topics: &[(&str, &[i32])]) -> Cluster
     cluster
 }
 
-async fn catch_up(cluster: &Cluster) {
+pub async fn catch_up(cluster: &Cluster) {
     for node in cluster.nodes.values() {
         node.catch_up(&cluster.metadata).await;
     }

@@ -66,6 +66,9 @@ impl Assignment {
         if state.version != target.version || state.has_newer_leader(target) {
             return;
         }
+        if let Some(follower) = target.follower {
+            return state.follower_failed(follower, &error);
+        }
         let moved = error.is_misdirected();
         if moved {
             state.leader = None;
@@ -112,7 +115,15 @@ impl Assignment {
     pub(super) fn lookup_failed(&mut self, place: &TopicPartition, version: u64, error: Error) {
         let place = place.clone();
         let (topic_id, fetch_offset, leader_epoch) = (Uuid::ZERO, -1, -1);
-        let target = FetchTarget { place, topic_id, fetch_offset, leader_epoch, version, has_end: false };
+        let target = FetchTarget {
+            place,
+            topic_id,
+            fetch_offset,
+            leader_epoch,
+            version,
+            has_end: false,
+            follower: None,
+        };
         self.fetch_failed(&target, error);
         self.wake();
     }

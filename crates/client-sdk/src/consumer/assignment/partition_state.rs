@@ -7,6 +7,7 @@ use ottla_protocol::ids::Uuid;
 use tokio::time::Instant;
 
 use super::FetchTarget;
+use super::followers::Source;
 use crate::committed::OffsetAndEpoch;
 use crate::consumer::progress::{Progress, Start};
 use crate::offsets::Position;
@@ -16,6 +17,7 @@ pub(super) struct PartitionState {
     pub topic_id: Uuid,
     pub leader: Option<i32>,
     pub leader_epoch: i32,
+    pub source: Source,
     pub start: Position,
     /// The next offset to fetch; `None` until `start` has been looked up.
     pub fetch_offset: Option<i64>,
@@ -54,6 +56,7 @@ impl PartitionState {
             topic_id: Uuid::ZERO,
             leader: None,
             leader_epoch: -1,
+            source: Source::Leader,
             start,
             fetch_offset: offset,
             fetched_epoch: leader_epoch,

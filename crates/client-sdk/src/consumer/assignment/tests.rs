@@ -148,3 +148,51 @@ fn a_partition_that_a_broker_does_not_know_yet_is_waited_for() {
     assignment.update_topic(&led_by(1, 7), Duration::ZERO);
     assert_eq!(assignment.plan(1, &options).targets.len(), 1);
 }
+
+/// The leader has sent the partition to broker 2, with this fetch target.
+fn at_follower(options: &ConsumerOptions) -> (Assignment, FetchTarget) {
+    let (mut assignment, asked) = asking(Duration::ZERO, options);
+    assignment.accept(&asked, PartitionData { preferred_read_replica: 2, ..Default::default() }, options);
+    assert!(assignment.plan(1, options).targets.is_empty());
+    assert!(assignment.add_fetchers().iter().any(|(broker, _)| *broker == 2));
+    let asked = assignment.plan(2, options).targets.remove(0);
+    (assignment, asked)
+}
+
+#[tokio::test(start_paused = true)]
+async fn whatever_a_follower_refuses_is_read_from_the_leader_for_a_while() {
+    let options = ConsumerOptions::new(Client::options("nowhere:1").unconnected());
+    for code in
+        [ErrorCode::OffsetOutOfRange, ErrorCode::OffsetNotAvailable, ErrorCode::TopicAuthorizationFailed]
+    {
+        let (mut assignment, asked) = at_follower(&options);
+        assignment.accept(&asked, PartitionData { error_code: code.code(), ..Default::default() }, &options);
+        assert!(matches!(assignment.next(Waker::noop()), NextItem::Nothing));
+        assert!(assignment.plan(2, &options).targets.is_empty());
+        assignment.update_topic(&led_by(1, 7), Duration::MAX);
+        let plan = assignment.plan(1, &options);
+        assert!(plan.targets[0].fetch_offset == 5 && plan.hides_rack, "{code:?}");
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(!assignment.plan(1, &options).hides_rack);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_followers_lease_ends_in_time_or_by_metadata() {
+    let lease = Duration::from_secs(7);
+    let options = ConsumerOptions::new(Client::options("nowhere:1").metadata_age_max(lease).unconnected());
+    let asked =
+        |assignment: &Assignment| [1, 2].map(|broker| assignment.plan(broker, &options).targets.len());
+    let (assignment, _) = at_follower(&options);
+    assert_eq!(assignment.plan(1, &options).retry_at, Some(Instant::now() + lease));
+    tokio::time::advance(lease).await;
+    assert_eq!(asked(&assignment), [1, 0]);
+    for (epoch, in_sync, expected) in [(7, vec![1, 2], [0, 1]), (7, vec![1], [1, 0]), (8, vec![1, 2], [1, 0])]
+    {
+        let (mut assignment, _) = at_follower(&options);
+        let mut topic = led_by(1, epoch);
+        topic.partitions[0].in_sync_replicas = in_sync;
+        assignment.update_topic(&topic, Duration::MAX);
+        assert_eq!(asked(&assignment), expected);
+    }
+}

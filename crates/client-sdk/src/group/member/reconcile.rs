@@ -43,6 +43,7 @@ impl Member {
             pattern: self.options.pattern.clone(),
             assignor: self.options.server_assignor.clone(),
             rebalance_ms: millis(self.options.rebalance_max),
+            rack: self.options.consumer.rack.clone(),
         };
         let (handle, consumer) = (&self.handle, self.handle.consumer.clone());
         Heartbeats::start(handle.client.clone(), subscription, handle.committer.clone(), move |error| {

@@ -95,7 +95,7 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     Key::new("replica.fetch.wait.max.ms", Int, Some("500"), ReadOnly, AtLeast(0), Honoured("How long a follower's fetch request waits at the leader if there are no new records.")),
     Key::new("replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), ReadOnly, Any, NotUsed("high watermarks are written to disk together with the recovery points")),
     Key::new("replica.lag.time.max.ms", Long, Some("30000"), ReadOnly, AtLeast(1), Honoured("A follower that has not caught up with the leader for this long leaves the ISR. With ottla.durability=durable, only the records that it has on disk count.")),
-    Key::new("replica.selector.class", Text, NONE, ReadOnly, Any, JAVA),
+    Key::new("replica.selector.class", Text, NONE, ReadOnly, Any, Honoured("With org.apache.kafka.common.replica.RackAwareReplicaSelector, a consumer reads from an in-sync replica whose broker.rack is its client.rack. Any other class is ignored with a warning. If unset, consumers read from leaders.")),
     Key::new("replica.socket.receive.buffer.bytes", Int, Some("65536"), ReadOnly, Any, NotUsed("the operating system chooses the buffer sizes of connections between brokers")),
     Key::new("replica.socket.timeout.ms", Int, Some("30000"), ReadOnly, AtLeast(1), Honoured("How long a follower waits for a response, in addition to replica.fetch.wait.max.ms, before the request counts as failed.")),
     Key::new("replication.quota.window.num", Int, Some("11"), ReadOnly, Any, QUOTAS),

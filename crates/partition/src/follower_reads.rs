@@ -1,0 +1,89 @@
+//! Consumers that read from a follower (KIP-392): where the leader sends them, when a follower serves them, and how it learns in time
+//! what is committed.
+//!
+//! Whatever a follower cannot serve is refused with an error that sends clients to the leader. It never says that an offset is out of
+//! range: its log may begin later and end earlier than the leader's, and a client that has given up its preferred replica while the
+//! request was under way would reset its position.
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
+
+use crate::error::PartitionError;
+use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::read::Read;
+use crate::wait::{ReadyList, Waiter};
+
+impl Partition {
+    /// See [`Replica::preferred_replica`].
+    ///
+    /// [`Replica::preferred_replica`]: ottla_cluster::replica::Replica::preferred_replica
+    #[must_use]
+    pub fn preferred_replica(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.lock().replica.preferred_replica(offset, candidates)
+    }
+
+    /// Wakes `waiter` when this follower's high watermark passes `beyond`, or when it no longer serves consumers.
+    pub fn watch_as_follower(&self, beyond: Offset, waiter: &Arc<Waiter>) {
+        let mut inner = self.lock();
+        let is_over = !inner.replica.has_all_committed() || inner.failure().is_some();
+        if is_over || inner.replica.high_watermark() > beyond {
+            waiter.wake();
+        } else {
+            inner.waiters.commits.add(beyond, waiter);
+        }
+    }
+
+    /// This follower gets nothing from its leader. It refuses consumers until it does again, also those that wait.
+    pub fn handle_leader_lost(&self) {
+        let mut inner = self.lock();
+        if inner.replica.has_all_committed() {
+            inner.replica.handle_leader_lost();
+            inner.waiters.release_commits();
+        }
+    }
+
+    /// Puts `number` into `ready_list` when this leader's high watermark passes `beyond`. The follower waits on behalf of its consumers,
+    /// so what is not synced yet is synced now.
+    pub(crate) fn watch_high_watermark(
+        self: &Arc<Self>,
+        beyond: Offset,
+        ready_list: &Arc<ReadyList>,
+        number: u32,
+    ) {
+        let mut inner = self.lock_syncing();
+        if inner.replica.high_watermark() > beyond {
+            return ready_list.put(number);
+        }
+        inner.waiters.high_watermarks.add(beyond, ready_list, number);
+        if inner.hides_unsynced() {
+            inner.want_sync(SyncUrgency::Now);
+        }
+    }
+
+    /// Checks that this follower may serve a consumer that knows the leader epoch `asked`, and returns the current one.
+    pub(crate) fn check_following(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
+        let following = inner.replica.following().filter(|_| inner.replica.has_all_committed());
+        let current = following.ok_or(PartitionError::NotLeader)?.epoch;
+        if asked == LeaderEpoch::NONE || asked == current {
+            Ok(current)
+        } else if asked < current {
+            Err(PartitionError::FencedEpoch { asked, current })
+        } else {
+            // After UNKNOWN_LEADER_EPOCH, Java would ask this follower again, which may be cut off together with its former leader.
+            Err(PartitionError::NotLeader)
+        }
+    }
+}
+
+/// What a follower answers if this is the result of reading its log at `from`.
+pub(crate) fn checked(from: Offset, read: Result<Read, PartitionError>) -> Result<Read, PartitionError> {
+    match read {
+        Ok(read) if from <= read.high_watermark => Ok(read),
+        Err(PartitionError::OffsetOutOfRange { start, .. }) if from < start => Err(PartitionError::NotLeader),
+        Ok(_) | Err(PartitionError::OffsetOutOfRange { .. }) => {
+            Err(PartitionError::OffsetNotAvailable { asked: from })
+        }
+        Err(error) => Err(error),
+    }
+}
