@@ -5,6 +5,7 @@ pub(crate) mod create_topics;
 pub(crate) mod effective;
 pub(crate) mod first_users;
 pub(crate) mod groups;
+pub(crate) mod quotas;
 pub(crate) mod replication;
 pub(crate) mod transactions;
 
@@ -31,6 +32,7 @@ use ottla_process::config::{
 use ottla_protocol::generated::create_topics::CreatableTopic;
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::ListenerLimits;
+use quotas::QuotasConfig;
 use replication::ReplicationConfig;
 use transactions::TransactionsConfig;
 
@@ -106,6 +108,7 @@ pub(crate) struct BrokerConfig {
     pub log_cleaner_enable: bool,
     /// `replica.*`.
     pub replication: ReplicationConfig,
+    pub quotas: QuotasConfig,
     /// `group.*` and `offsets.*`.
     pub groups: GroupsConfig,
     /// `transaction*`.
@@ -202,6 +205,7 @@ impl BrokerConfig {
             scrub_interval: r.millis("ottla.scrub.interval.ms"),
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
+            quotas: quotas::read(&r),
             groups: groups::read(&r, BrokerId(node_id)),
             transactions: transactions::read(&r),
             share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),

@@ -309,6 +309,15 @@ pub(crate) const OLD_CLIENTS_MAX: usize = 100;
 /// Most bytes of their ids in a line.
 pub(crate) const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
 
+/// Memory for the usage of client quotas. Clients that get no more of it share one bucket for each kind of quota.
+pub(crate) const QUOTA_BUCKETS_BYTES_MAX: usize = 8 << 20;
+/// How often the usage of clients that have become idle is forgotten.
+pub(crate) const QUOTA_SWEEP_PERIOD: Duration = Duration::from_secs(30);
+/// How long it is remembered that a client was throttled.
+pub(crate) const THROTTLE_REMEMBERED: Duration = Duration::from_secs(300);
+/// A response to a consumer with a quota has what that allows in this time, or one batch. So its pauses are short, also if many share it.
+pub(crate) const FETCH_QUOTA_TURN: Duration = Duration::from_millis(250);
+
 /// Memory of all share sessions.
 pub(crate) const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;
 /// Memory for the deliveries to all share groups. Without more, records that were never delivered have to wait.

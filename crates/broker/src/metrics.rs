@@ -6,6 +6,7 @@ pub(crate) mod docs;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod share;
+pub(crate) mod throttles;
 pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
@@ -171,6 +172,7 @@ pub(crate) struct Metrics {
     pub group_load: LatencyHistogram,
     /// Deliveries to share groups.
     pub share: share::ShareMetrics,
+    pub throttles: throttles::ThrottleMetrics,
     /// Transactions that this broker coordinates.
     pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
@@ -210,6 +212,7 @@ impl Metrics {
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),
             share: share::ShareMetrics::default(),
+            throttles: throttles::ThrottleMetrics::default(),
             transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),
             network: Mutex::new(None),

@@ -68,7 +68,8 @@ impl ClientOptions {
     }
 
     /// Time limit for one request; 30 s by default. Where another broker could answer, the first attempt at a silent one
-    /// ends after 5 s, and each further one waits twice as long, up to this limit.
+    /// ends after 5 s, and each further one waits twice as long, up to this limit. Pauses that a broker demands
+    /// because of a quota do not count.
     pub fn request_max(mut self, limit: Duration) -> Self {
         self.connection.request_max = limit.min(TIMEOUT_MAX);
         self

@@ -15,6 +15,7 @@ use ottla_transport::tls::ClientTls;
 use tokio::time::Instant;
 
 use crate::error::{Error, check};
+use crate::throttle::Throttle;
 
 /// Effectively disables the transport's own time limit: each call has its own, and JoinGroup may wait for minutes.
 const TRANSPORT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -24,6 +25,9 @@ const API_VERSIONS_NAMED: i16 = 3;
 
 /// All brokers with SASL have supported this version since 2017.
 const SASL_HANDSHAKE_VERSION: i16 = 1;
+
+/// Brokers without this version of Produce delay a throttled response themselves, so that the client need not pause (KIP-219).
+const PRODUCE_PAUSES_SINCE: i16 = 6;
 
 /// Options for opening a connection.
 #[derive(Clone, Debug)]
@@ -47,6 +51,7 @@ pub(crate) struct Connection {
     request_max: Duration,
     /// Half of the time until the broker requires the client to log in again (KIP-368).
     renew_at: Option<Instant>,
+    throttle: Throttle,
 }
 
 impl Connection {
@@ -76,6 +81,7 @@ impl Connection {
         let renew_at = transport.login_ends().map(|end| now + end.saturating_duration_since(now) / 2);
         let mut connection = Connection {
             renew_at,
+            throttle: Throttle::default(),
             transport,
             address: broker,
             versions: HashMap::new(),
@@ -186,9 +192,15 @@ impl Connection {
             at = place.at;
         }
         pieces.push(&body.head[at..]);
+        // Both are cancel-safe. On a closed connection the request fails at once.
+        tokio::select! {
+            biased;
+            () = self.throttle.over() => {}
+            () = self.transport.ended() => {}
+        }
         // A broker that hangs does not read, so the write could block forever.
         let sent = self.transport.send_pieces(api_key::<Q>(), version, &pieces, answered);
-        let sent = tokio::time::timeout(self.request_max, sent).await;
+        let sent = self.throttle.within(self.request_max, sent).await;
         sent.unwrap_or(Err(ClientError::Timeout(self.request_max))).map_err(|source| self.failed(source))
     }
 
@@ -201,12 +213,11 @@ impl Connection {
     }
 
     pub async fn receive(&self, limit: Duration, pending: PendingResponse) -> Result<Bytes, Error> {
-        match tokio::time::timeout(limit, pending).await {
-            Ok(frame) => frame.map_err(|source| self.failed(source)),
-            Err(_elapsed) => Err(self.failed(ClientError::Timeout(limit))),
-        }
+        let frame = self.throttle.within(limit, pending).await;
+        frame.unwrap_or(Err(ClientError::Timeout(limit))).map_err(|source| self.failed(source))
     }
 
+    /// Decodes an answer, and begins the pause that it demands.
     pub fn decode<R: Message>(&self, frame: Bytes, api_key: ApiKey, version: i16) -> Result<R, Error> {
         let mut reader = Reader::new(frame);
         let _header = ResponseHeader::read(&mut reader, api_key.response_header_version(version));
@@ -215,6 +226,10 @@ impl Connection {
         reader
             .check()
             .map_err(|source| self.failed(ClientError::Decode { message: R::NAME, version, source }))?;
+        let produce = self.versions.get(&ApiKey::Produce.code());
+        if produce.is_none_or(|(_, newest)| *newest >= PRODUCE_PAUSES_SINCE) {
+            self.throttle.begin(message.throttle_time_ms());
+        }
         Ok(message)
     }
 

@@ -50,6 +50,7 @@ mod properties;
 mod record;
 mod retry;
 mod share;
+mod throttle;
 mod tls;
 
 pub use admin::{

@@ -129,6 +129,10 @@ impl Context<'_> {
         error_codes::apply_to(self.message).then(|| error_codes::method(self.message, s)).flatten()
     }
 
+    fn is_throttle_time(&self, f: &Field) -> bool {
+        self.message.kind == Kind::Response && f.name == "ThrottleTimeMs"
+    }
+
     fn has_tags(&self) -> bool {
         self.live(self.message.flexible).is_some()
     }
@@ -389,6 +393,9 @@ impl Context<'_> {
     }
 
     fn write_expression(&self, f: &Field, live: Range, place: &str) -> String {
+        if self.is_throttle_time(f) {
+            return format!("w.throttle_time_ms({place});");
+        }
         let plain = |place: &str| self.write_plain(f, false, place);
         if f.nullable.is_none() || f.ty == Type::Records && !f.array {
             return format!("{};", plain(place));
@@ -478,9 +485,10 @@ impl Context<'_> {
         let key = m.key.map_or("None".to_owned(), |k| format!("Some({k})"));
         let flexible = m.flexible.map_or("None".to_owned(), |r| format!("Some({})", r.min));
         let visit = self.error_codes(s).map_or("", |_| VISIT);
+        let throttle = if s.fields.iter().any(|f| self.is_throttle_time(f)) { THROTTLE } else { "" };
         line!(
             out,
-            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}\n}}\n",
+            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}{throttle}\n}}\n",
             name = s.name,
             min = m.versions.min,
             max = m.versions.max,
@@ -490,6 +498,8 @@ impl Context<'_> {
 
 const VISIT: &str =
     "\n\n    fn error_codes(&self, f: &mut dyn FnMut(i16)) {\n        self.error_codes(f);\n    }";
+
+const THROTTLE: &str = "\n\n    fn throttle_time_ms(&self) -> i32 {\n        self.throttle_time_ms\n    }";
 
 fn method(ty: &Type) -> &'static str {
     match ty {

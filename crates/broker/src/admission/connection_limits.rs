@@ -6,6 +6,7 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::quotas::ConnectionRates;
 use ottla_process::runner;
 use ottla_transport::server::{self, ListenerLimits, Server};
 use tokio::sync::watch;
@@ -21,12 +22,18 @@ use crate::limits::{BROKER_CONNECTIONS_SHARE, CONNECTIONS_EXPECTED, CONNECTIONS_
 pub(crate) struct ConnectionLimits {
     config: Arc<BrokerConfig>,
     configured: Configured,
+    /// The quota `connection_creation_rate` (KIP-612).
+    quotas: ConnectionRates,
 }
 
 impl ConnectionLimits {
     /// The limits in this image.
     pub(crate) fn new(config: &Arc<BrokerConfig>, image: &MetadataImage) -> Self {
-        Self { config: config.clone(), configured: DynamicConfig::resolve(config, image).connections }
+        Self {
+            config: config.clone(),
+            configured: DynamicConfig::resolve(config, image).connections,
+            quotas: image.client_quotas().connection_rates(),
+        }
     }
 
     /// Applies the limits of each new image to the server, until the stop.
@@ -39,7 +46,7 @@ impl ConnectionLimits {
         let follow = async {
             while images.changed().await.is_ok() {
                 let new = Self::new(&self.config, &images.borrow_and_update());
-                if new.configured != self.configured {
+                if new.configured != self.configured || new.quotas != self.quotas {
                     self = new;
                     server.set_connection_limits(self.resolve().await);
                 }
@@ -84,7 +91,8 @@ impl ConnectionLimits {
             per_ip_max: limit(max_per_ip),
             per_ip_overrides,
             creation_rate_max: rate(creation_rate_max),
-            per_ip_rate_max: rate(creation_rate_max_per_ip),
+            per_ip_rate_max: rate(creation_rate_max_per_ip).into_iter().chain(self.quotas.default).min(),
+            per_ip_rate_overrides: self.quotas.by_address.clone().into_iter().collect(),
             listeners,
             exempt_listener,
         }

@@ -2,6 +2,8 @@
 
 pub(crate) mod budget;
 pub(crate) mod connection_limits;
+pub(crate) mod quota_buckets;
+pub(crate) mod quotas;
 pub(crate) mod response_budget;
 pub(crate) mod token_bucket;
 pub(crate) mod work_queues;

@@ -4,12 +4,14 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_cluster::quotas::QuotaKind;
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
-use ottla_protocol::wire::{Message, Writer};
+use ottla_protocol::wire::{Message, Records, Writer};
 use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, Reply, ReplyFrame, Splice};
 
+use crate::admission::quotas::Meter;
 use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
 
@@ -22,6 +24,8 @@ pub(crate) struct Call {
     received: Instant,
     /// The broker that answers.
     pub state: Arc<State>,
+    /// `None` if no quota applies.
+    pub meter: Option<Arc<Meter>>,
 }
 
 impl Call {
@@ -31,8 +35,26 @@ impl Call {
         version: i16,
         correlation_id: i32,
         received: Instant,
+        meter: Option<Arc<Meter>>,
     ) -> Self {
-        Self { key, version, correlation_id, received, state }
+        Self { key, version, correlation_id, received, state, meter }
+    }
+
+    /// The same call, to which no quota applies from here on.
+    pub(crate) fn unmetered(self) -> Self {
+        Self { meter: None, ..self }
+    }
+
+    /// How many of the `asked` bytes the client's quota allows in one response.
+    pub(crate) fn fetch_bytes_max(&self, asked: i32) -> i32 {
+        self.meter.as_ref().map_or(asked, |meter| meter.fetch_bytes_max(asked))
+    }
+
+    /// Charges the records of a response that is about to be encoded.
+    pub(crate) fn charge_fetched<'a>(&self, records: impl Iterator<Item = &'a Records>) {
+        if let Some(meter) = &self.meter {
+            meter.throttle(QuotaKind::Fetch, records.map(Records::size_bytes).sum::<usize>() as f64);
+        }
     }
 
     /// Encodes the response and counts the request.
@@ -44,7 +66,8 @@ impl Call {
     /// the connection if the response exceeds `RESPONSE_BYTES_MAX` or cannot be encoded, such as an error text beyond 32,767 bytes.
     pub(crate) fn spliced<T: Message>(&self, response: &T, slices: Vec<LogSlice>) -> Answer {
         self.count_errors(response);
-        let mut writer = Writer::with_capacity(256).bounded(RESPONSE_BYTES_MAX);
+        let throttle_time_ms = self.meter.as_deref().map(Meter::throttle_time_ms);
+        let mut writer = Writer::with_capacity(256).bounded(RESPONSE_BYTES_MAX).throttled(throttle_time_ms);
         let header = ResponseHeader { correlation_id: self.correlation_id, ..Default::default() };
         header.write(&mut writer, self.key.response_header_version(self.version));
         response.write(&mut writer, self.version);

@@ -11,6 +11,7 @@ use ottla_transport::server::{ConnectionInfo, Reply, Service};
 
 use crate::api::call::Call;
 use crate::api::cluster::api_versions;
+use crate::api::metering;
 use crate::api::records::produce_old;
 use crate::api::request::RawRequest;
 use crate::api::security::sasl_authenticate;
@@ -61,10 +62,13 @@ impl Dispatch {
         if let Some(why) = self.state.authentication.refusal(connection, key) {
             return Err(format!("{} {why}", key.name()));
         }
+        let frame_bytes = frame.len();
         let mut reader = Reader::bounded(frame, DECODED_BYTES_MAX);
         let header = RequestHeader::read(&mut reader, key.request_header_version(version));
         reader.check().map_err(|error| format!("invalid request header: {error}"))?;
-        let call = Call::new(self.state.clone(), key, version, header.correlation_id, received);
+        let meter = metering::meter(&self.state, connection, key, header.client_id.as_deref());
+        let call =
+            Call::new(self.state.clone(), key, version, header.correlation_id, received, meter.clone());
         let (api, (oldest, newest)) = table::find(key)
             .zip(key.served_versions())
             .ok_or_else(|| format!("{} is not supported", key.name()))?;
@@ -83,14 +87,11 @@ impl Dispatch {
             };
         }
         let client_id = header.client_id.as_ref();
-        (api.serve)(RawRequest {
-            state: &self.state,
-            call,
-            connection,
-            client_id,
-            rights: api.rights,
-            reader,
-        })
+        let raw = RawRequest { state: &self.state, call, connection, client_id, rights: api.rights, reader };
+        match meter {
+            None => (api.serve)(raw),
+            Some(meter) => metering::serve(meter, key, frame_bytes, || (api.serve)(raw)),
+        }
     }
 }
 

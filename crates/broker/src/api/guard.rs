@@ -75,7 +75,7 @@ impl<R: Message + Send + 'static> Verdict<R> {
 /// Removes the items that may not pass, and returns the response for each of them.
 pub(crate) fn take_out<T, R>(
     items: &mut Vec<T>,
-    may_pass: impl Fn(&T) -> bool,
+    mut may_pass: impl FnMut(&T) -> bool,
     refuse: impl Fn(T) -> R,
 ) -> Vec<R> {
     items.extract_if(.., |item| !may_pass(item)).map(refuse).collect()

@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod guard;
 pub(crate) mod guards;
 pub(crate) mod leaders;
+mod metering;
 pub(crate) mod old_clients;
 mod pattern;
 pub(crate) mod records;

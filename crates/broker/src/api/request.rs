@@ -11,6 +11,7 @@ use ottla_protocol::generated::ApiKey;
 use ottla_protocol::wire::{Message, Reader, Str};
 use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
+use crate::admission::quotas::Meter;
 use crate::api::call::Call;
 use crate::api::guard::{Guarded, Verdict};
 use crate::api::state::State;
@@ -26,6 +27,8 @@ pub(crate) struct Context {
     pub state: Arc<State>,
     pub connection: Arc<ConnectionInfo>,
     pub version: i16,
+    /// `None` if no quota applies.
+    pub meter: Option<Arc<Meter>>,
 }
 
 impl Context {
@@ -148,8 +151,9 @@ impl RawRequest<'_> {
         }
     }
 
-    fn context(&self) -> Context {
-        Context { state: self.state.clone(), connection: self.connection.clone(), version: self.call.version }
+    pub(crate) fn context(&self) -> Context {
+        let (version, meter) = (self.call.version, self.call.meter.clone());
+        Context { state: self.state.clone(), connection: self.connection.clone(), version, meter }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_protocol::ids::BrokerId;
 
+use crate::admission::quotas::Quotas;
 use crate::admission::work_queues::WorkQueues;
 use crate::api::old_clients::OldClients;
 use crate::api::records::early_batches::EarlyBatches;
@@ -72,6 +73,8 @@ pub(crate) struct State {
     pub early_batches: EarlyBatches,
     /// Clients whose protocol is too old.
     pub old_clients: OldClients,
+    /// What clients may use, and have used.
+    pub quotas: Arc<Quotas>,
     /// Queues for work that takes long.
     pub work_queues: WorkQueues,
     /// Ids for idempotent and transactional producers.

@@ -11,7 +11,6 @@ use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
-use ottla_protocol::generated::create_partitions::CreatePartitionsRequest;
 use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
 use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
@@ -94,7 +93,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::SaslHandshake, &[], LARGE, security::sasl_handshake::serve),
     row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve),
     row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)],
-        LARGE, |raw| raw.later(async |context, request| context.controller().create_topics(request).await)),
+        LARGE, |raw| raw.later(topics::create_topics::handle)),
     row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
@@ -116,7 +115,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)],
         LARGE, |raw| raw.later(cluster::describe_log_dirs::handle).map(hold_next_requests)),
     row(ApiKey::SaslAuthenticate, &[], LARGE, security::sasl_authenticate::serve),
-    row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.forward::<CreatePartitionsRequest>()),
+    row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.later(topics::create_partitions::handle)),
     row(ApiKey::DeleteGroups, &[(Group, Delete)], LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
     row(ApiKey::ElectLeaders, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<ElectLeadersRequest>()),
     row(ApiKey::IncrementalAlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],

@@ -133,8 +133,8 @@ impl ControllerClient {
     }
 
     /// Creates topics for clients that use them before they exist, with the defaults in this broker's settings `fixed`. The reasons for
-    /// refusals are only logged.
-    pub(crate) async fn auto_create(&self, names: Vec<Str>, fixed: &ConfigMap) {
+    /// refusals are logged, since those clients are not told.
+    pub(crate) async fn auto_create(&self, names: Vec<Str>, fixed: &ConfigMap) -> Vec<CreatableTopicResult> {
         let coordinator = self.coordinator.with_leader_wait(IMPLICIT_LEADER_WAIT_MAX);
         let decided = coordinator.auto_create_topics(names.clone(), fixed).await;
         let results = match self.applied(decided).await {
@@ -142,6 +142,7 @@ impl ControllerClient {
             Err(code) => refused_all(names, code),
         };
         self.log_refused(&results);
+        results
     }
 
     fn log_refused(&self, results: &[CreatableTopicResult]) {

@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::connection_limits::ConnectionLimits;
+use crate::admission::quotas::Quotas;
 use crate::admission::work_queues::WorkQueues;
 use crate::api::dispatch::Dispatch;
 use crate::api::old_clients::OldClients;
@@ -27,7 +28,9 @@ use crate::config::BrokerConfig;
 use crate::config::effective::DynamicConfig;
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
-use crate::limits::{DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD};
+use crate::limits::{
+    DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
+};
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
 use crate::membership::producer_ids::ProducerIds;
@@ -203,6 +206,7 @@ impl Broker {
             &stop,
             SharePartitions::sweep,
         ));
+        tasks.push(maintenance::every(QUOTA_SWEEP_PERIOD, &state.quotas, &stop, Quotas::sweep));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
@@ -214,10 +218,15 @@ impl Broker {
         tasks.push(tokio::spawn(limits.follow(images, server.clone(), stop.clone())));
         tasks.push(tokio::spawn(reachable::warn_of_unknown_names(config.clone(), stop.clone())));
         let (metrics, shutdown) = (shell.metrics.clone(), shell.shutdown.clone());
+        let (quotas, serving) = (state.quotas.clone(), server.clone());
         let feed = follow(joined.feed, joined.followed, stop.clone(), move |image, delta| {
             let before = publish.borrow().clone();
             metrics.replication.count(&before, &image, &delta, me);
             reconciler.apply(&image, &delta);
+            if quotas.update(image.client_quotas()) {
+                // Debts stay, so that a client whose own quota is the same is muted again by its next request.
+                serving.unmute_all();
+            }
             publish.send_replace(image.clone());
             // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
             // overwrite this with an older state.
@@ -404,6 +413,7 @@ pub(crate) fn assemble(
         share_partitions,
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),
+        quotas: Quotas::new(config.quotas.clone(), partitions.image().client_quotas(), metrics.clone()),
         work_queues: WorkQueues::default(),
         producer_ids: ProducerIds::default(),
         metrics: metrics.clone(),

@@ -199,7 +199,12 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
     runner::announce_settings(&config.settings, file, &without_any);
     runner::warn_of_open_listeners(config.listeners.iter().chain(&config.controller_listeners));
     ottla_process::config::authorizer::announce(&config.settings);
-    config.groups.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    config
+        .groups
+        .warnings
+        .iter()
+        .chain(&config.quotas.warnings)
+        .for_each(|warning| tracing::warn!("{warning}"));
 }
 
 #[cfg(test)]

@@ -113,8 +113,12 @@ impl Admin {
                     if error.code() == Some(ErrorCode::NotController) && self.has_quorum(retries).await {
                         retries.lose_answer();
                     }
+                    // The connection pauses. If that outlasts the call, the error should name the quota and not metadata.
+                    let is_throttled = error.code() == Some(ErrorCode::ThrottlingQuotaExceeded);
                     retries.pause(error).await?;
-                    self.client.refresh(&[], false, retries.left()).await?;
+                    if !is_throttled {
+                        self.client.refresh(&[], false, retries.left()).await?;
+                    }
                 }
             }
         }

@@ -232,7 +232,7 @@ impl AddPartitionsToTxnResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 3);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         if version >= 4 {
             w.i16(self.error_code);
             w.array(&self.results_by_transaction, |w, x| x.write(w, version));
@@ -267,6 +267,10 @@ impl crate::wire::Message for AddPartitionsToTxnResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -187,7 +187,7 @@ impl AlterPartitionReassignmentsResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         if version >= 1 {
             w.bool(self.allow_replication_factor_change);
         }
@@ -220,6 +220,10 @@ impl crate::wire::Message for AlterPartitionReassignmentsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -152,7 +152,7 @@ impl ApiVersionsResponse {
         w.i16(self.error_code);
         w.array(&self.api_keys, |w, x| x.write(w, version));
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.tags(&self.unknown_tags, |w| {
             if !self.supported_features.is_empty() {
@@ -200,6 +200,10 @@ impl crate::wire::Message for ApiVersionsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -179,7 +179,7 @@ impl AssignReplicasToDirsResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.array(&self.directories, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
@@ -208,6 +208,10 @@ impl crate::wire::Message for AssignReplicasToDirsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

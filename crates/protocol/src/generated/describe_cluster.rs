@@ -148,7 +148,7 @@ impl DescribeClusterResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.nullable_str(&self.error_message);
         if version >= 1 {
@@ -183,6 +183,10 @@ impl crate::wire::Message for DescribeClusterResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -93,7 +93,7 @@ impl DescribeGroupsResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 5);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.array(&self.groups, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
@@ -121,6 +121,10 @@ impl crate::wire::Message for DescribeGroupsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -155,7 +155,7 @@ impl DescribeTopicPartitionsResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.array(&self.topics, |w, x| x.write(w, version));
         w.nullable_struct(&self.next_cursor, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
@@ -183,6 +183,10 @@ impl crate::wire::Message for DescribeTopicPartitionsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -134,7 +134,7 @@ impl ElectLeadersResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 2);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         if version >= 1 {
             w.i16(self.error_code);
         }
@@ -165,6 +165,10 @@ impl crate::wire::Message for ElectLeadersResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -134,7 +134,7 @@ impl FindCoordinatorResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 3);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         if version <= 3 {
             w.i16(self.error_code);
@@ -176,6 +176,10 @@ impl crate::wire::Message for FindCoordinatorResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -101,7 +101,7 @@ impl HeartbeatResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 4);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         w.unknown_tags(&self.unknown_tags);
@@ -129,5 +129,9 @@ impl crate::wire::Message for HeartbeatResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }

@@ -149,7 +149,7 @@ impl IncrementalAlterConfigsResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 1);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.array(&self.responses, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
     }
@@ -176,6 +176,10 @@ impl crate::wire::Message for IncrementalAlterConfigsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -212,7 +212,7 @@ impl JoinGroupResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 6);
         if version >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         w.i32(self.generation_id);
@@ -258,6 +258,10 @@ impl crate::wire::Message for JoinGroupResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

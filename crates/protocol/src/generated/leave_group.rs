@@ -158,7 +158,7 @@ impl LeaveGroupResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 4);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         if version >= 3 {
@@ -190,6 +190,10 @@ impl crate::wire::Message for LeaveGroupResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -89,7 +89,7 @@ impl ListConfigResourcesResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.array(&self.config_resources, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
@@ -117,6 +117,10 @@ impl crate::wire::Message for ListConfigResourcesResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -103,7 +103,7 @@ impl ListGroupsResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 3);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         w.array(&self.groups, |w, x| x.write(w, version));
@@ -132,6 +132,10 @@ impl crate::wire::Message for ListGroupsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -177,7 +177,7 @@ impl ListOffsetsResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 6);
         if version >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.array(&self.topics, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
@@ -205,6 +205,10 @@ impl crate::wire::Message for ListOffsetsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

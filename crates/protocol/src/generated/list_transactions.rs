@@ -123,7 +123,7 @@ impl ListTransactionsResponse {
     /// Encodes the struct in `version`. The writer keeps the first error.
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(true);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.array(&self.unknown_state_filters, Writer::str);
         w.array(&self.transaction_states, |w, x| x.write(w, version));
@@ -152,6 +152,10 @@ impl crate::wire::Message for ListTransactionsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

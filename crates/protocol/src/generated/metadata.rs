@@ -216,7 +216,7 @@ impl MetadataResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 9);
         if version >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.array(&self.brokers, |w, x| x.write(w, version));
         if version >= 2 {
@@ -258,6 +258,10 @@ impl crate::wire::Message for MetadataResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

@@ -126,7 +126,7 @@ impl OffsetDeleteResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(false);
         w.i16(self.error_code);
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.array(&self.topics, |w, x| x.write(w, version));
     }
 
@@ -153,6 +153,10 @@ impl crate::wire::Message for OffsetDeleteResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

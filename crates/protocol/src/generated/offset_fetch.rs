@@ -296,7 +296,7 @@ impl OffsetFetchResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 6);
         if version >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         if version <= 7 {
             w.array(&self.topics, |w, x| x.write(w, version));
@@ -334,6 +334,10 @@ impl crate::wire::Message for OffsetFetchResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

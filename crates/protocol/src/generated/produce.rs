@@ -171,7 +171,7 @@ impl ProduceResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 9);
         w.array(&self.responses, |w, x| x.write(w, version));
-        w.i32(self.throttle_time_ms);
+        w.throttle_time_ms(self.throttle_time_ms);
         w.tags(&self.unknown_tags, |w| {
             if version >= 10 && !self.node_endpoints.is_empty() {
                 w.tag(0, |w| {
@@ -203,6 +203,10 @@ impl crate::wire::Message for ProduceResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }
 

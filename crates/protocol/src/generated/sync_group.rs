@@ -157,7 +157,7 @@ impl SyncGroupResponse {
     pub fn write(&self, w: &mut Writer, version: i16) {
         w.set_flexible(version >= 4);
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time_ms(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         if version >= 5 {
@@ -190,5 +190,9 @@ impl crate::wire::Message for SyncGroupResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time_ms
     }
 }

@@ -33,6 +33,10 @@ pub trait Message: Sized + Default {
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         let _nothing_to_visit = f;
     }
+    /// How long the receiver of a response has to pause because of a quota; 0 for messages without that field.
+    fn throttle_time_ms(&self) -> i32 {
+        0
+    }
 
     /// Decodes a whole buffer, which must end with the message.
     ///

@@ -67,6 +67,8 @@ pub struct Writer {
     out: Vec<u8>,
     /// The limit of [`Writer::bounded`], if any.
     bytes_max: Option<usize>,
+    /// The time of [`Writer::throttled`], if any.
+    throttle_time_ms: Option<i32>,
     splices: Vec<Splice>,
     flexible: bool,
     error: Option<EncodeError>,
@@ -99,6 +101,18 @@ impl Writer {
     #[must_use]
     pub fn bounded(self, bytes_max: usize) -> Self {
         Self { bytes_max: Some(bytes_max), ..self }
+    }
+
+    /// Writes this throttle time instead of a response's own, so that a broker can set it without knowing the response's type.
+    #[must_use]
+    pub fn throttled(self, throttle_time_ms: Option<i32>) -> Self {
+        Self { throttle_time_ms, ..self }
+    }
+
+    /// The field `ThrottleTimeMs` of a response.
+    #[inline]
+    pub fn throttle_time_ms(&mut self, own: i32) {
+        self.i32(self.throttle_time_ms.unwrap_or(own));
     }
 
     /// Switches to compact lengths and tagged fields, or back. Every message sets this itself.

@@ -4,14 +4,15 @@
 
 use super::frame_reader::{FrameError, FrameReader, TLS};
 use super::handshake::TLS_REFUSAL;
+use super::hang_up::has_hung_up;
 use super::memory::{MemoryBudgets, Unsent};
 use super::registry::{Command, PollReport, Registration};
 use super::reply_writer::{ReplyWriter, WriteError};
 use super::waiting::WaitingReplies;
 use super::{Answer, Reply, ServerOptions, Service};
 use crate::limits::{
-    OTHERS_ACTIVE_MAX, REPLY_BYTES_COMBINED_MAX, REQUEST_BYTES_PER_REPLY_WRITE, REQUEST_BYTES_PER_TURN,
-    TURN_MAX, YIELD_PAUSE,
+    HANG_UP_CHECK_PERIOD, OTHERS_ACTIVE_MAX, REPLY_BYTES_COMBINED_MAX, REQUEST_BYTES_PER_REPLY_WRITE,
+    REQUEST_BYTES_PER_TURN, TURN_MAX, YIELD_PAUSE,
 };
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Sleep, sleep};
 use tracing::{debug, error, info, warn};
 
 /// Why a connection ended.
@@ -47,6 +49,8 @@ pub(crate) struct Connection<S> {
     yield_policy: YieldPolicy,
     /// The client does not take its replies. As in Kafka, no request is read until it does, so that it cannot use more memory.
     is_stuck: bool,
+    /// Wakes the task while the connection is muted.
+    mute_timer: Option<Pin<Box<Sleep>>>,
     in_flight_max: usize,
     acknowledgements_max: usize,
     /// Set when no more requests are read: the reason with which the connection ends as soon as the replies are sent.
@@ -135,6 +139,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             writer: ReplyWriter::new(memory.clone(), stream_bytes_max),
             yield_policy: YieldPolicy::default(),
             is_stuck: false,
+            mute_timer: None,
             in_flight_max: options.in_flight_requests_max.max(1),
             acknowledgements_max: options.in_flight_acknowledgements_max.max(1),
             ending: None,
@@ -174,13 +179,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             }
             match stop {
                 ReadStop::Drained => return Poll::Pending,
-                ReadStop::Held if !self.may_read() => return Poll::Pending,
+                ReadStop::Held if !self.may_read() => ready!(self.poll_mute(context)),
                 ReadStop::Held | ReadStop::TurnOver if work.is_much() => {
                     return self.yield_turn(context);
                 }
                 ReadStop::Held | ReadStop::TurnOver => {}
             }
         }
+    }
+
+    /// Ready when the connection's mute may have ended, or its client has gone meanwhile.
+    fn poll_mute(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let info = self.registration.info();
+        if !info.is_muted() || self.ending.is_some() {
+            return Poll::Pending;
+        }
+        if info.unmute_if_due() {
+            self.mute_timer = None;
+            return Poll::Ready(());
+        }
+        // A client that expects no replies takes its requests for delivered, so they are still handled after it has gone.
+        if !self.waiting.is_one_way() && !self.waiting.is_holding() && has_hung_up(&self.stream) {
+            self.end_early(CloseReason::ByPeer);
+            return Poll::Ready(());
+        }
+        let timer = Box::pin(sleep(info.muted_for().min(HANG_UP_CHECK_PERIOD)));
+        self.mute_timer.insert(timer).as_mut().poll(context)
     }
 
     /// Gives the other connections of the thread their turn, and other threads, too: they may be waiting for this processor, and
@@ -218,6 +242,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             || (self.waiting.len() == 0 && self.writer.is_idle());
         is_served
             && !self.is_stuck
+            && !self.registration.info().is_muted()
             && self.ending.is_none()
             && !self.waiting.is_holding()
             && self.waiting.len_without_acknowledgements() + self.writer.queued() < self.in_flight_max
@@ -314,7 +339,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             bytes_in: self.reader.bytes_read() - read,
             bytes_out: self.writer.bytes_written() - written,
             requests: work.requests,
-            waits: self.waiting.len() > 0 && self.writer.is_idle(),
+            waits: (self.waiting.len() > 0 || self.registration.info().is_muted()) && self.writer.is_idle(),
             overdrawn: self.reader.is_overdrawn(),
             held_bytes: (unread_bytes + self.reader.unfinished_bytes()) as u64,
             is_greedy: self.reader.share().is_greedy(),

@@ -22,6 +22,8 @@ pub struct ConnectionInfo {
     accepted: Instant,
     /// Milliseconds after `accepted` at which the connection is closed; `u64::MAX` for never.
     login_ms_max: AtomicU64,
+    /// Microseconds after `accepted` until which no request is read; 0 if the connection is not muted.
+    muted_until_us: AtomicU64,
     memory: OnceLock<Arc<MemoryBudget>>,
 }
 
@@ -40,6 +42,7 @@ impl ConnectionInfo {
             frame_bytes_max: AtomicUsize::new(usize::MAX),
             accepted: Instant::now(),
             login_ms_max: AtomicU64::new(u64::MAX),
+            muted_until_us: AtomicU64::new(0),
             memory: OnceLock::new(),
         }
     }
@@ -95,6 +98,37 @@ impl ConnectionInfo {
 
     pub(crate) fn is_overdue(&self) -> bool {
         self.login_max().is_some_and(|max| self.accepted.elapsed() > max)
+    }
+
+    /// Has no request read for this long from now on, also none that has arrived already (KIP-219). Replies are still sent. A mute that
+    /// ends later stays.
+    pub fn mute(&self, time: Duration) {
+        let until_us = self.accepted.elapsed().saturating_add(time).as_micros();
+        self.muted_until_us.fetch_max(u64::try_from(until_us).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// How much longer no request is read.
+    pub fn muted_for(&self) -> Duration {
+        match self.muted_until_us.load(Ordering::Relaxed) {
+            0 => Duration::ZERO,
+            until_us => Duration::from_micros(until_us).saturating_sub(self.accepted.elapsed()),
+        }
+    }
+
+    /// Reads no clock, so it stays true until [`ConnectionInfo::unmute_if_due`].
+    pub(crate) fn is_muted(&self) -> bool {
+        self.muted_until_us.load(Ordering::Relaxed) != 0
+    }
+
+    /// Returns whether the mute has ended.
+    pub(crate) fn unmute_if_due(&self) -> bool {
+        let due = |until_us| (Duration::from_micros(until_us) <= self.accepted.elapsed()).then_some(0);
+        self.muted_until_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+    }
+
+    /// Makes a mute due now. Returns whether there is one.
+    pub(crate) fn cut_mute_short(&self) -> bool {
+        self.muted_until_us.fetch_min(1, Ordering::Relaxed) != 0
     }
 
     /// How long ago it was accepted.

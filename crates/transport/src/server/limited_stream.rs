@@ -28,6 +28,10 @@ impl<S> LimitedStream<S> {
         LimitedStream { stream, client, shakes_hands: true, left }
     }
 
+    pub(super) fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     /// The handshake is complete.
     pub(super) fn end_handshake(&mut self) {
         self.shakes_hands = false;

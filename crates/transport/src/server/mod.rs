@@ -10,6 +10,7 @@ mod frame_reader_tests;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handshake;
+mod hang_up;
 mod limited_stream;
 mod listener;
 mod log_gate;

@@ -53,9 +53,10 @@ pub struct ConnectionLimits {
     pub per_ip_overrides: HashMap<IpAddr, usize>,
     /// `max.connection.creation.rate`: connections per second over all listeners. Further ones wait in the backlog.
     pub creation_rate_max: Option<u32>,
-    /// `ottla.connection.creation.rate.per.ip.max`: connections per second from one address. Further ones are closed, so that they
-    /// do not delay other clients.
+    /// Connections per second from one address. Further ones are closed, so that they do not delay other clients.
     pub per_ip_rate_max: Option<u32>,
+    /// Addresses that have another rate than `per_ip_rate_max`.
+    pub per_ip_rate_overrides: HashMap<IpAddr, u32>,
     /// `listener.name.NAME.max.connections` and `listener.name.NAME.max.connection.creation.rate`, by the listener's name.
     pub listeners: HashMap<String, ListenerLimits>,
     /// The listener for connections between brokers. Only its own limits apply to it, and it has its own memory for requests: a

@@ -64,7 +64,7 @@ pub(crate) struct ConnectionControl {
     is_greedy: AtomicBool,
     /// The address or network as which it counts in the limits per address, if it does.
     counted_as: Option<IpAddr>,
-    /// It waits for a reply of the service, so the client is not to blame for its silence.
+    /// It waits for a reply of the service or is muted, so the client is not to blame for its silence.
     waits: AtomicBool,
     /// It was checked that there is a place for it. Brokers always have one.
     is_settled: AtomicBool,
@@ -184,7 +184,7 @@ pub(crate) enum Refusal {
     #[error("{0} connections are open from this address, as many as max.connections.per.ip allows")]
     PerIp(usize),
     #[error(
-        "{0} connections came from this address within a second, as many as ottla.connection.creation.rate.per.ip.max allows"
+        "{0} connections came from this address within a second, as many as ottla.connection.creation.rate.per.ip.max or its quota connection_creation_rate allows"
     )]
     PerIpRate(u32),
 }
@@ -237,9 +237,11 @@ impl Registry {
         let mut state = self.state();
         let State { limits, rate_limiter, listener_rate_limiters, ip_rate_limiters, .. } = &mut *state;
         let is_exempt = limits.exempt_listener.as_deref() == Some(&**listener);
-        if let Some(rate) = limits.per_ip_rate_max.filter(|_| !is_exempt) {
+        let of_ip = limits.per_ip_rate_overrides.get(&ip).map(|rate| (ip, *rate));
+        let of_network = limits.per_ip_rate_max.map(|rate| (network(ip), rate));
+        if let Some((counted_as, rate)) = of_ip.or(of_network).filter(|_| !is_exempt) {
             let second_ago = now.checked_sub(Duration::from_secs(1)).unwrap_or(now);
-            let rate_limiter = ip_rate_limiters.entry(network(ip)).or_insert(RateLimiter(second_ago));
+            let rate_limiter = ip_rate_limiters.entry(counted_as).or_insert(RateLimiter(second_ago));
             if !rate_limiter.take_now(rate, now) {
                 return Err(Refusal::PerIpRate(rate));
             }
@@ -304,6 +306,14 @@ impl Registry {
     pub(crate) fn send(&self, command: Command, is_meant: impl Fn(&ConnectionControl) -> bool) {
         for control in self.state().connections.values().filter(|control| is_meant(control)) {
             control.send(command);
+        }
+    }
+
+    pub(crate) fn unmute_all(&self) {
+        for control in self.state().connections.values() {
+            if control.info.cut_mute_short() {
+                control.task.wake();
+            }
         }
     }
 
@@ -454,7 +464,7 @@ pub(crate) struct PollReport {
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
     pub(crate) requests: u64,
-    /// It only waits for a reply of the service.
+    /// It only waits for a reply of the service, or for the end of its mute.
     pub(crate) waits: bool,
     /// It has the right to exceed the memory for requests.
     pub(crate) overdrawn: bool,

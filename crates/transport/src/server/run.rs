@@ -143,6 +143,11 @@ impl Server {
         self.shared.registry.set_limits(limits);
     }
 
+    /// Ends the mutes of all connections; see [`ConnectionInfo::mute`](super::ConnectionInfo::mute).
+    pub fn unmute_all(&self) {
+        self.shared.registry.unmute_all();
+    }
+
     /// Waits until the shutdown token is cancelled and all connections have ended. After the cancellation no new requests are read,
     /// and pending replies have until `drain_max`. Nothing of the server runs after this returns.
     pub async fn join(self) {

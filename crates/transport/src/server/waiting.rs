@@ -73,6 +73,8 @@ pub(crate) struct WaitingReplies {
     held: Option<(HeldReply, Arc<ReplyWaker>)>,
     /// The last one in the queue closes the connection.
     closing: bool,
+    /// Some request had no reply.
+    is_one_way: bool,
     /// Memory of the ready replies, without what is read from files.
     ready_bytes: usize,
     /// Number of acknowledgements in the queue.
@@ -84,7 +86,16 @@ pub(crate) struct WaitingReplies {
 impl WaitingReplies {
     pub(crate) fn new(task: Arc<TaskWaker>) -> WaitingReplies {
         let (queue, spare) = (VecDeque::new(), Vec::new());
-        WaitingReplies { task, queue, held: None, closing: false, ready_bytes: 0, acknowledgements: 0, spare }
+        WaitingReplies {
+            task,
+            queue,
+            held: None,
+            closing: false,
+            is_one_way: false,
+            ready_bytes: 0,
+            acknowledgements: 0,
+            spare,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -106,6 +117,11 @@ impl WaitingReplies {
         self.held.is_some() || self.closing
     }
 
+    /// Whether the client sends requests that have no reply.
+    pub(crate) fn is_one_way(&self) -> bool {
+        self.is_one_way
+    }
+
     /// Adds a reply to the end. If it comes later, polls it for the first time.
     pub(crate) fn push(&mut self, reply: Reply) {
         match reply {
@@ -117,7 +133,7 @@ impl WaitingReplies {
                 let waker = self.waker();
                 self.hold(future, waker);
             }
-            Reply::None => {}
+            Reply::None => self.is_one_way = true,
             Reply::Close(reason) => {
                 self.push_ready(Answer::Close(reason));
                 self.closing = true;

@@ -13,6 +13,7 @@ mod connection_rejector;
 mod corpus;
 mod limits;
 mod memory;
+mod mute;
 mod order;
 mod recipes;
 mod sent_files;

@@ -66,6 +66,20 @@ fn serving(issued: &Issued) -> TlsOptions {
     TlsOptions { keys: pem(issued.store()), ..TlsOptions::default() }
 }
 
+#[tokio::test]
+async fn a_muted_connection_ends_with_its_client() {
+    let authority = Authority::new("authority");
+    let tls = ServerTls::new(serving(&authority.host(&["localhost"])), None).unwrap();
+    let server = serve_with(ServerOptions::default(), Some(tls), |connection, frame| {
+        connection.mute(Duration::from_secs(3600));
+        Reply::bytes(frame.slice(4..))
+    });
+    let client = connect(&server, "localhost", &ClientTls::new(trusting(&authority))).await.unwrap();
+    ask(&client, b"").await.unwrap();
+    drop(client);
+    until("the end is noticed", || server.stats.connections_now() == 0).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_of_all_sizes_pass_in_both_versions() {
     let authority = Authority::new("ours");

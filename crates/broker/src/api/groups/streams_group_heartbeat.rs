@@ -18,6 +18,7 @@ use ottla_transport::server;
 
 use crate::api::guard::text;
 use crate::api::request::{Context, RawRequest, with_internal_topic};
+use crate::api::topics::create_topics::create_on_the_way;
 use crate::handler_response::HandlerResponse;
 use crate::limits::IMPLICIT_LEADER_WAIT_MAX;
 use crate::security::authorization::{Access, Right};
@@ -106,7 +107,7 @@ async fn create(
         timeout_ms: i32::try_from(IMPLICIT_LEADER_WAIT_MAX.as_millis()).unwrap_or(i32::MAX),
         ..Default::default()
     };
-    let results = context.controller().create_topics(request).await.topics;
+    let results = create_on_the_way(context, request).await.topics;
     // Another member may have been faster.
     let is_there = |code| code == 0 || code == ErrorCode::TopicAlreadyExists.code();
     let failures: Vec<Str> =

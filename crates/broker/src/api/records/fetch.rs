@@ -162,12 +162,13 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             let answer = wait.await;
             Fetched { response: answer.response, slices: answer.slices }
         });
-        return Ok(streamed(call, wait));
+        return Ok(streamed(call.unmetered(), wait));
     }
     // A consumer whose login expires while it waits must not get records that arrive after that.
     if let Some(left) = state.authentication.time_left(connection) {
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(left.as_millis()).unwrap_or(i32::MAX));
     }
+    request.max_bytes = call.fetch_bytes_max(request.max_bytes);
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
     let wait = handle(state, connection, &request, call.version, access);
     Ok(streamed(call, wait))
@@ -629,6 +630,8 @@ fn streamed(call: Call, wait: Result<impl Future<Output = Fetched> + Send + 'sta
     match wait {
         Ok(wait) => Reply::long_poll(async move {
             let fetched = wait.await;
+            let partitions = fetched.response.responses.iter().flat_map(|topic| &topic.partitions);
+            call.charge_fetched(partitions.map(|data| &data.records));
             call.spliced(&fetched.response, fetched.slices)
         }),
         Err(code) => fetch_refused(&call, code),

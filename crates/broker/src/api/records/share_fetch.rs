@@ -55,7 +55,8 @@ type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let requester = Requester::new(&raw);
     let RawRequest { state, call, connection, reader, .. } = raw;
-    let request: ShareFetchRequest = decode(reader, call.version)?;
+    let mut request: ShareFetchRequest = decode(reader, call.version)?;
+    request.max_bytes = call.fetch_bytes_max(request.max_bytes);
     // A consumer whose login expires while it waits must not get records that arrive after that.
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
         .min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));
@@ -64,6 +65,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         Ok((mut fetch, acknowledged)) => Reply::long_poll(async move {
             let parts = fetch.acquire().await;
             let (response, slices) = fetch.respond(parts, acknowledged.stored().await);
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            call.charge_fetched(partitions.map(|data| &data.records));
             call.spliced(&response, slices)
         }),
         Err(Refusal { code, text }) => {

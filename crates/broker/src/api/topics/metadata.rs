@@ -1,11 +1,9 @@
 //! Metadata: lists brokers, and topics with their partitions and leaders. Creates topics on first use where that is allowed.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
-use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
@@ -13,12 +11,12 @@ use ottla_protocol::generated::metadata::{
 };
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
-use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
 
 use crate::api::leaders::LeaderView;
-use crate::api::request::RawRequest;
+use crate::api::request::{Context, RawRequest};
 use crate::api::state::{NodeEndpoint, State};
+use crate::api::topics::create_topics::auto_create;
 use crate::handler_response::HandlerResponse;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorized_operations;
@@ -47,52 +45,31 @@ fn is_made_on_use(name: &str) -> bool {
 /// may only describe it would cause it to be created again.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     raw.check_not_stale()?;
-    let (state, version, connection) = (raw.state, raw.call.version, raw.connection);
-    let image = state.image();
-    raw.respond_as_of(&image, |request| handle(state, &image, request, version, connection))
+    let (image, context) = (raw.state.image(), raw.context());
+    raw.respond_as_of(&image, |request| handle(context, &image, request))
 }
 
 /// Answers Metadata, immediately unless topics must be created. `image` is the one by which the client's rights were checked: with a newer
 /// one, a topic that was deleted since would be created again without a right to do so.
 pub(crate) fn handle(
-    state: &Arc<State>,
+    context: Context,
     image: &MetadataImage,
     request: MetadataRequest,
-    version: i16,
-    connection: &Arc<ConnectionInfo>,
 ) -> HandlerResponse<MetadataResponse> {
-    let missing = wants_creation(state, image, &request);
+    let missing = wants_creation(&context.state, image, &request);
     if missing.is_empty() {
-        return HandlerResponse::Now(describe(state, image, &request, version, connection));
+        return HandlerResponse::Now(describe(&context, image, &request));
     }
-    let answer = create_and_answer(state.clone(), request, missing, version, connection.clone());
-    HandlerResponse::Later(Box::pin(answer))
+    // As in Kafka, a topic that could not be created is reported as unknown, whatever the controller's error: clients retry after that
+    // code, while some fail after others.
+    HandlerResponse::Later(Box::pin(async move {
+        auto_create(&context, missing).await;
+        describe(&context, &context.state.image(), &request)
+    }))
 }
 
-/// Creates `missing` with the broker's defaults, then responds. As in Kafka, a topic that could not be created is reported as unknown,
-/// whatever the controller's error: clients retry after that code, while some fail after others.
-async fn create_and_answer(
-    state: Arc<State>,
-    request: MetadataRequest,
-    missing: Vec<Str>,
-    version: i16,
-    connection: Arc<ConnectionInfo>,
-) -> MetadataResponse {
-    state
-        .controller
-        .on_behalf_of(ClientIdentity::of(&connection))
-        .auto_create(missing, &state.config.fixed)
-        .await;
-    describe(&state, &state.image(), &request, version, &connection)
-}
-
-fn describe(
-    state: &State,
-    image: &MetadataImage,
-    request: &MetadataRequest,
-    version: i16,
-    connection: &ConnectionInfo,
-) -> MetadataResponse {
+fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest) -> MetadataResponse {
+    let Context { ref state, ref connection, version, .. } = *context;
     let mut topics: Vec<_> = match &request.topics {
         None => image.topics().map(|topic| found(state, image, topic)).collect(),
         Some(topics) => {

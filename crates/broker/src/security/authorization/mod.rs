@@ -132,21 +132,28 @@ impl Authorization {
         api: ApiKey,
         image: impl FnOnce() -> Arc<MetadataImage>,
     ) -> bool {
-        if connection.is_stored_user() {
-            self.deny_replication(connection, api);
-            return false;
-        }
-        let may = self.broker_identity.matches(connection);
-        if self.is_on() {
-            let rights = &[(ResourceType::Cluster, Operation::ClusterAction)];
-            return self
-                .access(connection, api, rights, image)
-                .is_none_or(|access| access.may_replicate(may));
-        }
+        let may = self.is_broker(connection, api, image);
         if !may {
             self.deny_replication(connection, api);
         }
         may
+    }
+
+    /// [`Authorization::may_replicate`] for a request that is served either way, so that nothing is logged.
+    #[must_use]
+    pub(crate) fn is_broker(
+        &self,
+        connection: &ConnectionInfo,
+        api: ApiKey,
+        image: impl FnOnce() -> Arc<MetadataImage>,
+    ) -> bool {
+        let comes_as_broker = self.broker_identity.matches(connection);
+        !connection.is_stored_user()
+            && match self.access(connection, api, &[(ResourceType::Cluster, Operation::ClusterAction)], image)
+            {
+                Some(access) => access.counts_as_broker(comes_as_broker),
+                None => self.is_on() || comes_as_broker,
+            }
     }
 
     /// Logs that the connection's client was denied a request between brokers.
@@ -363,9 +370,8 @@ impl Access {
     }
 
     /// `comes_as_broker` decides if no rule does.
-    fn may_replicate(&self, comes_as_broker: bool) -> bool {
-        let may = self.is_broker().unwrap_or(self.client.rules.allow_if_no_acl && comes_as_broker);
-        self.noted(may, Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+    fn counts_as_broker(&self, comes_as_broker: bool) -> bool {
+        self.is_broker().unwrap_or(self.client.rules.allow_if_no_acl && comes_as_broker)
     }
 
     /// [`Access::may`] for a topic by its id. An unknown id does not pass, because the controller may know it, or this broker a moment

@@ -23,6 +23,7 @@ mod slow_disks;
 mod static_keys;
 pub mod streams_groups;
 pub mod support;
+mod throttling;
 mod transaction_coordinator;
 mod transaction_traffic;
 mod transactional_offsets;

@@ -63,7 +63,7 @@ async fn few_log_directories_are_described_at_once() {
     let state = &cluster.nodes[&1].state;
     let address = ([10, 0, 0, 1], 1).into();
     let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()));
-    let context = Context { state: state.clone(), connection, version: 4 };
+    let context = Context { state: state.clone(), connection, version: 4, meter: None };
     let mut permits = Vec::new();
     for _ in 0..DESCRIPTIONS_MAX {
         permits.push(state.work_queues.descriptions.acquire(context.client()).await);
@@ -115,7 +115,8 @@ async fn a_leader_without_the_clients_listener_is_none_for_it() {
     ] {
         let connection = Arc::new(ConnectionInfo::new(1, address, address, listener.into()));
         let request = MetadataRequest { topics: None, ..Default::default() };
-        let answered = metadata::handle(state, &state.image(), request, version, &connection);
+        let context = Context { state: state.clone(), connection, version, meter: None };
+        let answered = metadata::handle(context, &state.image(), request);
         let HandlerResponse::Now(response) = answered else { panic!("there is nothing to make") };
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, partition.error_code), (leader, code.code()), "{listener}");
@@ -142,7 +143,8 @@ async fn topics_are_looked_up_where_rights_were_judged() {
     let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()));
     let topics = Some(vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
-    let answered = metadata::handle(without, &with.image(), request, 12, &connection);
+    let context = Context { state: without.clone(), connection, version: 12, meter: None };
+    let answered = metadata::handle(context, &with.image(), request);
     assert!(matches!(answered, HandlerResponse::Now(_)), "nobody has judged a right to make it");
     cluster.stop().await;
 }

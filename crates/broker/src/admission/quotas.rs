@@ -1,0 +1,147 @@
+//! Holds clients to their quotas. A request is served and charged; a client that is in debt then is told so, and its connection is not read
+//! until the debt of that moment is paid (KIP-219). So the connections that share a quota take turns, and together keep its rate.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use std::time::{Duration, Instant};
+
+use ottla_cluster::quotas::{ClientQuotas, QuotaKind};
+use ottla_protocol::wire::Str;
+use ottla_transport::server::ConnectionInfo;
+
+use super::quota_buckets::{BucketKey, QuotaBuckets, Terms};
+use super::token_bucket::Rate;
+use crate::config::quotas::QuotasConfig;
+use crate::limits::{FETCH_QUOTA_TURN, QUOTA_BUCKETS_BYTES_MAX};
+use crate::metrics::Metrics;
+
+/// The quotas of users and client ids, and their usage at this broker.
+pub(crate) struct Quotas {
+    /// Whether `current` has any. Nothing else is touched by requests while it has none.
+    is_any: AtomicBool,
+    /// Held from a charge to its mute, so that no mute by an old quota follows a change. Locked before `buckets`.
+    current: RwLock<Arc<ClientQuotas>>,
+    buckets: Mutex<QuotaBuckets>,
+    config: QuotasConfig,
+    metrics: Arc<Metrics>,
+}
+
+/// Charges what one request uses to its client.
+pub(crate) struct Meter {
+    quotas: Arc<Quotas>,
+    connection: Arc<ConnectionInfo>,
+    user: Str,
+    client_id: Str,
+}
+
+impl Quotas {
+    pub(crate) fn new(config: QuotasConfig, current: &Arc<ClientQuotas>, metrics: Arc<Metrics>) -> Arc<Self> {
+        Arc::new(Self {
+            is_any: AtomicBool::new(current.has_client_quotas()),
+            current: RwLock::new(current.clone()),
+            buckets: Mutex::new(QuotaBuckets::new(QUOTA_BUCKETS_BYTES_MAX)),
+            config,
+            metrics,
+        })
+    }
+
+    /// Takes over the quotas of new metadata. Returns true if they have changed: mutes may be too long then.
+    pub(crate) fn update(&self, new: &Arc<ClientQuotas>) -> bool {
+        if Arc::ptr_eq(&self.current(), new) {
+            return false;
+        }
+        let mut current = self.current.write().expect("no code panics while it holds the quotas");
+        *current = new.clone();
+        self.is_any.store(new.has_client_quotas(), Ordering::Relaxed);
+        self.buckets().clear_overflow();
+        true
+    }
+
+    /// The meter for a request that takes time and may use `kind`; `None` if its client has a quota for neither, or has yet to log in.
+    pub(crate) fn meter(
+        self: &Arc<Self>,
+        connection: &Arc<ConnectionInfo>,
+        client_id: Option<&str>,
+        kind: QuotaKind,
+    ) -> Option<Arc<Meter>> {
+        if !self.is_any.load(Ordering::Relaxed) || connection.login_max().is_some() {
+            return None;
+        }
+        let user =
+            connection.principal().map_or("ANONYMOUS", |name| name.strip_prefix("User:").unwrap_or(name));
+        let (client_id, current) = (client_id.unwrap_or_default(), self.current());
+        current
+            .resolve(kind, user, client_id)
+            .or_else(|| current.resolve(QuotaKind::Request, user, client_id))?;
+        let (user, client_id) = (user.into(), client_id.into());
+        Some(Arc::new(Meter { quotas: self.clone(), connection: connection.clone(), user, client_id }))
+    }
+
+    /// Forgets idle clients.
+    pub(crate) fn sweep(&self) {
+        self.buckets().sweep(Instant::now());
+    }
+
+    fn terms(&self, kind: QuotaKind, value: f64) -> Terms {
+        let QuotasConfig { window, burst, mutations_burst, .. } = self.config;
+        let (per_second, burst, pause_max) = match kind {
+            QuotaKind::Produce | QuotaKind::Fetch => (value, burst, Duration::MAX),
+            // As in Kafka: a stalled thread must not cost a member its heartbeats, nor a low quota lock out administrators.
+            QuotaKind::Request => (value / 100.0, burst, window),
+            QuotaKind::ControllerMutation => (value, mutations_burst, Duration::MAX),
+        };
+        Terms { rate: Rate { per_second, burst }, pause_max }
+    }
+
+    fn current(&self) -> RwLockReadGuard<'_, Arc<ClientQuotas>> {
+        self.current.read().expect("no code panics while it holds the quotas")
+    }
+
+    fn buckets(&self) -> MutexGuard<'_, QuotaBuckets> {
+        self.buckets.lock().expect("no code panics while it holds the buckets")
+    }
+}
+
+impl Meter {
+    /// Counts bytes, seconds or partitions; a negative amount is given back. Returns whether the client is in debt.
+    pub(crate) fn charge(&self, kind: QuotaKind, amount: f64) -> bool {
+        !self.take(&self.quotas.current(), kind, amount).is_zero()
+    }
+
+    /// [`Meter::charge`], and mutes the connection if the client is in debt.
+    pub(crate) fn throttle(&self, kind: QuotaKind, amount: f64) {
+        let current = self.quotas.current();
+        let pause = self.take(&current, kind, amount);
+        if !pause.is_zero() {
+            self.connection.mute(pause);
+            self.quotas.metrics.throttles.count(kind, pause);
+        }
+    }
+
+    /// The throttle time for a response that is sent now: what is left of the mute.
+    pub(crate) fn throttle_time_ms(&self) -> i32 {
+        i32::try_from(self.connection.muted_for().as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+    }
+
+    pub(crate) fn has_quota(&self, kind: QuotaKind) -> bool {
+        self.quotas.current().resolve(kind, &self.user, &self.client_id).is_some()
+    }
+
+    /// How many of the `asked` bytes a fetch may return. A first batch is returned whatever its size.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    pub(crate) fn fetch_bytes_max(&self, asked: i32) -> i32 {
+        let quota = self.quotas.current().resolve(QuotaKind::Fetch, &self.user, &self.client_id);
+        quota.map_or(asked, |quota| asked.min((quota.value * FETCH_QUOTA_TURN.as_secs_f64()).ceil() as i32))
+    }
+
+    fn take(&self, current: &ClientQuotas, kind: QuotaKind, amount: f64) -> Duration {
+        let Some(quota) = current.resolve(kind, &self.user, &self.client_id) else { return Duration::ZERO };
+        let key = BucketKey {
+            kind,
+            user: quota.by_user.then(|| self.user.clone()),
+            client_id: quota.by_client_id.then(|| self.client_id.clone()),
+        };
+        let (client, terms) = (self.connection.client(), self.quotas.terms(kind, quota.value));
+        self.quotas.buckets().take(key, &client, amount, terms, Instant::now())
+    }
+}

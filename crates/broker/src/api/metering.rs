@@ -1,0 +1,84 @@
+//! Decides which requests count towards quotas, and measures the time that they take.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Instant;
+
+use ottla_cluster::quotas::QuotaKind;
+use ottla_protocol::generated::ApiKey;
+use ottla_transport::server::{ConnectionInfo, Reply};
+
+use crate::admission::quotas::Meter;
+use crate::api::state::State;
+
+/// The meter of a request; `None` if no quota applies to it.
+pub(super) fn meter(
+    state: &State,
+    connection: &Arc<ConnectionInfo>,
+    key: ApiKey,
+    client_id: Option<&str>,
+) -> Option<Arc<Meter>> {
+    let kind = match key {
+        ApiKey::Produce => QuotaKind::Produce,
+        ApiKey::Fetch | ApiKey::ShareFetch => QuotaKind::Fetch,
+        _ => QuotaKind::ControllerMutation,
+    };
+    let meter = state.quotas.meter(connection, client_id, kind)?;
+    // The right alone is not enough: super users have it, and without logins everybody. Nor is the API, since brokers also produce and list
+    // offsets, on connections that a mute would close to their other requests.
+    let is_broker = client_id.is_some_and(is_id_of_broker)
+        && state.authorization.is_broker(connection, key, || state.image());
+    (!is_broker).then_some(meter)
+}
+
+/// Brokers call themselves `broker-ID-PURPOSE`.
+fn is_id_of_broker(client_id: &str) -> bool {
+    let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+    parts.is_some_and(|(id, _purpose)| id.parse::<u32>().is_ok())
+}
+
+/// Serves a request of `frame_bytes` and charges it. The mute is decided first, so that no request behind it is read while this one waits
+/// for a commit. The request's own time is known only when its response is encoded, so the next request pauses for it.
+pub(super) fn serve(
+    meter: Arc<Meter>,
+    key: ApiKey,
+    frame_bytes: usize,
+    serve: impl FnOnce() -> Result<Reply, String>,
+) -> Result<Reply, String> {
+    if key == ApiKey::Produce {
+        meter.throttle(QuotaKind::Produce, frame_bytes as f64);
+    }
+    if !meter.has_quota(QuotaKind::Request) {
+        return serve();
+    }
+    meter.throttle(QuotaKind::Request, 0.0);
+    timed(&meter, serve).map(|reply| timed_reply(meter, reply))
+}
+
+fn timed<T>(meter: &Meter, work: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let done = work();
+    meter.charge(QuotaKind::Request, began.elapsed().as_secs_f64());
+    done
+}
+
+/// Counts the polls of a reply that comes later, and not the waits between them.
+fn timed_reply(meter: Arc<Meter>, reply: Reply) -> Reply {
+    match reply {
+        Reply::Later(future) => Reply::later(timed_polls(meter, future)),
+        Reply::LongPoll(future) => Reply::long_poll(timed_polls(meter, future)),
+        Reply::Acknowledgement(future) => Reply::acknowledgement(timed_polls(meter, future)),
+        Reply::Hold(future) => {
+            Reply::hold(async move { timed_reply(meter.clone(), timed_polls(meter, future).await) })
+        }
+        Reply::Ready(_) | Reply::None | Reply::Close(_) => reply,
+    }
+}
+
+fn timed_polls<T>(
+    meter: Arc<Meter>,
+    mut future: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> impl Future<Output = T> + Send {
+    poll_fn(move |context| timed(&meter, || future.as_mut().poll(context)))
+}

@@ -1,0 +1,38 @@
+//! CreatePartitions: adds partitions to topics. They exist on this broker when the response is sent.
+
+use ottla_protocol::generated::create_partitions::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
+};
+
+use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
+use crate::api::guard::take_out;
+use crate::api::request::Context;
+
+/// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
+const STRICT_SINCE: i16 = 3;
+
+pub(crate) async fn handle(
+    context: Context,
+    mut request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
+    let mut mutations = Mutations::new(&context, context.version >= STRICT_SINCE, request.validate_only);
+    let image = context.state.image();
+    let added = |asked: &CreatePartitionsTopic| {
+        let count = usize::try_from(asked.count).unwrap_or(0);
+        image.topic_by_name(&asked.name).map_or(0, |topic| count.saturating_sub(topic.partitions.len()))
+    };
+    let refuse = |topic: CreatePartitionsTopic| CreatePartitionsTopicResult {
+        name: topic.name,
+        error_code: EXCEEDED,
+        error_message: EXCEEDED_TEXT,
+        ..Default::default()
+    };
+    let refused = take_out(&mut request.topics, |topic| mutations.admit(&topic.name, added(topic)), refuse);
+    let mut response = context.controller().decide(&request).await;
+    for failed in response.results.iter().filter(|result| result.error_code != 0) {
+        mutations.correct(&failed.name, 0);
+    }
+    mutations.throttle();
+    response.results.extend(refused);
+    response
+}

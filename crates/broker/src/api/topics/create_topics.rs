@@ -1,0 +1,76 @@
+//! CreateTopics, and the topics that other requests create on the way. They exist on this broker when the response is sent.
+
+use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_protocol::generated::create_topics::{
+    CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
+};
+use ottla_protocol::wire::Str;
+
+use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
+use crate::api::guard::take_out;
+use crate::api::request::Context;
+
+/// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
+const STRICT_SINCE: i16 = 6;
+
+pub(crate) async fn handle(context: Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let mut mutations = Mutations::new(&context, context.version >= STRICT_SINCE, request.validate_only);
+    let response = create(&context, &mut mutations, request).await;
+    mutations.throttle();
+    response
+}
+
+/// Creates topics for a request that is about something else. Its connection is needed for heartbeats or records, so it is not muted: the
+/// client finds the topics missing, and asks again.
+pub(crate) async fn create_on_the_way(
+    context: &Context,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    create(context, &mut Mutations::new(context, true, false), request).await
+}
+
+/// Like [`create_on_the_way`], for topics with the broker's defaults.
+pub(super) async fn auto_create(context: &Context, mut names: Vec<Str>) {
+    let (mut mutations, partitions) = (Mutations::new(context, true, false), default_partitions(context));
+    names.retain(|name| *name == OFFSETS_TOPIC || mutations.admit(name, partitions));
+    if !names.is_empty() {
+        correct(&mut mutations, &context.controller().auto_create(names, &context.state.config.fixed).await);
+    }
+}
+
+async fn create(
+    context: &Context,
+    mutations: &mut Mutations<'_>,
+    mut request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let (image, default) = (context.state.image(), default_partitions(context));
+    let partitions = |topic: &CreatableTopic| match (topic.assignments.len(), topic.num_partitions) {
+        _ if image.topic_by_name(&topic.name).is_some() => 0,
+        (0, -1) => default,
+        (0, count) => usize::try_from(count).unwrap_or(0),
+        (assigned, _) => assigned,
+    };
+    let refuse = |topic: CreatableTopic| CreatableTopicResult {
+        name: topic.name,
+        error_code: EXCEEDED,
+        error_message: EXCEEDED_TEXT,
+        ..Default::default()
+    };
+    let refused =
+        take_out(&mut request.topics, |topic| mutations.admit(&topic.name, partitions(topic)), refuse);
+    let mut response = context.controller().create_topics(request).await;
+    correct(mutations, &response.topics);
+    response.topics.extend(refused);
+    response
+}
+
+fn correct(mutations: &mut Mutations<'_>, results: &[CreatableTopicResult]) {
+    for result in results {
+        mutations.correct(&result.name, if result.error_code == 0 { result.num_partitions } else { 0 });
+    }
+}
+
+/// An estimate: the controller may have another default.
+fn default_partitions(context: &Context) -> usize {
+    context.state.config.fixed.get("num.partitions").and_then(|count| count.trim().parse().ok()).unwrap_or(1)
+}
