@@ -16,7 +16,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Records;
 use ottla_transport::client::ClientError;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Shared;
 use super::batch::Batch;
@@ -151,6 +151,11 @@ fn silent(broker: i32) -> Error {
     Error::Connection { broker: broker.to_string().into(), source: ClientError::Timeout(SILENCE_MAX) }
 }
 
+/// The error after `delivery_max`. Unlike a connection's own time limits, that includes the pauses of quotas, which may take hours.
+fn overdue(connection: &Connection, delivery_max: Duration) -> Error {
+    Error::Connection { broker: connection.address().clone(), source: ClientError::Timeout(delivery_max) }
+}
+
 /// Writes one request with `batches` and returns a future of its answer; `None` when there will be none. Batches that
 /// are left in `batches`, also when this future is dropped, have not been sent as far as is known.
 async fn send_request(
@@ -190,18 +195,23 @@ async fn send_request(
         return Ok(None);
     }
     let answered = shared.options.acks != Acks::None;
-    let pending = connection.send_spliced(&request, version, &records, answered).await?;
+    let delivery_max = shared.options.delivery_max;
+    let sent = connection.send_spliced(&request, version, &records, answered);
+    let pending =
+        timeout(delivery_max, sent).await.map_err(|_elapsed| overdue(&connection, delivery_max))??;
     let batches = std::mem::take(batches);
     let Some(pending) = pending else {
         let written = BatchReceipt { base_offset: None, log_append_time_ms: None };
         shared.complete(batches.into_iter().map(|batch| (batch, ProduceOutcome::Written(written))));
         return Ok(None);
     };
-    let limit = shared.options.client.request_max().min(shared.options.delivery_max);
+    let limit = shared.options.client.request_max();
     Ok(Some(async move {
-        let response = match connection.receive(limit, pending).await {
-            Ok(frame) => connection.decode(frame, ApiKey::Produce, version),
-            Err(error) => Err(error),
+        let received = timeout(delivery_max, connection.receive(limit, pending)).await;
+        let response = match received {
+            Ok(Ok(frame)) => connection.decode(frame, ApiKey::Produce, version),
+            Ok(Err(error)) => Err(error),
+            Err(_elapsed) => Err(overdue(&connection, delivery_max)),
         };
         CompletedRequest { batches, connection, response }
     }))

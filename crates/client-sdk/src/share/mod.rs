@@ -115,7 +115,7 @@ impl ShareConsumer {
     }
 
     /// Waits until brokers have stored all acknowledgements made so far. They may have to wait for a fetch that is in
-    /// progress, at most for [`wait_max`](crate::ConsumerOptions::wait_max). Cancel-safe.
+    /// progress, at most for [`wait_max`](crate::ConsumerOptions::wait_max), and for the pause of a quota. Cancel-safe.
     ///
     /// # Errors
     /// The first failure of an acknowledgement since the last commit, after which records may be delivered again:

@@ -11,7 +11,7 @@ use ottla_protocol::generated::share_fetch::{
     FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest, ShareFetchResponse,
 };
 use ottla_protocol::wire::Str;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Shared;
 use super::acknowledgements::Acknowledgements;
@@ -277,10 +277,13 @@ impl Session {
 
     /// Ends the session, so that the broker releases its records.
     async fn close(&mut self) {
-        if self.epoch != OPEN_EPOCH
-            && let Err(error) = self.send(&Acknowledgements::default(), CLOSE_EPOCH, LEAVE_MAX).await
-        {
-            tracing::debug!(%error, "cannot close a share session: it ends with its connection");
+        if self.epoch != OPEN_EPOCH {
+            // The request's own limit would begin only after the pause of a quota.
+            let nothing = Acknowledgements::default();
+            let closed = timeout(LEAVE_MAX, self.send(&nothing, CLOSE_EPOCH, LEAVE_MAX)).await;
+            if let Ok(Err(error)) = closed {
+                tracing::debug!(%error, "cannot close a share session: it ends with its connection");
+            }
         }
         self.reset(&Error::Closed("consumer"));
     }

@@ -71,6 +71,8 @@ pub struct BrokerState {
     pub lost: Option<ApiKey>,
     /// Error code and message for the next topic to be created, although it exists afterwards.
     pub undecided: Option<(ErrorCode, &'static str)>,
+    /// The pause that Produce responses demand.
+    pub throttle_time_ms: i32,
     /// Changes that were made.
     pub made: Vec<ApiKey>,
     /// Administrative requests, as text.
@@ -119,6 +121,7 @@ impl BrokerState {
             names_dead: false,
             lost: None,
             undecided: None,
+            throttle_time_ms: 0,
             made: Vec::new(),
             asked: Vec::new(),
             group: Group::default(),
@@ -417,7 +420,8 @@ fn produce(state: &BrokerState, request: &ProduceRequest) -> ProduceResponse {
         partition_responses: vec![partition],
         ..TopicProduceResponse::default()
     };
-    ProduceResponse { responses: vec![topic], ..ProduceResponse::default() }
+    let throttle_time_ms = state.throttle_time_ms;
+    ProduceResponse { responses: vec![topic], throttle_time_ms, ..ProduceResponse::default() }
 }
 
 /// The response, and whether it contains anything new.

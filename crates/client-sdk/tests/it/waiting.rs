@@ -5,8 +5,8 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use ottla_client_sdk::{Client, Delivery, Producer, Record};
-use tokio::time::{advance, pause, resume};
+use ottla_client_sdk::{Client, Delivery, Error, Producer, Record};
+use tokio::time::{advance, pause, resume, timeout};
 
 use crate::mock_broker::{BrokerState, MockBroker, TOPIC};
 use crate::support::{in_time, long_poll, until};
@@ -39,6 +39,20 @@ async fn the_only_broker_has_the_whole_time_limit() {
 #[tokio::test]
 async fn silent_brokers_are_tried_in_turn_and_then_given_more_time() {
     assert_eq!(connect_slowly(2, 3).await, 3);
+}
+
+#[tokio::test]
+async fn a_record_waits_for_the_pause_of_a_quota_until_its_delivery_is_overdue() {
+    let broker =
+        MockBroker::start(BrokerState { throttle_time_ms: 3_600_000, ..BrokerState::new(Vec::new()) });
+    let client = Client::connect(&broker.address.to_string()).await.unwrap();
+    let delivery_max = Duration::from_secs(60);
+    let producer = client.producer().idempotence(false).delivery_max(delivery_max).start().await.unwrap();
+    in_time(producer.send(Record::to(TOPIC).value("first")).await.unwrap()).await.unwrap();
+    let second = producer.send(Record::to(TOPIC).value("second")).await.unwrap();
+    pause();
+    let error = timeout(2 * delivery_max, second).await.expect("long before the pause ends").unwrap_err();
+    assert!(matches!(error, Error::TimedOut { .. }), "{error}");
 }
 
 /// A program on another thread, at the earliest moment: it flushes when it is woken for one delivery, and reports
