@@ -313,8 +313,6 @@ pub(crate) const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
 pub(crate) const QUOTA_BUCKETS_BYTES_MAX: usize = 8 << 20;
 /// How often the usage of clients that have become idle is forgotten.
 pub(crate) const QUOTA_SWEEP_PERIOD: Duration = Duration::from_secs(30);
-/// How long it is remembered that a client was throttled.
-pub(crate) const THROTTLE_REMEMBERED: Duration = Duration::from_secs(300);
 /// A response to a consumer with a quota has what that allows in this time, or one batch. So its pauses are short, also if many share it.
 pub(crate) const FETCH_QUOTA_TURN: Duration = Duration::from_millis(250);
 

@@ -11,7 +11,6 @@ use ottla_transport::server::ClientKey;
 
 use super::budget::{Budget, Reservation};
 use super::token_bucket::{Rate, TokenBucket};
-use crate::limits::THROTTLE_REMEMBERED;
 
 /// The clients that share a quota. A name that does not tell them apart is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +41,6 @@ struct Entry {
     bucket: TokenBucket,
     /// The rate at which the bucket was used. At another one it begins anew.
     per_second: f64,
-    throttled_at: Option<Instant>,
     _memory: Reservation,
 }
 
@@ -65,18 +63,13 @@ impl QuotaBuckets {
             let Some(memory) = self.budget.reserve(client, key.entry_bytes()) else {
                 return terms.take(self.overflow.entry(key.kind).or_insert(bucket), amount, now);
             };
-            self.entries
-                .insert(key.clone(), Entry { bucket, per_second, throttled_at: None, _memory: memory });
+            self.entries.insert(key.clone(), Entry { bucket, per_second, _memory: memory });
         }
         let entry = self.entries.get_mut(&key).expect("inserted above");
         if entry.per_second.to_bits() != per_second.to_bits() {
             (entry.bucket, entry.per_second) = (bucket, per_second);
         }
-        let pause = terms.take(&mut entry.bucket, amount, now);
-        if !pause.is_zero() {
-            entry.throttled_at = Some(now);
-        }
-        pause
+        terms.take(&mut entry.bucket, amount, now)
     }
 
     /// Forgives the debt of clients without an entry, since it is not known at which rates they have made it.
@@ -86,14 +79,8 @@ impl QuotaBuckets {
 
     /// Removes the entries that are as good as new.
     pub(super) fn sweep(&mut self, now: Instant) {
-        self.entries.retain(|_, entry| {
-            let is_used =
-                !entry.bucket.take(0.0, Rate { per_second: 1.0, burst: Duration::ZERO }, now).is_zero();
-            is_used
-                || entry
-                    .throttled_at
-                    .is_some_and(|at| now.saturating_duration_since(at) < THROTTLE_REMEMBERED)
-        });
+        let time = Rate { per_second: 1.0, burst: Duration::ZERO };
+        self.entries.retain(|_, entry| !entry.bucket.take(0.0, time, now).is_zero());
     }
 }
 
@@ -161,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_stay_while_they_are_used_or_were_throttled_lately() {
+    fn entries_stay_until_their_usage_is_paid() {
         let (mut buckets, now) = (QuotaBuckets::new(1 << 20), Instant::now());
         for (id, amount) in [("modest", 2.0), ("throttled", 3.0), ("indebted", 1000.0)] {
             buckets.take(key(id), &user("alice"), amount, terms(1.0), now);
@@ -170,6 +157,6 @@ mod tests {
             buckets.sweep(now + Duration::from_secs(seconds));
             buckets.entries.len()
         });
-        assert_eq!(left, [3, 2, 1, 0]);
+        assert_eq!(left, [3, 1, 1, 0]);
     }
 }
