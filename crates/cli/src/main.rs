@@ -17,6 +17,7 @@ mod output;
 mod platform;
 mod produce;
 mod progress;
+mod quota;
 mod record_json;
 mod security;
 mod session;
@@ -95,6 +96,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Cluster(args) => cluster::run(args.command, session).await,
         Command::User(args) => user::run(args.command, session).await,
         Command::Acl(args) => acl::run(args.command, session).await,
+        Command::Quota(args) => quota::run(args.command, session).await,
         Command::Security(args) => security::run(args.command, session).await,
         Command::Bench(args) => bench::run(args.command, session).await,
         Command::Health => cluster::in_one_line(session).await,

@@ -15,6 +15,7 @@ use crate::dump::options::DumpArgs;
 use crate::group::GroupArgs;
 use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
+use crate::quota::QuotaArgs;
 use crate::security::CheckArgs;
 use crate::topic::TopicArgs;
 use crate::transaction::TransactionArgs;
@@ -115,6 +116,8 @@ pub enum Command {
     User(UserArgs),
     /// Lists, adds and removes access control entries (ACLs)
     Acl(AclArgs),
+    /// Lists, sets and deletes quotas of users, client ids and addresses
+    Quota(QuotaArgs),
     /// Finds security gaps of a cluster
     Security(CheckArgs),
     /// Measures throughput and latency

@@ -197,6 +197,7 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
         "cluster",
         "user",
         "acl",
+        "quota",
         "security",
         "bench",
         "health",

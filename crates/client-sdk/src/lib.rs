@@ -57,8 +57,8 @@ pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
     ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, FutureReplica,
     GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory, NewPartitions,
-    NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Reassignment, Resource, ShareOffset,
-    User,
+    NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity, QuotaKey,
+    QuotaName, Reassignment, Resource, ShareOffset, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

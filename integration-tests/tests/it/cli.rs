@@ -3,6 +3,7 @@
 mod cluster;
 mod consume;
 mod group_types;
+mod quotas;
 mod security;
 mod transactions;
 

@@ -11,6 +11,9 @@ use ottla_integration_tests::wait::wait_until;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{clients, requests};
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::describe_client_quotas::{
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+};
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::generated::list_offsets::{
@@ -73,6 +76,7 @@ fn kafkas_tools_work() {
     tools.run(&format!("TopicCommand --bootstrap-server {} {create}", cluster.bootstrap()), 0, "Created");
     configs_on_brokers(&mut tools, &cluster);
     configs_on_coordinators(&mut tools, &cluster);
+    quotas(&mut tools, &cluster);
     rollback(&mut tools, &cluster);
     loggers(&mut tools, &cluster);
     transactions(&mut tools, &cluster);
@@ -124,6 +128,53 @@ fn configs_on_brokers(tools: &mut Tools, cluster: &Cluster) {
     let said = tools.run(&format!("{configs} --describe --broker 3"), 0, "");
     assert!(pools.split(',').all(|pool| said.contains(&format!(" {pool} "))), "{said}");
     tools.run(&format!("{configs} --alter --broker 3 --add-config num.io.threads=0"), 1, "at least 1");
+}
+
+fn quotas(tools: &mut Tools, cluster: &Cluster) {
+    let configs = format!("ConfigCommand --bootstrap-server {}", cluster.bootstrap());
+    let cases = [
+        ("--user alice", "producer_byte_rate", "1024.0", "user-principal 'alice'"),
+        ("--client app", "consumer_byte_rate", "2048.0", "client-id 'app'"),
+        (
+            "--user alice --client app",
+            "request_percentage",
+            "12.5",
+            "user-principal 'alice', client-id 'app'",
+        ),
+        ("--user-defaults", "controller_mutation_rate", "500.0", "the default user-principal"),
+        (
+            "--user bob --client-defaults",
+            "producer_byte_rate",
+            "7.0",
+            "user-principal 'bob', the default client-id",
+        ),
+        ("--ip 10.0.0.7", "connection_creation_rate", "5.0", "ip '10.0.0.7'"),
+        ("--ip-defaults", "connection_creation_rate", "9000.0", "the default ip"),
+    ];
+    for (who, key, value, _) in cases {
+        tools.run(&format!("{configs} --alter {who} --add-config {key}={value}"), 0, "Completed");
+    }
+    let fraction = "--alter --user alice --add-config producer_byte_rate=1.5";
+    tools.run(&format!("{configs} {fraction}"), 1, "whole number");
+    // The tool asks any broker, which may not have the latest change yet.
+    let wait_for = |count: usize| {
+        for broker in &cluster.brokers {
+            wait_until(WAIT_MAX, "each broker to know the quotas", || {
+                let reply: DescribeClientQuotasResponse =
+                    Connection::open(broker.socket_address()).ask(&DescribeClientQuotasRequest::default(), 1);
+                (reply.entries?.len() == count).then_some(())
+            });
+        }
+    };
+    wait_for(cases.len());
+    let users = tools.run(&format!("{configs} --describe --entity-type users"), 0, "");
+    assert_eq!(users.matches("Quota configs").count(), 2, "{users}");
+    for (who, key, value, shown) in cases {
+        let line = format!("Quota configs for {shown} are {key}={value}\n");
+        tools.run(&format!("{configs} --describe {who}"), 0, &line);
+        tools.run(&format!("{configs} --alter {who} --delete-config {key}"), 0, "Completed");
+    }
+    wait_for(0);
 }
 
 fn configs_on_coordinators(tools: &mut Tools, cluster: &Cluster) {

@@ -11,7 +11,7 @@ use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
 use crate::rd::TIMEOUT;
-use crate::upgrade::{assert_serves_transactions, finalize, transactional_producer};
+use crate::upgrade::{assert_serves_transactions, finalize, set_quota, transactional_producer};
 
 /// Asks with a heartbeat that is invalid in any case.
 fn serves_consumer_groups(broker: &Node) -> bool {
@@ -50,6 +50,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     let upgraded = cluster.brokers[0].address();
     assert!(transactional_producer(&upgraded).is_err(), "a replica would not know transactions");
     assert!(!serves_consumer_groups(&cluster.brokers[0]), "a replica would not know their records");
+    assert!(set_quota(&upgraded).is_err(), "a node could not apply the record");
     // Until the level is finalized there is a way back.
     replace(&mut cluster, 4, &released);
     replace(&mut cluster, 5, &present);
@@ -63,6 +64,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     wait_until(TIMEOUT, "all brokers to know the level", || {
         cluster.brokers.iter().all(serves_consumer_groups).then_some(())
     });
+    set_quota(&upgraded).expect("a quota");
     let mut member = Member::resume(&bootstrap, TOPIC, committed);
     member.read_and_commit(PARTITIONS);
 

@@ -1,11 +1,15 @@
 //! Data directories of earlier versions open as they are, and what is written next is still there after another start. Once the level is
-//! finalized, they take transactions.
+//! finalized, they take transactions and quotas.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ottla_integration_tests::broker::built;
-use ottla_integration_tests::{BrokerOptions, reference_data, verdict, wait_until};
+use ottla_integration_tests::wire::Connection;
+use ottla_integration_tests::{Broker, BrokerOptions, reference_data, verdict, wait_until};
+use ottla_protocol::generated::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
+};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -14,14 +18,52 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use crate::rd::{TIMEOUT, config_at};
 
 /// The date of each version, which is in the archive's name, and whether it had groups.
-const VERSIONS: [(&str, bool); 3] = [("2026-11-22", false), ("2026-12-22", true), ("2026-12-23", true)];
+const VERSIONS: [(&str, bool); 3] = [("2026-11-22", false), ("2026-12-22", true), (RELEASED, true)];
+const RELEASED: &str = "2026-12-23";
 
-/// Runs `ottla cluster upgrade`; `Err` is what it printed.
-pub fn finalize(bootstrap: &str) -> Result<(), String> {
+/// Runs `ottla`, and returns its output or its errors.
+fn ottla(bootstrap: &str, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(built("ottla"));
-    command.args(["--bootstrap", bootstrap, "cluster", "upgrade", "--yes"]).env("OTTLA_CONFIG", "/dev/null");
+    command.args(["--bootstrap", bootstrap]).args(arguments).env("OTTLA_CONFIG", "/dev/null");
     let output = command.output().expect("it starts");
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+pub fn finalize(bootstrap: &str) -> Result<String, String> {
+    ottla(bootstrap, &["cluster", "upgrade", "--yes"])
+}
+
+pub fn set_quota(bootstrap: &str) -> Result<String, String> {
+    ottla(bootstrap, &["quota", "set", "alice", "--produce", "3MiB"])
+}
+
+fn assert_has_quota(bootstrap: &str) {
+    let listed = ottla(bootstrap, &["quota", "list", "alice"]).expect("a list");
+    assert!(listed.contains("3MiB/s"), "{listed}");
+}
+
+/// Changes quotas with long names until there is a snapshot of the metadata, which is written after 20 MiB of records.
+fn cause_snapshot(broker: &Broker, metadata: &Path) -> PathBuf {
+    for value in 1..=12 {
+        let entry = |number: usize| {
+            let entity = ["user", "client-id"].map(|kind| RequestEntityData {
+                entity_type: kind.into(),
+                entity_name: Some(format!("{number:01000}").into()),
+                ..Default::default()
+            });
+            let set = OpData { key: "producer_byte_rate".into(), value: value.into(), ..Default::default() };
+            RequestEntryData { entity: entity.into(), ops: vec![set], ..Default::default() }
+        };
+        let request =
+            AlterClientQuotasRequest { entries: (0..1000).map(entry).collect(), ..Default::default() };
+        let reply: AlterClientQuotasResponse = Connection::open(broker.address()).ask(&request, 1);
+        assert!(reply.entries.iter().all(|entry| entry.error_code == 0));
+    }
+    wait_until(TIMEOUT, "a snapshot", || {
+        let mut paths = std::fs::read_dir(metadata).expect("a directory").flatten().map(|entry| entry.path());
+        paths.find(|path| path.extension().is_some_and(|extension| extension == "checkpoint"))
+    })
 }
 
 pub fn transactional_producer(bootstrap: &str) -> KafkaResult<BaseProducer> {
@@ -75,12 +117,25 @@ fn opens(end: &str) {
             broker.restart();
             reference_data::check(broker.address(), has_groups, 1);
             assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
+            let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
+            assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
             finalize(&broker.bootstrap()).expect("finalized");
+            set_quota(&broker.bootstrap()).expect("a quota");
             assert_serves_transactions(&broker.bootstrap(), "orders");
             broker.kill();
             broker.start();
             reference_data::check(broker.address(), has_groups, 2);
             assert_shows_the_committed(&broker.bootstrap(), "orders");
+            assert_has_quota(&broker.bootstrap());
+            if (day, end) == (RELEASED, "killed") {
+                let snapshot = cause_snapshot(&broker, &place.path().join(end).join("__cluster_metadata-0"));
+                let dumped =
+                    ottla(&broker.bootstrap(), &["dump", "file", snapshot.to_str().expect("a path")]);
+                let dumped = dumped.expect("a snapshot");
+                assert!(dumped.contains("ClientQuotaRecord") && dumped.contains("alice"));
+                broker.restart();
+                assert_has_quota(&broker.bootstrap());
+            }
         });
     }
 }
