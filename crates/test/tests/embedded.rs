@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ottla_client_sdk::{Client, Record, StartAt};
+use ottla_client_sdk::{Client, NewTopic, QuotaEntity, QuotaKey, Record, StartAt};
 use ottla_test::{Broker, Cluster};
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -125,4 +125,50 @@ fn the_process_is_left_as_it_was() {
         std::thread::yield_now();
     }
     assert_eq!(traces(), before);
+}
+
+/// Each pause is longer than a request may take. Without idempotence, a request that is given up and sent again writes its record twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_crate_sits_out_throttles_without_errors() {
+    let broker =
+        Broker::start_with(&[("quota.window.num", "2"), ("controller.quota.window.num", "1")]).unwrap();
+    let admin = Client::connect(broker.address()).await.unwrap().admin();
+    let quotas = [(QuotaKey::ProducerByteRate, 1000.0), (QuotaKey::ControllerMutationRate, 1.0)];
+    admin.set_quotas(&QuotaEntity::default().client_id("greedy"), &quotas).await.unwrap();
+    admin.create_topic(&NewTopic::new("t").partitions(1)).await.unwrap();
+    let options = Client::options(broker.address()).client_id("greedy").request_max(Duration::from_secs(2));
+    let (began, pause) = (Instant::now(), Duration::from_secs(3));
+    let produce = async {
+        let client = options.clone().connect().await.unwrap();
+        let producer = client.producer().idempotence(false).start().await.unwrap();
+        let mut offsets = Vec::new();
+        for bytes in [4000, 1] {
+            let delivery = producer.send(Record::to("t").value(&vec![0; bytes])).await.unwrap();
+            offsets.push(delivery.await.unwrap().offset);
+        }
+        assert_eq!(offsets, [Some(0), Some(1)]);
+        assert!(began.elapsed() >= pause);
+    };
+    let create = async {
+        // The second client has heard of no pause, so it is refused at first.
+        for topic in [NewTopic::new("a").partitions(4), NewTopic::new("b").partitions(1)] {
+            options.clone().connect().await.unwrap().admin().create_topic(&topic).await.unwrap();
+        }
+        assert!(began.elapsed() >= pause);
+    };
+    tokio::time::timeout(DEADLINE, async { tokio::join!(produce, create) }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_are_not_held_to_the_quotas_of_consumers() {
+    let cluster = Cluster::start_with(&[("min.insync.replicas", "3")]).unwrap();
+    let admin = Client::connect(cluster.address()).await.unwrap().admin();
+    admin
+        .set_quotas(&QuotaEntity::default().user("ANONYMOUS"), &[(QuotaKey::ConsumerByteRate, 1.0)])
+        .await
+        .unwrap();
+    admin.create_topic(&NewTopic::new("t").partitions(1).replication_factor(3)).await.unwrap();
+    for value in ["a", "b", "c"] {
+        tokio::time::timeout(DEADLINE, write(cluster.address(), value)).await.unwrap();
+    }
 }
