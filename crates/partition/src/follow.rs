@@ -13,6 +13,7 @@ use ottla_storage::producers::ProducerStates;
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::sessions::throttle::Traffic;
 
 /// What to fetch from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub struct FetchPosition {
     pub last_epoch: LeaderEpoch,
     /// First offset of the log, as it would be after a crash.
     pub log_start_offset: Offset,
+    /// What this broker's throttle does with the records, as far as the metadata tells.
+    pub traffic: Traffic,
 }
 
 /// A leader's answer without an error.
@@ -104,6 +107,7 @@ impl Partition {
         let Some(following) = inner.replica.following() else { return Ok(None) };
         self.log(&mut inner, now_ms)?;
         self.mend(&mut inner, now_ms)?;
+        let traffic = inner.throttling.as_follower;
         let log = self.log(&mut inner, now_ms)?;
         Ok(Some(FetchPosition {
             leader: following.leader,
@@ -111,6 +115,7 @@ impl Partition {
             offset: log.end_offset(),
             last_epoch: log.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
             log_start_offset: log.durable_start(),
+            traffic,
         }))
     }
 

@@ -18,6 +18,7 @@ use crate::clean::Gate;
 use crate::error::{Fault, PartitionError};
 use crate::guard::SyncingGuard;
 use crate::refused_batches::RefusedBatches;
+use crate::sessions::throttle::Throttling;
 use crate::transactions::RecentMarkers;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
@@ -201,6 +202,7 @@ pub(crate) struct Inner {
     pub(crate) lacks_replicas: bool,
     /// The offset from which each follower was last sent records.
     pub(crate) given: BTreeMap<BrokerId, Offset>,
+    pub(crate) throttling: Throttling,
 }
 
 impl Inner {
@@ -311,6 +313,7 @@ impl Partition {
             is_eligible: false,
             lacks_replicas: false,
             given: BTreeMap::new(),
+            throttling: Throttling::default(),
         };
         let flush_state = FlushState::default();
         Arc::new(Self {

@@ -15,6 +15,7 @@ use crate::error::PartitionError;
 use crate::follow::epoch_end;
 use crate::partition::{Inner, Partition};
 use crate::read::ReadLimits;
+use crate::sessions::throttle::{Throttling, Traffic};
 use crate::wait::{ReadyList, Waiter};
 
 /// The current time by two clocks.
@@ -39,10 +40,13 @@ pub struct FollowerRead {
     pub log_start_offset: Offset,
     /// The producers of deleted records, for a follower that may not know them.
     pub start_producers: Option<ProducerStates>,
+    /// What this broker's throttle does with the batches.
+    pub traffic: Traffic,
 }
 
 impl Partition {
-    /// Handles a follower's fetch: takes account of what the follower has, and returns what follows, committed or not.
+    /// Handles a follower's fetch: takes account of what the follower has, and returns what follows, committed or not. A follower
+    /// that is throttled gets no batches.
     ///
     /// # Errors
     /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; an offset that is not
@@ -51,6 +55,18 @@ impl Partition {
         self: &Arc<Self>,
         fetch: &FollowerFetch,
         limits: ReadLimits,
+        serving: Serving<'_>,
+        now: Now,
+    ) -> Result<FollowerRead, PartitionError> {
+        self.serve_follower(fetch, limits, false, serving, now)
+    }
+
+    /// Like [`Partition::read_for_follower`]; with `has_turn`, a throttled follower gets batches, too.
+    pub(crate) fn serve_follower(
+        self: &Arc<Self>,
+        fetch: &FollowerFetch,
+        limits: ReadLimits,
+        has_turn: bool,
         serving: Serving<'_>,
         now: Now,
     ) -> Result<FollowerRead, PartitionError> {
@@ -73,13 +89,17 @@ impl Partition {
         if fetch.offset < start {
             return Err(out_of_range());
         }
+        let traffic = inner.traffic_to(fetch);
+        // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
+        let at_least_one_batch = limits.at_least_one_batch
+            || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
         let (log, replica) = self.log_and_replica(&mut inner, now.wall_ms)?;
         let high_watermark = replica.high_watermark();
-        let slice = if diverging.is_some() || fetch.offset >= end {
+        let is_held = traffic == Traffic::Throttled && !has_turn;
+        let slice = if diverging.is_some() || fetch.offset >= end || is_held {
             None
         } else {
-            let slice =
-                log.read_for_follower(fetch.offset, end, limits.max_bytes, limits.at_least_one_batch)?;
+            let slice = log.read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch)?;
             Some(slice).filter(|slice| slice.len_bytes() > 0)
         };
         // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
@@ -91,7 +111,24 @@ impl Partition {
         if let Some(slice) = &slice {
             self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);
         }
-        Ok(FollowerRead { slice, diverging, high_watermark, log_start_offset: start, start_producers })
+        Ok(FollowerRead {
+            slice,
+            diverging,
+            high_watermark,
+            log_start_offset: start,
+            start_producers,
+            traffic,
+        })
+    }
+
+    /// Sets the throttles that apply to this replica, and returns those that did before.
+    pub fn set_throttling(&self, throttling: Throttling) -> Throttling {
+        let mut inner = self.lock();
+        let before = std::mem::replace(&mut inner.throttling, throttling);
+        if before.as_leader && !throttling.as_leader {
+            inner.waiters.release_followers();
+        }
+        before
     }
 
     /// A follower reports that it no longer fetches from the leadership of `epoch`. If no follower is left, waiters and clients learn
@@ -149,8 +186,13 @@ impl Partition {
         let mut inner = self.lock();
         Self::check_leader(&inner, report.leader_epoch)?;
         self.log(&mut inner, now.wall_ms)?;
+        let may_be_held = inner.throttling.as_leader && !inner.replica.waits_for(report.id);
         match inner.replica.handle_durable_report(now.steady_ms, report, serving) {
             Ok(actions) => {
+                if may_be_held && inner.replica.waits_for(report.id) {
+                    // From now on, producers would wait with it.
+                    inner.waiters.release_followers();
+                }
                 self.perform(&mut inner, actions);
                 Ok(())
             }
@@ -289,6 +331,25 @@ impl Partition {
         }
     }
 
+    /// [`Partition::watch_bounds`] for a follower that waits for its turn: new records are no news to it, but the end of the throttle is.
+    pub(crate) fn watch_held(
+        &self,
+        start: Offset,
+        fetch: &FollowerFetch,
+        ready_list: &Arc<ReadyList>,
+        number: u32,
+    ) {
+        let mut inner = self.lock();
+        let leads = Self::check_leader(&inner, fetch.leader_epoch).is_ok();
+        let is_same = inner.open_log().is_some_and(|log| log.start_offset() == start);
+        if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
+            // No log gets there, so this ends only when all followers are released.
+            inner.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
+        } else {
+            ready_list.put(number);
+        }
+    }
+
     /// Asks the owner for ticks, once, when a time limit applies to a follower.
     pub(crate) fn want_ticks(self: &Arc<Self>, inner: &Inner) {
         if !self.ticks.load(Ordering::Relaxed) && inner.wants_ticks() {
@@ -321,6 +382,21 @@ impl Partition {
 }
 
 impl Inner {
+    /// Whether a follower lacks committed records, and nobody waits for it.
+    fn is_catching_up(&self, fetch: &FollowerFetch) -> bool {
+        fetch.offset < self.replica.high_watermark() && !self.replica.waits_for(fetch.id)
+    }
+
+    fn traffic_to(&self, fetch: &FollowerFetch) -> Traffic {
+        if !self.throttling.as_leader {
+            Traffic::Free
+        } else if self.is_catching_up(fetch) {
+            Traffic::Throttled
+        } else {
+            Traffic::Counted
+        }
+    }
+
     /// Whether a follower lacks something, or has not fetched yet.
     fn wants_ticks(&self) -> bool {
         // This is checked with each append: a partition without followers is done here.

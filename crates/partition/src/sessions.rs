@@ -4,6 +4,7 @@
 
 pub mod follower;
 pub mod leader;
+pub mod throttle;
 
 use ottla_protocol::ids::Uuid;
 

@@ -17,6 +17,7 @@ mod proxy;
 mod report;
 mod scale;
 mod sdk;
+mod shared;
 mod slow_disk;
 mod transactions;
 mod turns;
@@ -33,7 +34,7 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 9] = [
+const PAGE_PARTS: [Part; 10] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
@@ -41,6 +42,7 @@ const PAGE_PARTS: [Part; 9] = [
     ("cluster-cost", cluster::figures),
     ("transactions", transactions::figures),
     ("groups", groups::figures),
+    ("shared", shared::figures),
     ("process", process::figures),
     ("scale", scale::figures),
 ];

@@ -78,6 +78,7 @@ fn kafkas_tools_work() {
     configs_on_coordinators(&mut tools, &cluster);
     quotas(&mut tools, &cluster);
     rollback(&mut tools, &cluster);
+    throttled_move(&mut tools, &cluster);
     loggers(&mut tools, &cluster);
     transactions(&mut tools, &cluster);
     // This tool never ends.
@@ -265,6 +266,48 @@ fn rollback(tools: &mut Tools, cluster: &Cluster) {
     execute(&to(if rollback.contains(&directory("a")) { "b" } else { "a" }), 1, "See the broker logs");
     let is_logged = || cluster.brokers[0].log_text().contains("refused to move a replica").then_some(());
     wait_until(WAIT_MAX, "the reason in the log", is_logged);
+}
+
+fn throttled_move(tools: &mut Tools, cluster: &Cluster) {
+    let bootstrap = format!("--bootstrap-server {}", cluster.bootstrap());
+    tools.run(
+        &format!("TopicCommand {bootstrap} --create --topic freight --replica-assignment 1"),
+        0,
+        "Created",
+    );
+    let mut connection = Connection::open(cluster.brokers[0].socket_address());
+    let topic = requests::Topic { name: "freight".into(), id: Default::default() };
+    let batch = Batch::of(&[&[0; 10_000]], 1000).encode();
+    for _ in 0..10 {
+        wait_until(WAIT_MAX, "a write", || {
+            (connection.produce(&topic, &batch, 12).error_code == 0).then_some(())
+        });
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("plan.json");
+    let plan = r#"{"version":1,"partitions":[{"topic":"freight","partition":0,"replicas":[2]}]}"#;
+    std::fs::write(&file, plan).expect("a file");
+    let reassign =
+        format!("reassign.ReassignPartitionsCommand {bootstrap} --reassignment-json-file {}", file.display());
+    let [of_topic, of_broker] =
+        ["--topic freight", "--broker 2"].map(|of| format!("ConfigCommand {bootstrap} --describe {of}"));
+
+    tools.run(&format!("{reassign} --execute --throttle 1"), 0, "throttle limit was set to 1 B/s");
+    tools.await_part(&of_topic, "follower.replication.throttled.replicas=0:2");
+    tools.await_part(&of_broker, "follower.replication.throttled.rate=1 ");
+    let fetched =
+        || cluster.brokers[1].metric("ottla_follower_throttled_bytes_total").filter(|bytes| *bytes > 0);
+    wait_until(WAIT_MAX, "the first batch", fetched);
+    tools.run(&format!("{reassign} --verify"), 0, "still in progress");
+    assert_eq!(fetched(), i64::try_from(batch.len()).ok());
+
+    tools.run(&format!("{reassign} --execute --additional --throttle 1000000"), 0, "");
+    tools.await_part(&format!("{reassign} --verify"), "Clearing topic-level throttles");
+    for describe in [of_topic, of_broker] {
+        wait_until(WAIT_MAX, "no throttle", || {
+            (!tools.run(&describe, 0, "").contains("throttled")).then_some(())
+        });
+    }
 }
 
 fn replica_verification(tools: &mut Tools, cluster: &Cluster) {

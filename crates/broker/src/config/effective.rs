@@ -74,6 +74,25 @@ impl DynamicConfig {
     }
 }
 
+/// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per second; `None` is no limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplicationRates {
+    pub leader: Option<u64>,
+    pub follower: Option<u64>,
+}
+
+impl ReplicationRates {
+    /// The effective values on this broker.
+    pub(crate) fn resolve(config: &BrokerConfig, image: &MetadataImage) -> Self {
+        let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
+        let rate = |name| Some(number(layers, name)).filter(|rate| *rate < i64::MAX).map(i64::unsigned_abs);
+        Self {
+            leader: rate("leader.replication.throttled.rate"),
+            follower: rate("follower.replication.throttled.rate"),
+        }
+    }
+}
+
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// Limit of connections on one listener.
 pub(crate) const LISTENER_MAX: &str = "max.connections";

@@ -91,6 +91,10 @@ pub(crate) struct ReplicationMetrics {
     pub isr_expands: Counter,
     /// Bytes of records sent to followers.
     pub replicated_bytes: Counter,
+    /// Bytes of records that counted against this broker's throttle as a leader.
+    pub leader_throttled_bytes: Counter,
+    /// Bytes of records that counted against its throttle as a follower.
+    pub follower_throttled_bytes: Counter,
     /// Times that this broker became the leader of a partition, also if it led the partition before.
     pub leaderships: Counter,
 }
@@ -131,6 +135,11 @@ pub(super) fn encode(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(),
     counter(e, "isr_shrinks", "Followers that left the ISR of a led partition", m.isr_shrinks.get())?;
     counter(e, "isr_expands", "Followers that came into the ISR of a led partition", m.isr_expands.get())?;
     counter(e, "replicated_bytes", "Bytes of records sent to followers", m.replicated_bytes.get())?;
+    let help = "Bytes of records sent to followers that count against `leader.replication.throttled.rate`";
+    counter(e, "leader_throttled_bytes", help, m.leader_throttled_bytes.get())?;
+    let help =
+        "Bytes of records fetched from leaders that count against `follower.replication.throttled.rate`";
+    counter(e, "follower_throttled_bytes", help, m.follower_throttled_bytes.get())?;
     counter(e, "leaderships", "Times that this broker became a partition's leader", m.leaderships.get())
 }
 

@@ -8,15 +8,18 @@ use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
+use ottla_partition::sessions::throttle::{Throttling, Traffic};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_protocol::wire::Str;
 
 use crate::clock::now_ms;
+use crate::config::effective::ReplicationRates;
 use crate::config::{BrokerConfig, effective};
 use crate::disks::observer::LogObserver;
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::replication::Replication;
+use crate::partitions::replication::throttle::TopicThrottles;
 use crate::partitions::topics::{ServedTopic, Topics};
 
 /// State that is kept in an internal topic, by the brokers that lead its partitions.
@@ -75,9 +78,11 @@ impl Reconciler {
             let deleted = deleted.collect();
             self.internal_topics.iter().for_each(|internal| internal.delete_topics(&deleted));
         }
+        let rates = ReplicationRates::resolve(&self.config, image);
+        self.replication.set_rates(rates);
         for (id, affected) in self.affected(image, delta) {
             if let Some(topic) = image.topic_by_id(&id) {
-                self.serve(image, topic, &affected);
+                self.serve(image, topic, &affected, rates);
             }
         }
         self.replication.note_brokers(image, delta);
@@ -103,9 +108,16 @@ impl Reconciler {
         affected
     }
 
-    fn serve(&self, image: &MetadataImage, topic: &TopicImage, affected: &BTreeSet<i32>) {
+    fn serve(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        affected: &BTreeSet<i32>,
+        rates: ReplicationRates,
+    ) {
         let config = effective::topic(&self.config, image, &topic.name);
         let settings = Arc::new(settings(&config));
+        let throttles = TopicThrottles::resolve(&self.config, image, rates, &topic.name);
         let before = self.topics.get(topic.id);
         let me = BrokerId(self.config.node_id);
         let mut gone = Vec::new();
@@ -118,7 +130,7 @@ impl Reconciler {
             if partition.replicas.contains(&me) {
                 let replica = slot.get_or_insert_with(|| self.create(topic, index, &settings));
                 replica.configure(settings.clone());
-                self.lead_or_follow(replica, partition, &config, me);
+                self.lead_or_follow(replica, partition, &config, throttles.of(index, partition), me);
             } else {
                 gone.extend(slot.take());
             }
@@ -195,11 +207,13 @@ impl Reconciler {
         replica: &Arc<Partition>,
         partition: &PartitionImage,
         config: &TopicConfig,
+        throttling: Throttling,
         me: BrokerId,
     ) {
         let key = replica.key();
         replica.set_lacks_replicas(partition.isr.len() < partition.replicas.len());
         replica.set_eligible(partition.eligible.contains(&me));
+        let was_throttled = replica.set_throttling(throttling).as_follower == Traffic::Throttled;
         if partition.leader == me {
             self.replication.leave(key.topic_id, key.index);
             let min_insync_replicas = usize::try_from(config.min_insync_replicas).unwrap_or(1);
@@ -214,7 +228,9 @@ impl Reconciler {
             } else {
                 replica.follow(following);
             }
-            if before != Some(following) {
+            // Its fetcher may hold it, and would look at it again only in its turn.
+            let is_released = was_throttled && throttling.as_follower != Traffic::Throttled;
+            if before != Some(following) || is_released {
                 self.replication.follow(replica, partition.leader);
             }
         } else {

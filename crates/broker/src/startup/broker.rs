@@ -351,8 +351,15 @@ pub(crate) fn assemble(
     let observer = LogObserver::start(logs.clone(), metrics.clone())?;
     let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
     let (credentials, outbox) = (credentials(config)?, observer.outbox.clone());
-    let replication =
-        Replication::new(config.replication.clone(), me, listener, credentials, outbox, controller.images());
+    let replication = Replication::new(
+        config.replication.clone(),
+        me,
+        listener,
+        credentials,
+        outbox,
+        controller.images(),
+        metrics.clone(),
+    );
     replication.set_broker_epoch(lifecycle.epoch());
     let groups = Arc::new(Groups::new(
         config.groups.clone(),

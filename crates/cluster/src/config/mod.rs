@@ -6,6 +6,7 @@ mod group;
 mod key;
 mod keys;
 mod resolve;
+mod throttled_replicas;
 mod topic;
 mod value;
 
@@ -15,6 +16,7 @@ pub mod docs;
 pub use crate::replica::Durability;
 pub use key::{Key, Scope, Source, Status, Synonym, Type};
 pub use resolve::{ConfigEntry, ConfigMap, ConfigSynonym, DescribeOptions, EMPTY_CONFIG, Layers};
+pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{CleanupPolicy, CompressionType, TopicConfig};
 pub use value::{Check, ConfigError, parse_host_counts};
 

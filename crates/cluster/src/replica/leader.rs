@@ -549,6 +549,13 @@ impl Replica {
         }
     }
 
+    /// Whether the high watermark waits for a follower: it is in the ISR, or about to join it.
+    #[must_use]
+    pub fn waits_for(&self, id: BrokerId) -> bool {
+        let Role::Leader(state) = &self.role else { return false };
+        state.leadership.isr.contains(&id) || state.followers.get(&id).is_some_and(|follower| follower.joins)
+    }
+
     /// The controller answered `proposal`, or could not be reached.
     pub fn handle_proposal_answer(
         &mut self,

@@ -12,6 +12,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::wire::{Records, Str};
 use ottla_storage::producers::ProducerStates;
 
+use super::throttle::{Allowance, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::follow::{FetchEffect, FetchPosition, FetchedData};
 use crate::replicate::Now;
@@ -85,6 +86,7 @@ pub struct FollowerSession {
     broker_epoch: i64,
     /// Requests so far, over all connections.
     requests: u64,
+    allowance: Allowance<Key>,
 }
 
 struct FollowedPartition {
@@ -97,6 +99,10 @@ struct FollowedPartition {
     /// The leader has deleted records, and did not know when it answered that they are deleted here, too.
     is_start_due: bool,
     failures: u32,
+    /// The high watermark in the last answer on this connection.
+    leaders_high_watermark: Option<Offset>,
+    /// Bytes of a turn that are set aside for the answer.
+    reserved_bytes: usize,
 }
 
 impl FollowedPartition {
@@ -130,6 +136,7 @@ impl FollowerSession {
             epoch: 0,
             broker_epoch: -1,
             requests: 0,
+            allowance: Allowance::default(),
         }
     }
 
@@ -158,6 +165,8 @@ impl FollowerSession {
             is_reported: false,
             is_start_due: false,
             failures: 0,
+            leaders_high_watermark: None,
+            reserved_bytes: 0,
         };
         self.followed.insert(key, entry);
     }
@@ -174,6 +183,7 @@ impl FollowerSession {
     /// Stops fetching a partition because another broker leads it, or nobody. The next request reports this to the leader, which
     /// may not know it yet.
     pub fn leave(&mut self, key: Key) {
+        self.allowance.release(key);
         self.changed.remove(&key);
         if self.followed.remove(&key).is_some() {
             self.forgotten.insert(key);
@@ -184,6 +194,7 @@ impl FollowerSession {
     /// it has read the new metadata, it would refuse clients. So it is notified after the longest pause, or only notices the
     /// silence if nothing else is followed.
     pub fn give_up(&mut self, key: Key, now: Now) {
+        self.allowance.release(key);
         self.changed.remove(&key);
         if self.followed.remove(&key).is_some() {
             self.given_up.insert((now.steady_ms + self.limits.pause_ms_max, key));
@@ -215,7 +226,7 @@ impl FollowerSession {
         self.changed.extend(self.followed.keys());
         for entry in self.followed.values_mut() {
             // An answer to an earlier request does not show what the leader knows now.
-            (entry.asked, entry.is_reported) = (None, false);
+            (entry.asked, entry.is_reported, entry.leaders_high_watermark) = (None, false, None);
         }
     }
 
@@ -250,7 +261,7 @@ impl FollowerSession {
             self.broker_epoch = broker_epoch;
             self.ask_anew();
         }
-        let has_news = !self.changed.is_empty() || !self.forgotten.is_empty();
+        let has_news = !self.changed.is_empty() || !self.forgotten.is_empty() || self.allowance.has_next();
         // A session without an id can have only one request at a time.
         let requests_max = if self.id == 0 { 1 } else { REQUESTS_MAX };
         if under_way >= requests_max || !(has_news || under_way == 0) {
@@ -286,44 +297,82 @@ impl FollowerSession {
     }
 
     fn questions(&mut self, now: Now) -> Vec<FetchTopic> {
-        let mut topics: Vec<FetchTopic> = Vec::new();
+        let mut topics = Vec::new();
         for key in std::mem::take(&mut self.changed) {
-            let Some(entry) = self.followed.get_mut(&key) else { continue };
-            let position = match entry.partition.fetch_position(now.wall_ms) {
-                Ok(Some(position)) if position.leader == self.leader => position,
-                // It follows another leader by now, and will soon be removed from this session.
-                Ok(_) => continue,
-                // It is offline. This was reported where the log was opened or written to.
-                Err(PartitionError::Failed(_)) => {
-                    self.followed.remove(&key);
-                    continue;
-                }
-                // There is no room yet to open it, or to cut what is damaged.
-                Err(_) => {
-                    self.later.insert((now.steady_ms + self.limits.pause_ms_max, key));
-                    continue;
-                }
-            };
-            entry.asked = Some((position, self.requests));
-            let partition = FetchPartition {
-                partition: key.1,
-                current_leader_epoch: position.leader_epoch.0,
-                fetch_offset: position.offset.0,
-                last_fetched_epoch: position.last_epoch.0,
-                log_start_offset: position.log_start_offset.0,
-                partition_max_bytes: self.limits.partition_bytes_max,
-                ..FetchPartition::default()
-            };
-            match topics.last_mut().filter(|last| last.topic_id == key.0) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(FetchTopic {
-                    topic_id: key.0,
-                    partitions: vec![partition],
-                    ..FetchTopic::default()
-                }),
-            }
+            self.ask(key, None, now, &mut topics);
+        }
+        while let Some((key, turn_bytes)) = self.allowance.next() {
+            self.ask(key, Some(turn_bytes), now, &mut topics);
         }
         topics
+    }
+
+    /// Adds a partition to a request, or holds it if it is throttled and has no turn. Then the leader sends nothing, since it waits for the
+    /// next request after each answer with records.
+    fn ask(&mut self, key: Key, turn_bytes: Option<usize>, now: Now, topics: &mut Vec<FetchTopic>) {
+        let Some(entry) = self.followed.get_mut(&key) else { return };
+        let mut position = match entry.partition.fetch_position(now.wall_ms) {
+            Ok(Some(position)) if position.leader == self.leader => position,
+            // It follows another leader by now, and will soon be removed from this session.
+            Ok(_) => return,
+            // It is offline. This was reported where the log was opened or written to.
+            Err(PartitionError::Failed(_)) => {
+                self.followed.remove(&key);
+                return;
+            }
+            // There is no room yet to open it, or to cut what is damaged.
+            Err(_) => {
+                self.later.insert((now.steady_ms + self.limits.pause_ms_max, key));
+                return;
+            }
+        };
+        // The leader may count it as in sync before the metadata here says so.
+        if position.traffic == Traffic::Throttled
+            && entry.leaders_high_watermark.is_some_and(|told| told <= position.offset)
+        {
+            position.traffic = Traffic::Counted;
+        }
+        let mut partition_max_bytes = self.limits.partition_bytes_max;
+        match (position.traffic, turn_bytes) {
+            (Traffic::Free | Traffic::Counted, _) => self.allowance.release(key),
+            (Traffic::Throttled, Some(turn_bytes)) => {
+                partition_max_bytes = partition_max_bytes.min(i32::try_from(turn_bytes).unwrap_or(i32::MAX));
+                entry.reserved_bytes = usize::try_from(partition_max_bytes).unwrap_or(0);
+                self.allowance.reserve(entry.reserved_bytes);
+            }
+            (Traffic::Throttled, None) => {
+                entry.asked = None;
+                return self.allowance.hold(key);
+            }
+        }
+        entry.asked = Some((position, self.requests));
+        let partition = FetchPartition {
+            partition: key.1,
+            current_leader_epoch: position.leader_epoch.0,
+            fetch_offset: position.offset.0,
+            last_fetched_epoch: position.last_epoch.0,
+            log_start_offset: position.log_start_offset.0,
+            partition_max_bytes,
+            ..FetchPartition::default()
+        };
+        match topics.last_mut().filter(|last| last.topic_id == key.0) {
+            Some(topic) => topic.partitions.push(partition),
+            None => topics.push(FetchTopic {
+                topic_id: key.0,
+                partitions: vec![partition],
+                ..FetchTopic::default()
+            }),
+        }
+    }
+
+    /// A turn has come that [`FollowerSession::take_usage`] has asked for.
+    pub fn grant(&mut self, bytes: usize) {
+        self.allowance.grant(bytes);
+    }
+
+    /// What the throttle has to learn after a request or an answer, if anything.
+    pub fn take_usage(&mut self) -> Option<Usage> {
+        self.allowance.take_usage()
     }
 
     /// Applies the answer to the request with that number.
@@ -360,6 +409,12 @@ impl FollowerSession {
     ) {
         let Some(entry) = self.followed.get_mut(&key) else { return };
         let Some((asked, _)) = entry.asked.filter(|(_, asked_in)| *asked_in <= number) else { return };
+        let (bytes, high_watermark) = (records_of(data).len(), Offset(data.high_watermark));
+        entry.leaders_high_watermark = (data.error_code == 0).then_some(high_watermark);
+        // Otherwise the leader throttles, too, and the records come with a later answer.
+        if bytes > 0 || high_watermark <= asked.offset {
+            self.allowance.spend(asked.traffic, bytes, std::mem::take(&mut entry.reserved_bytes));
+        }
         let followed = match answered(&entry.partition, &asked, data, now.wall_ms) {
             Ok(followed) => followed,
             // The leader does not know of its leadership yet, or this broker does not know of the next one.

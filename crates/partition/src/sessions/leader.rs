@@ -2,7 +2,8 @@
 //! names: ten thousand idle ones cost nothing.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 
 use ottla_cluster::image::MetadataImage;
@@ -15,6 +16,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Records;
 use ottla_storage::log::LogSlice;
 
+use super::throttle::{Allowance, TakesTurns, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::read::ReadLimits;
 use crate::replicate::{FollowerRead, Now};
@@ -44,6 +46,8 @@ struct Session {
     id: i32,
     broker: BrokerId,
     ready_list: Arc<ReadyList>,
+    /// Bytes of a turn that the next answer adds to the allowance.
+    granted_bytes: AtomicUsize,
     /// Taken before any partition's lock.
     state: Mutex<SessionState>,
 }
@@ -62,6 +66,7 @@ struct SessionState {
     behind: Vec<u32>,
     /// Whether the follower serves consumers, which it says by naming its rack. Then a new high watermark is worth an answer of its own.
     serves_consumers: bool,
+    allowance: Allowance<u32>,
 }
 
 #[derive(Debug)]
@@ -120,7 +125,13 @@ impl FollowerSessions {
             }
         }
         table.last_id = id;
-        let session = Arc::new(Session { id, broker, ready_list: Arc::default(), state: Mutex::default() });
+        let session = Arc::new(Session {
+            id,
+            broker,
+            ready_list: Arc::default(),
+            granted_bytes: AtomicUsize::new(0),
+            state: Mutex::default(),
+        });
         table.by_id.insert(id, session.clone());
         let ids = table.of_broker.entry(broker).or_default();
         ids.push_back(id);
@@ -167,6 +178,13 @@ impl Session {
         }
         left.iter().for_each(|(partition, epoch)| partition.handle_left(self.broker, *epoch));
         Ok(())
+    }
+}
+
+impl TakesTurns for Session {
+    fn grant(&self, bytes: usize) {
+        self.granted_bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.ready_list.wake();
     }
 }
 
@@ -249,6 +267,7 @@ impl SessionState {
     fn forget(&mut self, key: Key) -> Option<(Arc<Partition>, LeaderEpoch)> {
         let number = self.by_key.remove(&key)?;
         self.free.push(number);
+        self.allowance.release(number);
         let slot = &mut self.slots[number as usize];
         slot.told = None;
         let partition = slot.partition.take()?.ok()?;
@@ -263,57 +282,87 @@ impl SessionState {
         }
     }
 
-    /// Reads the queued partitions, up to the size limit.
-    fn read(
-        &mut self,
-        ready_list: &Arc<ReadyList>,
-        serving: Serving<'_>,
-        now: Now,
-        bytes_max: usize,
-    ) -> Answers {
+    /// Reads the held partitions whose turn it is and the queued ones, up to the size limit.
+    fn read(&mut self, reading: &Reading<'_>) -> Answers {
         let mut answers = Answers::default();
-        while answers.bytes < bytes_max
-            && let Some(number) = self.queue.pop_front()
+        while answers.bytes < reading.bytes_max
+            && let Some((number, turn_bytes)) = self.allowance.next()
         {
-            let slot = &mut self.slots[number as usize];
-            slot.is_queued = false;
-            let Some(partition) = slot.partition.as_ref().filter(|_| !slot.awaits_request) else { continue };
-            let max_bytes = slot.max_bytes.min(bytes_max - answers.bytes);
-            let limits = ReadLimits { max_bytes, at_least_one_batch: answers.bytes == 0 };
-            let read = match partition {
-                Ok(partition) => partition.read_for_follower(&slot.fetch, limits, serving, now),
-                Err(code) => {
-                    answers.failed(slot, *code);
-                    continue;
-                }
-            };
-            match read {
-                Ok(read) => {
-                    // A follower whose log diverges, or that got records, sends another request for the partition.
-                    let asks_again = read.diverging.is_some() || read.slice.is_some();
-                    let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
-                    answers.read(slot, read, self.serves_consumers);
-                    if !asks_again && let Some(Ok(partition)) = &slot.partition {
-                        let (from, epoch) = (slot.fetch.offset, slot.fetch.leader_epoch);
-                        partition.watch_bounds((start, from), epoch, ready_list, number);
-                        if self.serves_consumers && high_watermark < from {
-                            partition.watch_high_watermark(high_watermark, ready_list, number);
-                        }
-                    }
-                    if self.serves_consumers {
-                        slot.awaits_request = asks_again;
-                    } else if !slot.is_behind {
-                        slot.is_behind = true;
-                        self.behind.push(number);
-                    }
-                }
-                Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
-                    answers.out_of_range(slot, start, end);
-                }
-                Err(error) => answers.failed(slot, error.code()),
+            // No partition is twice in an answer.
+            if !self.slots[number as usize].is_queued {
+                self.read_slot(number, Some(turn_bytes), reading, &mut answers);
             }
         }
+        while answers.bytes < reading.bytes_max
+            && let Some(number) = self.queue.pop_front()
+        {
+            self.slots[number as usize].is_queued = false;
+            self.read_slot(number, None, reading, &mut answers);
+        }
+        if !answers.is_urgent && self.allowance.has_next() && reading.bytes_max > 0 {
+            // A partition was held just now, and the turn is not used up.
+            reading.ready_list.wake();
+        }
         answers
+    }
+
+    fn read_slot(
+        &mut self,
+        number: u32,
+        turn_bytes: Option<usize>,
+        reading: &Reading<'_>,
+        answers: &mut Answers,
+    ) {
+        let slot = &mut self.slots[number as usize];
+        let Some(partition) = slot.partition.as_ref().filter(|_| !slot.awaits_request) else { return };
+        let max_bytes =
+            slot.max_bytes.min(reading.bytes_max - answers.bytes).min(turn_bytes.unwrap_or(usize::MAX));
+        let has_turn = turn_bytes.is_some();
+        let limits = ReadLimits { max_bytes, at_least_one_batch: answers.bytes == 0 || has_turn };
+        let read = match partition {
+            Ok(partition) => {
+                partition.serve_follower(&slot.fetch, limits, has_turn, reading.serving, reading.now)
+            }
+            Err(code) => return answers.failed(slot, *code),
+        };
+        let is_held =
+            |read: &FollowerRead| read.traffic == Traffic::Throttled && !has_turn && read.diverging.is_none();
+        let is_held = read.as_ref().is_ok_and(is_held);
+        if is_held {
+            self.allowance.hold(number);
+        } else {
+            self.allowance.release(number);
+        }
+        match read {
+            Ok(read) => {
+                // A follower whose log diverges, or that got records, sends another request for the partition.
+                let asks_again = read.diverging.is_some() || read.slice.is_some();
+                let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
+                self.allowance.spend(read.traffic, read.slice.as_ref().map_or(0, LogSlice::len_bytes), 0);
+                answers.read(slot, read, self.serves_consumers);
+                if !asks_again && let Some(Ok(partition)) = &slot.partition {
+                    if is_held {
+                        partition.watch_held(start, &slot.fetch, reading.ready_list, number);
+                    } else {
+                        let (from, epoch) = (slot.fetch.offset, slot.fetch.leader_epoch);
+                        partition.watch_bounds((start, from), epoch, reading.ready_list, number);
+                        if self.serves_consumers && high_watermark < from {
+                            partition.watch_high_watermark(high_watermark, reading.ready_list, number);
+                        }
+                    }
+                }
+                if self.serves_consumers {
+                    slot.awaits_request = asks_again;
+                } else if !slot.is_behind {
+                    slot.is_behind = true;
+                    self.behind.push(number);
+                }
+            }
+            Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
+                answers.out_of_range(slot, start, end)
+            }
+            Err(error) => answers.failed(slot, error.code()),
+        }
     }
 
     /// Adds the bounds that have changed since they were reported.
@@ -340,6 +389,14 @@ impl SessionState {
             slot.is_behind
         });
     }
+}
+
+/// What all reads for one answer have in common.
+struct Reading<'a> {
+    ready_list: &'a Arc<ReadyList>,
+    serving: Serving<'a>,
+    now: Now,
+    bytes_max: usize,
 }
 
 /// The parts of an answer.
@@ -446,7 +503,11 @@ impl ParkedFetch {
         if !is_superseded {
             // Partitions with news are queued before the queue is read: others that always have more would keep them out.
             self.session.ready_list.take().into_iter().for_each(|number| inner.enqueue(number));
-            answers = inner.read(&self.session.ready_list, serving, now, self.bytes_max);
+            if let bytes @ 1.. = self.session.granted_bytes.swap(0, Ordering::AcqRel) {
+                inner.allowance.grant(bytes);
+            }
+            let ready_list = &self.session.ready_list;
+            answers = inner.read(&Reading { ready_list, serving, now, bytes_max: self.bytes_max });
             if !answers.is_urgent && !is_over {
                 return None;
             }
@@ -455,6 +516,13 @@ impl ParkedFetch {
         let response =
             FetchResponse { session_id: self.session.id, responses: answers.topics, ..Default::default() };
         Some(Answer { response, slices: answers.slices, bytes: answers.bytes })
+    }
+
+    /// What the throttle has to learn after [`ParkedFetch::answer`], if anything, and whom it grants the turn.
+    #[must_use]
+    pub fn take_usage(&self) -> Option<(Usage, Weak<dyn TakesTurns>)> {
+        let usage = self.session.lock().allowance.take_usage()?;
+        Some((usage, Arc::<Session>::downgrade(&self.session)))
     }
 
     /// Whether to call [`ParkedFetch::answer`] again. If not, `waker` is called when it is time.

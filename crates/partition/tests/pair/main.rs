@@ -5,6 +5,7 @@ mod damage;
 mod deleted;
 mod node;
 mod sessions;
+mod throttles;
 mod transactions;
 
 use std::future::Future as _;

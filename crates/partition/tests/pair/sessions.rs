@@ -17,7 +17,7 @@ use ottla_storage::files::faulty::{Fault, Operation};
 
 use super::node::{NOW, Node, TIME, pair};
 
-const TOPIC: Uuid = Uuid([1; 16]);
+pub const TOPIC: Uuid = Uuid([1; 16]);
 const LIMITS: FetchLimits = FetchLimits {
     wait_ms_max: 500,
     response_bytes_max: 1 << 20,
@@ -25,14 +25,14 @@ const LIMITS: FetchLimits = FetchLimits {
     pause_ms_max: 1000,
 };
 
-fn image() -> MetadataImage {
+pub fn image() -> MetadataImage {
     let mut image = MetadataImage::default();
     let follower = RegisterBrokerRecord { broker_id: 2, broker_epoch: 2, ..Default::default() };
     image.apply(&follower.into(), &mut MetadataDelta::default()).unwrap();
     image
 }
 
-fn question(partition: i32, offset: i64) -> FetchPartition {
+pub fn question(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         partition,
         current_leader_epoch: 1,
@@ -45,7 +45,7 @@ fn question(partition: i32, offset: i64) -> FetchPartition {
 }
 
 /// What partitions got records in the answer.
-fn with_records(answer: &Answer) -> Vec<i32> {
+pub fn with_records(answer: &Answer) -> Vec<i32> {
     let partitions = answer.response.responses.iter().flat_map(|topic| &topic.partitions);
     let with = partitions.filter(|data| data.records != ottla_protocol::wire::Records::Spliced(0));
     with.map(|data| data.partition_index).collect()

@@ -109,15 +109,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_told_of_throttles_that_there_are_none() {
+    fn it_is_told_of_thread_pools_that_there_are_none() {
         let told = |name: &str, config_operation| {
             let configs = vec![AlterableConfig { name: name.into(), config_operation, ..Default::default() }];
             let resources = vec![AlterConfigsResource { resource_type: 4, configs, ..Default::default() }];
             accepted(&IncrementalAlterConfigsRequest { resources, ..Default::default() })
         };
-        let rate = "leader.replication.throttled.rate";
-        assert_eq!(told(rate, SET), Some((rate, "quotas are not supported yet")));
-        assert_eq!(told(rate, 1), None, "the setting is removed");
-        assert_eq!(told("log.retention.ms", SET), None);
+        let pool = "num.io.threads";
+        assert_eq!(
+            told(pool, SET),
+            Some((pool, "work runs on one thread per core, there are no such pools"))
+        );
+        assert_eq!(told(pool, 1), None, "the setting is removed");
+        assert_eq!(told("leader.replication.throttled.rate", SET), None);
     }
 }

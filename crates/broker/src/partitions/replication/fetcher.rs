@@ -121,6 +121,7 @@ impl Fetcher {
                 FetcherCommand::Follow(partition) => self.session.follow(partition),
                 FetcherCommand::Leave(key) => self.session.leave(key),
                 FetcherCommand::GiveUp(key) => self.session.give_up(key, clock::now()),
+                FetcherCommand::Grant(bytes) => self.session.grant(bytes),
             }
         }
     }
@@ -177,6 +178,11 @@ impl Fetcher {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         let (me, under_way) = (self.shared.me, connection.pending.len());
         let next = self.session.next_request(me, broker_epoch, under_way, clock::now());
+        if let Some(usage) = self.session.take_usage() {
+            let bytes = usage.counted_bytes + usage.throttled_bytes;
+            self.shared.metrics.replication.follower_throttled_bytes.add(bytes as u64);
+            self.shared.follower_throttle.charge(usage, Arc::<Mailbox>::downgrade(&self.mailbox));
+        }
         let Some((number, request)) = next else { return Ok(()) };
         let body = encoded(&request, FETCH_VERSION)?;
         let pending = connection.client.send(ApiKey::Fetch, FETCH_VERSION, &body).await?;

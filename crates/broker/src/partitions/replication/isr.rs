@@ -236,8 +236,15 @@ mod tests {
             let (me, topics) = (BrokerId(config.node_id), Arc::<Topics>::default());
             let (listener, outbox) = (config.inter_broker_listener.clone(), observer.outbox.clone());
             let credentials = Credentials::default();
-            let replication =
-                Replication::new(config.replication.clone(), me, listener, credentials, outbox, images);
+            let replication = Replication::new(
+                config.replication.clone(),
+                me,
+                listener,
+                credentials,
+                outbox,
+                images,
+                Arc::new(crate::metrics::Metrics::new()),
+            );
             let reconciler =
                 Reconciler::new(config, topics.clone(), observer, Vec::new(), replication.clone());
             Self { image: MetadataImage::default(), publish, reconciler, replication, topics }

@@ -117,7 +117,13 @@ impl Future for FollowerWait {
         let mut is_over = self.max_wait.is_zero();
         loop {
             let serving = |id| self.partitions.replication.serving_epoch(id);
-            if let Some(answer) = self.parked.answer(&serving, clock::now(), is_over) {
+            let answer = self.parked.answer(&serving, clock::now(), is_over);
+            if let Some((usage, session)) = self.parked.take_usage() {
+                let bytes = usage.counted_bytes + usage.throttled_bytes;
+                self.partitions.metrics.replication.leader_throttled_bytes.add(bytes as u64);
+                self.partitions.replication.shared.leader_throttle.charge(usage, session);
+            }
+            if let Some(answer) = answer {
                 self.partitions.metrics.replication.replicated_bytes.add(answer.bytes as u64);
                 return Poll::Ready(answer);
             }

@@ -6,6 +6,7 @@ pub(crate) mod connection;
 mod fetcher;
 pub(crate) mod isr;
 pub(crate) mod leader;
+pub(crate) mod throttle;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_partition::Partition;
+use ottla_partition::sessions::throttle::TakesTurns;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_transport::client::Credentials;
 use ottla_transport::tls::ClientTls;
@@ -21,9 +23,12 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::config::effective::ReplicationRates;
 use crate::config::replication::ReplicationConfig;
 use crate::disks::outbox::Outbox;
+use crate::metrics::Metrics;
 use crate::partitions::topics::Topics;
+use throttle::Throttle;
 
 pub(crate) use isr::IsrController;
 
@@ -55,6 +60,9 @@ struct Shared {
     image: watch::Receiver<Arc<MetadataImage>>,
     /// Index of the last image with a change to a serving broker; -1 before the first.
     served_anew_at: AtomicI64,
+    leader_throttle: Throttle,
+    follower_throttle: Throttle,
+    metrics: Arc<Metrics>,
     /// Cancelled when fetchers may start.
     started: CancellationToken,
     stop: CancellationToken,
@@ -68,6 +76,8 @@ enum FetcherCommand {
     Leave((Uuid, i32)),
     /// Stop fetching it, because its replica here is removed.
     GiveUp((Uuid, i32)),
+    /// Fetch so many bytes for throttled partitions.
+    Grant(usize),
 }
 
 #[derive(Default)]
@@ -84,6 +94,12 @@ impl Mailbox {
 
     fn take(&self) -> Vec<FetcherCommand> {
         std::mem::take(&mut self.changes.lock().expect("no code panics while it holds a mailbox"))
+    }
+}
+
+impl TakesTurns for Mailbox {
+    fn grant(&self, bytes: usize) {
+        self.put(FetcherCommand::Grant(bytes));
     }
 }
 
@@ -104,6 +120,7 @@ impl Replication {
         credentials: Credentials,
         outbox: Arc<Outbox>,
         image: watch::Receiver<Arc<MetadataImage>>,
+        metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         let (broker_epoch, served_anew_at) = (AtomicI64::new(-1), AtomicI64::new(-1));
         let (started, stop) = (CancellationToken::new(), CancellationToken::new());
@@ -116,6 +133,9 @@ impl Replication {
             outbox,
             image,
             served_anew_at,
+            leader_throttle: Throttle::new(),
+            follower_throttle: Throttle::new(),
+            metrics,
             started,
             stop,
         };
@@ -161,11 +181,23 @@ impl Replication {
         self.shared.config.lag_ms_max
     }
 
-    /// Starts fetching and sending ISR proposals. To be called when the logs are recovered.
+    /// Sets the rates of the throttles. Must be called before they are applied to partitions.
+    pub(crate) fn set_rates(&self, rates: ReplicationRates) {
+        self.shared.leader_throttle.set_rate(rates.leader);
+        self.shared.follower_throttle.set_rate(rates.follower);
+    }
+
+    /// Starts fetching, sending ISR proposals and granting turns. To be called when the logs are recovered.
     pub(crate) fn start(&self, controller: Arc<dyn IsrController>, topics: Arc<Topics>) {
         self.shared.started.cancel();
         self.tasks.spawn_on(isr::propose(self.shared.clone(), controller), &self.runtime);
         self.tasks.spawn_on(isr::tick(self.shared.clone(), topics), &self.runtime);
+        let shared = self.shared.clone();
+        let granting = async move {
+            let both = async { tokio::join!(shared.leader_throttle.run(), shared.follower_throttle.run()) };
+            shared.stop.run_until_cancelled(both).await;
+        };
+        self.tasks.spawn_on(granting, &self.runtime);
     }
 
     fn lock(&self) -> MutexGuard<'_, Fetchers> {

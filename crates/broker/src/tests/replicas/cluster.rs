@@ -193,7 +193,7 @@ impl Metadata {
         assert_eq!(response.topics[0].error_code, 0);
     }
 
-    /// Sets a key of a topic (resource type 2) or a group (32).
+    /// Sets a key of a topic (resource type 2), a broker (4) or a group (32).
     pub fn configure(&self, resource_type: i8, resource: &str, name: &str, value: &str) {
         let config = AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
         let (resource_name, configs) = (resource.into(), vec![config]);
@@ -220,7 +220,7 @@ impl Metadata {
         assert_eq!(response.responses[0].error_code, 0);
     }
 
-    /// Moves the first partition to brokers that have it already: the others lose it.
+    /// Moves the first partition to these brokers: the others lose it.
     pub fn keep_on(&self, topic: &str, ids: &[i32]) {
         let partition = ReassignablePartition { replicas: Some(ids.to_vec()), ..Default::default() };
         let topic =

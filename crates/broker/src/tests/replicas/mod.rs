@@ -15,5 +15,6 @@ mod shards;
 mod share_fetch;
 mod share_groups;
 pub mod support;
+mod throttles;
 mod transaction_coordinator;
 mod transactions;

@@ -6,7 +6,7 @@ use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Class, Int, List, Long, Text};
 use super::NONE;
 use super::reasons::{
-    JAVA, METADATA_LOG, NO_EARLY_START, NO_IDLE_ENTRIES, NO_THREADS, PATIENT, QUOTAS, RAFT,
+    JAVA, METADATA_LOG, NO_EARLY_START, NO_IDLE_ENTRIES, NO_THREADS, NO_WINDOWS, PATIENT, QUOTAS, RAFT,
 };
 use crate::config::Key;
 
@@ -54,12 +54,28 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     Key::new("controller.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, Honoured("Length of a window of controller.quota.window.num.")),
     Key::new("controller.socket.timeout.ms", Int, Some("30000"), ReadOnly, Any, RAFT),
     Key::new("early.start.listeners", List, Some(""), ReadOnly, Any, NO_EARLY_START),
-    Key::new("follower.replication.throttled.rate", Long, Some("9223372036854775807"), ClusterWide, AtLeast(0), QUOTAS).throttle(),
+    Key::new(
+        "follower.replication.throttled.rate",
+        Long,
+        Some("9223372036854775807"),
+        ClusterWide,
+        AtLeast(0),
+        Honoured("Bytes per second that a broker fetches for all replicas in follower.replication.throttled.replicas. Replicas in sync count, but are never held back."),
+    )
+    .throttle(),
     Key::new("initial.broker.registration.timeout.ms", Int, Some("60000"), ReadOnly, Any, PATIENT),
     Key::new("inter.broker.listener.name", Text, NONE, ReadOnly, Any, Honoured("The listener for connections between brokers. If unset, the first listener with the protocol security.inter.broker.protocol.")),
     Key::new("inter.broker.protocol.version", Text, Some("4.3-IV0"), ReadOnly, Any, NotUsed("Kafka removed this key in 4.0, but some tools read it as the version of the cluster")),
     Key::new("leader.imbalance.check.interval.seconds", Long, Some("300"), ReadOnly, AtLeast(1), Honoured("How often the controller checks whether leadership can return to preferred leaders. Only takes effect on coordinators.")),
-    Key::new("leader.replication.throttled.rate", Long, Some("9223372036854775807"), ClusterWide, AtLeast(0), QUOTAS).throttle(),
+    Key::new(
+        "leader.replication.throttled.rate",
+        Long,
+        Some("9223372036854775807"),
+        ClusterWide,
+        AtLeast(0),
+        Honoured("Bytes per second that a broker sends to followers from all replicas in leader.replication.throttled.replicas. Followers in sync count, but are never held back."),
+    )
+    .throttle(),
     Key::new(
         "metadata.log.dir",
         Text,
@@ -98,7 +114,7 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     Key::new("replica.selector.class", Text, NONE, ReadOnly, Any, Honoured("With org.apache.kafka.common.replica.RackAwareReplicaSelector, a consumer reads from an in-sync replica whose broker.rack is its client.rack. Any other class is ignored with a warning. If unset, consumers read from leaders.")),
     Key::new("replica.socket.receive.buffer.bytes", Int, Some("65536"), ReadOnly, Any, NotUsed("the operating system chooses the buffer sizes of connections between brokers")),
     Key::new("replica.socket.timeout.ms", Int, Some("30000"), ReadOnly, AtLeast(1), Honoured("How long a follower waits for a response, in addition to replica.fetch.wait.max.ms, before the request counts as failed.")),
-    Key::new("replication.quota.window.num", Int, Some("11"), ReadOnly, Any, QUOTAS),
-    Key::new("replication.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, QUOTAS),
+    Key::new("replication.quota.window.num", Int, Some("11"), ReadOnly, Any, NO_WINDOWS),
+    Key::new("replication.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, NO_WINDOWS),
     Key::new("unclean.leader.election.enable", Boolean, Some("false"), AllBrokers, Any, Honoured("Default of the topic key of the same name.")),
 ];

@@ -29,6 +29,8 @@ pub(super) const NO_QUEUE: Status =
     NotUsed("requests are not queued between threads; queued.max.request.bytes limits their memory");
 pub(super) const NO_THREADS: Status = NotUsed("work runs on one thread per core, there are no such pools");
 pub(super) const NO_WARMUP: Status = NotUsed("the task assignor `sticky` assigns no warm-up tasks");
+pub(super) const NO_WINDOWS: Status =
+    NotUsed("throttles keep an even pace, and do not average over windows of samples");
 pub(super) const OAUTH: Status = NotUsed("OAUTHBEARER is not supported yet");
 pub(super) const ONE_TASK_ASSIGNOR: Status = NotUsed("`sticky` is the only task assignor");
 pub(super) const OWN_DEADLINE: Status = NotUsed(

@@ -4,7 +4,7 @@ use super::super::Check::{Any, AtLeast, Between, Fraction, GzipLevel, Lists, One
 use super::super::Scope::Topic;
 use super::super::Status::{Fixed, Honoured, NotUsed};
 use super::super::Type::{Boolean, Double, Int, List, Long, Text};
-use super::reasons::{NO_PREALLOCATION, QUOTAS, TIERED};
+use super::reasons::{NO_PREALLOCATION, TIERED};
 use super::{CODECS, hours, minutes, same};
 use crate::config::Key;
 
@@ -99,7 +99,14 @@ pub(super) const TOPIC: &[Key] = &[
         Honoured("Maximum time until a record is synced to disk (fdatasync)."),
     )
     .synonyms(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]),
-    Key::new("follower.replication.throttled.replicas", List, Some(""), Topic, ThrottledReplicas, QUOTAS),
+    Key::new(
+        "follower.replication.throttled.replicas",
+        List,
+        Some(""),
+        Topic,
+        ThrottledReplicas,
+        Honoured("The replicas to which their broker's follower.replication.throttled.rate applies: pairs partition:broker, or * for all."),
+    ),
     Key::new(
         "index.interval.bytes",
         Int,
@@ -109,7 +116,14 @@ pub(super) const TOPIC: &[Key] = &[
         Honoured("Number of bytes in a log between two entries of its index. Values above 1 MiB count as 1 MiB."),
     )
     .synonyms(&[same("log.index.interval.bytes")]),
-    Key::new("leader.replication.throttled.replicas", List, Some(""), Topic, ThrottledReplicas, QUOTAS),
+    Key::new(
+        "leader.replication.throttled.replicas",
+        List,
+        Some(""),
+        Topic,
+        ThrottledReplicas,
+        Honoured("The replicas to which their broker's leader.replication.throttled.rate applies: pairs partition:broker, or * for all."),
+    ),
     Key::new("local.retention.bytes", Long, Some("-2"), Topic, AtLeast(-2), TIERED)
         .synonyms(&[same("log.local.retention.bytes")]),
     Key::new("local.retention.ms", Long, Some("-2"), Topic, AtLeast(-2), TIERED)

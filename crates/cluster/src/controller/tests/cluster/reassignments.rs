@@ -250,7 +250,7 @@ fn moves_are_listed() {
 
 /// `kafka-reassign-partitions --throttle` sets the throttles first, and moves nothing if that fails.
 #[test]
-fn throttles_are_taken_though_they_have_no_effect() {
+fn throttles_are_set_on_brokers() {
     const BROKER: i8 = 4;
     let rates = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
     let mut s = Script::with_brokers(1, &[]);
