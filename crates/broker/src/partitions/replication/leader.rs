@@ -128,7 +128,8 @@ impl Future for FollowerWait {
                 return Poll::Ready(answer);
             }
             if self.parked.poll_ready(context.waker()) {
-                continue;
+                // A partition may be ready again and again: other tasks and the deadline come in between.
+                context.waker().wake_by_ref();
             }
             let max_wait = self.max_wait;
             let deadline = self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(max_wait)));
