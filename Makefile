@@ -6,6 +6,8 @@ SHELL := bash
 # Arguments for `make run`, `test`, `bench`, `sim` and `faults`: make run ARGS="--override listeners=PLAINTEXT://127.0.0.1:19092"
 ARGS ?=
 TIMED := scripts/timed
+# Where `make setup` puts cargo nextest.
+export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
@@ -117,7 +119,7 @@ cluster-down: ## remove those containers and keep their data: cluster-up goes on
 cluster-delete: ## remove those containers AND ALL THEIR DATA
 	scripts/cluster-up delete
 
-setup: tools ## install what the tests need besides Rust: kcat, and clients for Python, Java and Go and promtool in .venv
+setup: tools ## install what the tests need besides Rust: kcat, and clients for Python, Java and Go, promtool and nextest in .venv
 	@integration-tests/setup
 
 tools: ; @scripts/tools
