@@ -6,6 +6,7 @@ pub mod env;
 pub mod error;
 pub mod host_name;
 mod images;
+mod lenient;
 pub mod listeners;
 pub mod nodes;
 pub mod notices;

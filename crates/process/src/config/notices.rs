@@ -67,6 +67,15 @@ pub enum Notice {
         /// The directory or file.
         path: String,
     },
+    /// A value that its key does not allow, and that the default replaces.
+    Invalid {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// A key that promises protection which is not served.
     Unprotected {
         /// The key.
@@ -98,6 +107,7 @@ impl Notice {
             | Notice::Understood { key, .. }
             | Notice::Literal { key, .. }
             | Notice::LiteralPath { key, .. }
+            | Notice::Invalid { key, .. }
             | Notice::Idle { key, .. }
             | Notice::Unprotected { key, .. } => Some(key),
             Notice::NotUsed { .. } => None,
@@ -138,6 +148,9 @@ impl Notice {
                 "this value is taken literally, with its quotes, remark, ~ or placeholder, because there is data under that name; to change \
                  that, stop the process and move the data"
             ),
+            Notice::Invalid { key, origin, reason } => {
+                tracing::warn!(key, origin, reason, "invalid value is ignored; the default applies");
+            }
             Notice::Unprotected { key, origin } => {
                 tracing::warn!(key, origin, "this setting protects nothing: it is unknown or not supported");
             }

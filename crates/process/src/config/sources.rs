@@ -12,7 +12,7 @@ use ottla_protocol::settings::properties;
 use super::error::ConfigError;
 use super::images::Image;
 use super::notices::{self, Notice};
-use super::{env, providers, typed};
+use super::{env, lenient, providers, typed};
 
 /// Where a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +127,7 @@ impl StaticSettings {
         typed::understand(self, home, |setting| !setting.provided.is_empty());
         typed::keep_literal(self, &given);
         self.noted.extend(notices::of_unread_variables(self, variables));
+        lenient::drop_invalid(self);
         Ok(())
     }
 
@@ -161,6 +162,10 @@ impl StaticSettings {
 
     pub(super) fn replace(&mut self, key: String, setting: Setting) {
         self.by_key.insert(key, setting);
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.by_key.remove(key);
     }
 
     /// Keeps a notice about a value, instead of an earlier one about the same.

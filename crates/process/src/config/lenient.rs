@@ -1,0 +1,88 @@
+//! Keys that a release accepted with any value of their type, because it did not use them. Settings with which that release started must
+//! still start, so a value that such a key does not allow causes a warning, and the default applies. Changes at run time are refused.
+
+use ottla_cluster::config::{Check, Key, broker_key};
+
+use super::notices::Notice;
+use super::sources::{Setting, StaticSettings};
+
+/// Their names, or the beginnings of these. A key that protects something does not belong here.
+const KEYS: &[&str] = &[
+    "group.consumer.",
+    "group.coordinator.rebalance.protocols",
+    "group.share.",
+    "group.streams.",
+    "share.coordinator.",
+    "transaction.state.log.load.buffer.size",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.segment.bytes",
+    "transactional.id.expiration.ms",
+];
+
+/// Removes the values that these keys do not allow, each with a notice.
+pub(super) fn drop_invalid(settings: &mut StaticSettings) {
+    let invalid: Vec<(String, String, String)> = settings
+        .iter()
+        .filter_map(|(name, setting)| {
+            let reason = why_dropped(name, setting)?;
+            Some((name.to_owned(), setting.source.to_string(), reason))
+        })
+        .collect();
+    for (key, origin, reason) in invalid {
+        settings.remove(&key);
+        settings.note(Notice::Invalid { key, origin, reason });
+    }
+}
+
+/// `None` also for a value of the wrong type, which stays and stops the start.
+fn why_dropped(name: &str, setting: &Setting) -> Option<String> {
+    let key = broker_key(name).filter(|_| KEYS.iter().any(|start| name.starts_with(start)))?;
+    let error = key.validate(&setting.value).err()?;
+    let of_any_value = Key { check: Check::Any, ..key.clone() };
+    of_any_value.validate(&setting.value).is_ok().then(|| setting.shown(&error.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::notices::{self, Notice};
+    use crate::config::{Reader, StaticSettings};
+
+    fn given(name: &str, value: &str) -> StaticSettings {
+        StaticSettings::gather(None, [], &[format!("{name}={value}")]).unwrap()
+    }
+
+    #[test]
+    fn a_value_that_a_release_ignored_gets_a_warning_and_the_default() {
+        for (name, value, default) in [
+            ("group.consumer.max.size", "0", "2147483647"),
+            ("group.consumer.migration.policy", "never", "bidirectional"),
+            ("group.share.delivery.count.limit", "11", "5"),
+            ("group.streams.num.standby.replicas", "-1", "0"),
+            ("share.coordinator.state.topic.min.isr", "0", "2"),
+            ("transaction.state.log.min.isr", "0", "2"),
+        ] {
+            let settings = given(name, value);
+            assert_eq!(Reader::new(&settings).unwrap().text(name).as_deref(), Some(default));
+            let notices = notices::of(&settings);
+            assert!(matches!(&notices[..], [Notice::Invalid { key, .. }] if key == name), "{notices:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_the_release_refused_stops_the_start() {
+        for (name, value) in [
+            ("group.consumer.max.size", "many"),
+            ("transaction.max.timeout.ms", "0"),
+            ("transaction.state.log.num.partitions", "0"),
+        ] {
+            assert!(Reader::new(&given(name, value)).is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_valid_value_stays() {
+        let settings = given("group.share.max.size", "7");
+        assert_eq!(Reader::new(&settings).unwrap().number::<i32>("group.share.max.size"), 7);
+        assert!(notices::of(&settings).is_empty());
+    }
+}
