@@ -93,7 +93,7 @@ async fn the_broker_stops_when_its_only_directory_fails() {
     assert_eq!(broker.produce("t", batch(3), -1).await, (NONE, 0));
     files.fail(fault(Operation::Sync, "t-0/00000000000000000000.log", ErrorKind::Other));
     assert_eq!(broker.produce("t", batch(1), -1).await.0, code(KafkaStorageError));
-    let Reason::Fatal(why) = broker.shell.shutdown.requested().await else { panic!("not a signal") };
+    let why = why_it_ends(&broker).await;
     assert!(
         why.contains("all log directories have failed") && why.contains("sync failed in /data/t-0"),
         "{why}"
@@ -122,7 +122,7 @@ async fn a_directory_that_is_removed_or_unmounted_is_offline() {
     .await;
     assert_eq!(broker.try_produce(("t", 1), batch(1), -1).await.unwrap().error_code, NONE);
     files.remove_dir_all(Path::new(TWO_DIRS_PATHS[other])).unwrap();
-    let Reason::Fatal(why) = broker.shell.shutdown.requested().await else { panic!("not a signal") };
+    let why = why_it_ends(&broker).await;
     assert!(why.contains("no longer exists"), "{why}");
     broker.stop().await;
 }
@@ -366,7 +366,7 @@ async fn the_broker_stops_when_the_metadata_log_fails() {
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
     files.fail(fault(Operation::Sync, "__cluster_metadata-0/00000000000000000000.log", ErrorKind::Other));
     assert_eq!(broker.create("u", 1, &[]).await, code(KafkaStorageError));
-    let Reason::Fatal(why) = broker.shell.shutdown.requested().await else { panic!("not a signal") };
+    let why = why_it_ends(&broker).await;
     assert!(why.contains("the metadata log has failed"), "{why}");
     broker.stop().await;
     files.heal();
@@ -414,7 +414,7 @@ async fn a_checkpoint_that_cannot_be_written_is_not_promised() {
         files.fail(fault(Operation::Write, "log-start-offset-checkpoint.tmp", error));
         assert_eq!(broker.delete_records("t", 3).await, (code(KafkaStorageError), -1));
         if fatal {
-            let Reason::Fatal(why) = broker.shell.shutdown.requested().await else { panic!("not a signal") };
+            let why = why_it_ends(&broker).await;
             assert!(why.contains("cannot write the checkpoints"), "{why}");
         } else {
             files.heal();

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::files::{Entry, File, Files, Open};
@@ -22,6 +23,8 @@ pub enum Gate {
 
 /// What is read at once of headers and indexes.
 const HEADERS_BYTES_MAX: usize = 64 * 1024;
+/// Then a gate opens by itself. A test that fails leaves it closed, and the drop of its runtime waits for the threads at the gate.
+const CLOSED_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Default)]
 struct Closed {
@@ -75,7 +78,12 @@ impl Closed {
             self.is_reached.fetch_or(is_closed, Ordering::Relaxed);
             is_closed
         };
-        drop(self.opened.wait_while(self.what.lock().unwrap(), is_closed).unwrap());
+        let what = self.what.lock().unwrap();
+        let (mut what, waited) = self.opened.wait_timeout_while(what, CLOSED_MAX, is_closed).unwrap();
+        if waited.timed_out() {
+            *what = None;
+            self.opened.notify_all();
+        }
     }
 }
 

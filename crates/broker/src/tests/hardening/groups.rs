@@ -132,7 +132,8 @@ async fn a_commit_that_cannot_be_synced_is_not_acknowledged() {
         written_bytes: 0,
     });
     assert_eq!(broker.commit("g", "t", 2).await, code(NotCoordinator));
-    let Reason::Fatal(_) = broker.shell.shutdown.requested().await else { panic!("not a signal") };
+    let reason = tokio::time::timeout(DEADLINE, broker.shell.shutdown.requested()).await;
+    assert!(matches!(reason, Ok(Reason::Fatal(_))), "{reason:?}");
     broker.stop().await;
     files.heal();
     let broker = TestBroker::start(&files).await;

@@ -226,7 +226,7 @@ async fn an_open_transaction_survives_a_power_cut_and_can_end_either_way() {
 async fn records_below(broker: &TestBroker, end: i64) -> i32 {
     let (mut count, mut next) = (0, 0);
     while next < end {
-        let fetched = broker.fetch(OFFSETS_TOPIC, next).await;
+        let (fetched, before) = (broker.fetch(OFFSETS_TOPIC, next).await, next);
         for batch in Batches::new(fetched.records.as_bytes().unwrap()) {
             let header = batch.unwrap().header().clone();
             if header.base_offset.0 < end && !header.attributes.is_control() {
@@ -234,6 +234,7 @@ async fn records_below(broker: &TestBroker, end: i64) -> i32 {
             }
             next = header.next_offset().0;
         }
+        assert!(next > before, "a fetch at {before} brings nothing: error {}", fetched.error_code);
     }
     count
 }

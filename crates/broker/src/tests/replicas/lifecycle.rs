@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 
 use crate::tests::replicas::cluster::{CLUSTER, Cluster, config};
-use crate::tests::replicas::support::{batch, latest, produce, until};
+use crate::tests::replicas::support::{DEADLINE, batch, latest, produce, until};
 
 /// Longer than any test: what happens does so for another reason.
 const NEVER: Duration = Duration::from_secs(600);
@@ -120,7 +120,7 @@ impl TestCoordinator {
         let (lifecycle, image) = (Lifecycle::new(BrokerId(id), epoch), self.images());
         let context = context(handle, registration, image.clone(), NEVER);
         let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
-        lifecycle.serve(image).await;
+        tokio::time::timeout(DEADLINE, lifecycle.serve(image)).await.unwrap();
         (lifecycle, heartbeats)
     }
 
@@ -177,7 +177,7 @@ async fn others_hear_at_once_where_a_broker_listens_now() {
     let context = context(coordinator.handle.clone(), request, images.clone(), NEVER);
     let context = HeartbeatContext { registration: wanted.subscribe(), ..context };
     let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
-    lifecycle.serve(images).await;
+    tokio::time::timeout(DEADLINE, lifecycle.serve(images)).await.unwrap();
     wanted.send_modify(|request| request.listeners[0].port = 9094);
     let own = || coordinator.handle.image().broker(BrokerId(1)).unwrap().clone();
     until("the new port", || own().endpoints[0].port == 9094).await;
@@ -193,7 +193,8 @@ async fn a_broker_that_gives_up_is_fenced_at_once() {
     let is_fenced = || coordinator.handle.image().broker(BrokerId(1)).unwrap().fenced;
     lifecycle.resign(&coordinator.handle.image()).await;
     assert!(!is_fenced(), "nobody else could lead");
-    assert!(!lifecycle.may_be_deposed(&coordinator.handle.image()));
+    // It serves a moment before the time of its heartbeat is noted.
+    until("its certainty", || !lifecycle.may_be_deposed(&coordinator.handle.image())).await;
     assert!(lifecycle.may_be_deposed(&MetadataImage::default()), "it has not applied yet what was decided");
     let (_other, others) = coordinator.admit(2).await;
     lifecycle.resign(&coordinator.handle.image()).await;
