@@ -165,16 +165,20 @@ impl Partition {
         let Some(log) = inner.open_log() else { return true };
         // If the sync failed, this fences the log, which then accepts no more appends.
         match log.sync_end(ticket) {
-            Ok(_) => {
-                self.write_start(&mut inner);
-                inner.progressed();
-                self.report(&inner);
-            }
+            Ok(_) => self.after_sync(&mut inner),
             // All data are on disk. Only a file descriptor was missing for the rest.
             Err(error) if error.is_out_of_files() => return false,
             Err(error) => self.fail(&mut inner, Fault::Write, &error.to_string()),
         }
         true
+    }
+
+    /// Tells those who wait for it what is on disk now.
+    pub(crate) fn after_sync(&self, inner: &mut Inner) {
+        self.write_start(inner);
+        if inner.progressed().is_some() {
+            self.report(inner);
+        }
     }
 
     /// Checkpoints where a follower's log begins, before its leader is told. If that is inside a segment, no file name shows it to

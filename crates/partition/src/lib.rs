@@ -9,6 +9,7 @@ pub mod flush;
 pub mod follow;
 mod follower_reads;
 mod guard;
+mod moving;
 pub mod partition;
 pub mod read;
 mod refused_batches;

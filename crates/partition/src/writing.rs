@@ -2,7 +2,7 @@
 //! which is held during a write: they would hang as well.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
 use ottla_storage::directory::WritePace;
@@ -18,12 +18,26 @@ pub(crate) struct Writes {
     are_watched: AtomicBool,
     /// That of the log directory, once the log was opened.
     pub(crate) pace: OnceLock<Arc<WritePace>>,
+    /// Takes its place from the log's first move on, so that other partitions need no lock for it. A leaf.
+    later_pace: OnceLock<Mutex<Arc<WritePace>>>,
+}
+
+impl Writes {
+    pub(crate) fn replace_pace(&self, pace: Arc<WritePace>) {
+        *self.later_pace.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner) = pace;
+    }
+
+    fn with_pace<T>(&self, f: impl FnOnce(&WritePace) -> T) -> Option<T> {
+        let Some(later) = self.later_pace.get() else { return self.pace.get().map(|pace| f(pace)) };
+        let pace = Arc::clone(&later.lock().unwrap_or_else(PoisonError::into_inner));
+        Some(f(&pace))
+    }
 }
 
 impl Partition {
     /// Runs `write`, so that other threads can see it is running. The caller holds the partition's lock.
     pub(crate) fn writing<T>(self: &Arc<Self>, write: impl FnOnce() -> T) -> T {
-        let Writes { count, are_watched, pace } = &self.writes;
+        let Writes { count, are_watched, .. } = &self.writes;
         if !are_watched.load(Ordering::Relaxed) {
             are_watched.store(true, Ordering::Relaxed);
             self.observer.watch_writes(self);
@@ -33,9 +47,7 @@ impl Partition {
         let written = self.waiting_for_disk(|| {
             let began = Instant::now();
             let written = write();
-            if let Some(pace) = pace.get() {
-                pace.note(began, Instant::now());
-            }
+            self.writes.with_pace(|pace| pace.note(began, Instant::now()));
             written
         });
         count.store(before + 2, Ordering::Relaxed);
@@ -45,7 +57,7 @@ impl Partition {
     /// Whether appends in the partition's log directory have been slow lately. Never blocks.
     #[must_use]
     pub fn is_on_slow_disk(&self) -> bool {
-        self.writes.pace.get().is_some_and(|pace| pace.is_slow())
+        self.writes.with_pace(WritePace::is_slow) == Some(true)
     }
 
     /// Runs `work`, which writes to the partition's disk or takes a lock that is held during such writes. If the disk is slow, it goes

@@ -325,6 +325,13 @@ impl DescriptorSlot {
         lock(&self.slot.state).path = path.to_owned();
     }
 
+    /// A copy at `path` takes the file's place. Callers that hold the old one keep it.
+    pub(crate) fn copied_to(&self, path: &Path) {
+        self.moved_to(path);
+        self.close();
+        lock(&self.slot.state).lent = Default::default();
+    }
+
     /// Closes the file now, pinned or not, for example before it is removed; callers that hold it keep it open.
     /// [`DescriptorSlot::get`] would open it again.
     pub fn close(&self) {

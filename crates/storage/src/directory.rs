@@ -7,6 +7,7 @@
 
 mod checkpoints;
 mod locked;
+mod moves;
 mod pace;
 mod space;
 mod strays;
@@ -23,7 +24,7 @@ use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use crate::checkpoint::{self, CheckpointError};
 use crate::files::{Entry, Files, remove_if_there};
 use crate::journal::{self, Journal};
-use crate::log::{OpenFrom, is_no_space, is_passing};
+use crate::log::{Log, OpenFrom, is_no_space, is_passing};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties, PartitionMetadata};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 
@@ -32,6 +33,8 @@ use strays::StraySizes;
 
 pub use checkpoints::GatheringStamp;
 pub use locked::{DIRECTORY_ID_FILE, LockedDirectory};
+pub use moves::MoveMarks;
+pub(crate) use moves::{COPY_MARK, moved_mark};
 pub use pace::{SLOW_WRITE, WritePace};
 pub use space::{RESERVE_BYTES, RESERVE_FILE};
 pub use strays::Strays;
@@ -117,6 +120,8 @@ pub struct DirContents {
     pub lost: Vec<TopicPartition>,
     /// Directories of deleted partitions, for [`LogDirectory::remove_deleted`].
     pub deleted: Vec<PathBuf>,
+    /// Copies of logs that were being moved here, each with the index of its partition.
+    pub futures: Vec<(PathBuf, i32)>,
     /// Warnings for an operator: damage that costs time, not data.
     pub warnings: Vec<String>,
     /// The directory had no identity: it is new.
@@ -134,6 +139,19 @@ pub struct CheckpointOffsets {
     pub cleaned_to: Option<Offset>,
     /// The high watermark, if it is known.
     pub high_watermark: Option<Offset>,
+}
+
+impl CheckpointOffsets {
+    /// Those of a log as it is now.
+    #[must_use]
+    pub fn of(log: &Log, high_watermark: Offset) -> Self {
+        Self {
+            high_watermark: Some(high_watermark).filter(|known| known.0 > 0),
+            recovery_point: log.recovery_point(),
+            log_start_offset: Some(log.start_offset()).filter(|start| start.0 > 0),
+            cleaned_to: Some(log.cleaned_to()).filter(|cleaned_to| cleaned_to.0 > 0),
+        }
+    }
 }
 
 /// A log directory in use by this process.
@@ -548,6 +566,7 @@ fn contents_of(dir: &Path, entries: &[Entry]) -> (DirContents, StraySizes) {
         match dir_kind(&entry.name) {
             DirKind::Partition(partition) => found.partitions.push(partition),
             DirKind::Deleted => found.deleted.push(dir.join(&entry.name)),
+            DirKind::Future(index) => found.futures.push((dir.join(&entry.name), index)),
             DirKind::Stray => _ = strays.insert(entry.name.clone(), None),
             DirKind::Metadata | DirKind::Other => {}
         }

@@ -13,6 +13,11 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::segment::read_into;
+
+/// Size of the pieces in which a file is copied.
+const COPY_BYTES: u64 = 1 << 20;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -99,4 +104,23 @@ pub fn remove_if_there(files: &dyn Files, path: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// Writes a part of `source` into `target`, at position `end`.
+pub(crate) fn copy_part(
+    source: &dyn File,
+    part: Range<u64>,
+    target: &dyn File,
+    mut end: u64,
+) -> io::Result<()> {
+    let mut buf = Vec::new();
+    let mut position = part.start;
+    while position < part.end {
+        let len = COPY_BYTES.min(part.end - position);
+        read_into(source, &mut buf, usize::try_from(len).unwrap_or(usize::MAX), position)?;
+        target.write_all_at(&mut [IoSlice::new(&buf)], end)?;
+        position += len;
+        end += len;
+    }
+    Ok(())
 }

@@ -40,8 +40,8 @@ pub enum Urgency {
     Soon,
 }
 
-/// An item's state in the flusher, and when its last flush ended, in microseconds since the flusher's start (0: never). An item has
-/// one flusher.
+/// An item's state in the flusher, and when its last flush ended, in microseconds since the flusher's start (0: never). An item may
+/// change to another flusher that has about the same age.
 #[derive(Debug, Default)]
 pub struct FlushState(AtomicU8, AtomicU64);
 

@@ -318,6 +318,12 @@ impl Indexes {
         self.offsets.moved_to(&path("index"));
         self.times.moved_to(&path("timeindex"));
     }
+
+    /// Like [`Indexes::moved_to`], for copies of the files.
+    pub(crate) fn copied_to(&self, path: impl Fn(&str) -> PathBuf) {
+        self.offsets.slot.copied_to(&path("index"));
+        self.times.slot.copied_to(&path("timeindex"));
+    }
 }
 
 impl<E: IndexEntry> Inner<E> {

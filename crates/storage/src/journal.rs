@@ -227,7 +227,7 @@ impl Journal {
         self.turn_if_full(&mut writer);
         let (mut frame, mut taken) = (FrameBuilder::new(), Vec::new());
         for ticket in tickets {
-            let Some(tail) = ticket.tail().filter(|tail| self.accept(tail)) else { continue };
+            let Some(tail) = ticket.tail(self).filter(|tail| self.accept(tail)) else { continue };
             // What cannot be read back is left to a direct sync.
             if frame.add_tail(tail).is_ok() {
                 taken.push(ticket);

@@ -6,7 +6,7 @@
 //! its first hole when it is opened as a follower's, and filled again from the leader.
 
 use std::fmt;
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -14,21 +14,21 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use crate::checkpoint;
-use crate::files::{Entry, File, Files, Open, remove_if_there};
+use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, UNSYNCED_MARK,
     read_gaps_below, write_gaps_below,
 };
 use crate::recovery::base_offset_of;
 use crate::recovery::batch_scanner::BatchScanner;
-use crate::segment::{RELATIVE_MAX, read_into, segment_path};
+use crate::segment::{RELATIVE_MAX, segment_path};
 
 /// A file with the offset from which on a repaired log lacks records.
 pub(crate) const MENDED_FILE: &str = "mended-from";
 /// First line of that file. Early files have no such line, only the offset, and are read as well.
 const MENDED_VERSION: &str = "0";
-/// Size of the pieces in which a file is copied.
-const COPY_BYTES: u64 = 1 << 20;
+/// Begins the extension of files with the bytes that were taken out of a segment.
+pub(crate) const DAMAGED_EXTENSION: &str = "damaged-";
 
 /// A place where a log does not continue as it should.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -271,12 +271,12 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
     let Some(last) = found.holes.last() else { return Ok(()) };
     let mend = || -> io::Result<()> {
         for hole in found.holes.iter().filter(|hole| !hole.bytes.is_empty()) {
-            let kept = hole.file.with_extension(format!("damaged-{}", hole.bytes.start));
+            let kept = hole.file.with_extension(format!("{DAMAGED_EXTENSION}{}", hole.bytes.start));
             copy(files, &hole.file, std::slice::from_ref(&hole.bytes), &kept)?;
         }
         // A torn end is no hole, but is removed with them.
         for segment in found.damaged.iter().filter(|segment| segment.torn.is_some()) {
-            let kept = segment.path.with_extension(format!("damaged-{}", segment.end()));
+            let kept = segment.path.with_extension(format!("{DAMAGED_EXTENSION}{}", segment.end()));
             let torn = segment.end()..segment.size_bytes;
             copy(files, &segment.path, std::slice::from_ref(&torn), &kept)?;
         }
@@ -362,17 +362,4 @@ fn copy(files: &dyn Files, from: &Path, parts: &[Range<u64>], to: &Path) -> io::
         end += part.end - part.start;
     }
     target.sync_data()
-}
-
-fn copy_part(source: &dyn File, part: Range<u64>, target: &dyn File, mut end: u64) -> io::Result<()> {
-    let mut buf = Vec::new();
-    let mut position = part.start;
-    while position < part.end {
-        let len = COPY_BYTES.min(part.end - position);
-        read_into(source, &mut buf, usize::try_from(len).unwrap_or(usize::MAX), position)?;
-        target.write_all_at(&mut [IoSlice::new(&buf)], end)?;
-        position += len;
-        end += len;
-    }
-    Ok(())
 }

@@ -11,7 +11,7 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 const DELETED_SUFFIX: &str = "-delete";
 /// Suffix of a directory that was set aside because its partition is unknown.
 const STRAY_SUFFIX: &str = "-stray";
-/// Suffix of a directory that Kafka was moving to another log directory.
+/// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
 
 /// A topic's name and a partition's index in it.
@@ -59,6 +59,12 @@ impl TopicPartition {
         self.suffixed_dir_name(unique, STRAY_SUFFIX)
     }
 
+    /// The name of the copy of a log that is being moved: the same, but ending in `-future`.
+    #[must_use]
+    pub fn future_dir_name(&self, unique: u128) -> String {
+        self.suffixed_dir_name(unique, FUTURE_SUFFIX)
+    }
+
     fn suffixed_dir_name(&self, unique: u128, suffix: &str) -> String {
         let suffix = format!("-{}.{unique:032x}{suffix}", self.partition);
         let kept = self.topic.len().min(FILE_NAME_BYTES_MAX - suffix.len());
@@ -81,6 +87,8 @@ pub enum DirKind {
     Deleted,
     /// A partition's directory that was set aside.
     Stray,
+    /// The copy of a log that is being moved here, with the index of its partition.
+    Future(i32),
     /// The metadata log's directory, which the coordinator owns.
     Metadata,
     /// Something else, which is left alone.
@@ -95,17 +103,27 @@ pub fn dir_kind(name: &str) -> DirKind {
     }
     if let Some(rest) = name.strip_suffix(DELETED_SUFFIX) {
         // A topic's name may end in "-delete", too. Its directory has an index behind that, and no ".<hex>" before it.
-        let hex = rest.rsplit_once('.').map_or("", |(_, hex)| hex);
-        let is_ours = hex.len() == 32 && hex.bytes().all(|c| c.is_ascii_hexdigit());
-        return if is_ours { DirKind::Deleted } else { DirKind::Other };
+        return without_unique(rest).map_or(DirKind::Other, |_| DirKind::Deleted);
     }
     if name.ends_with(STRAY_SUFFIX) {
         return DirKind::Stray;
     }
-    if name.ends_with(FUTURE_SUFFIX) {
-        return DirKind::Other;
+    if let Some(rest) = name.strip_suffix(FUTURE_SUFFIX) {
+        let copied = without_unique(rest).and_then(TopicPartition::parse_dir_name);
+        return copied.map_or(DirKind::Other, |copied| DirKind::Future(copied.partition));
     }
     TopicPartition::parse_dir_name(name).map_or(DirKind::Other, DirKind::Partition)
+}
+
+/// What precedes ".<32 hex digits>".
+fn without_unique(name: &str) -> Option<&str> {
+    let (rest, hex) = name.rsplit_once('.')?;
+    (hex.len() == 32 && hex.bytes().all(|c| c.is_ascii_hexdigit())).then_some(rest)
+}
+
+/// The name under which the copy of a log waits for its removal.
+pub(crate) fn discarded_future_name(name: &str) -> Option<String> {
+    Some(format!("{}{DELETED_SUFFIX}", name.strip_suffix(FUTURE_SUFFIX)?))
 }
 
 /// Directory of the metadata log's only partition.
@@ -157,7 +175,10 @@ mod tests {
         assert_eq!(stray, "orders-3.00000000000000000000000000000abc-stray");
         assert_eq!(dir_kind(&stray), DirKind::Stray);
         assert_ne!(dir_kind("my-stray-0"), DirKind::Stray);
-        assert_eq!(dir_kind("orders-3.00000000000000000000000000000abc-future"), DirKind::Other);
+        let future = TopicPartition::new("orders", 3).future_dir_name(0xabc);
+        assert_eq!(future, "orders-3.00000000000000000000000000000abc-future");
+        assert_eq!((dir_kind(&future), discarded_future_name(&future)), (DirKind::Future(3), Some(deleted)));
+        assert_eq!(dir_kind("orders-3-future"), DirKind::Other);
         assert_eq!(dir_kind("my-important-delete"), DirKind::Other);
         assert_eq!(dir_kind(METADATA_DIR), DirKind::Metadata);
         assert_eq!(dir_kind("lost+found"), DirKind::Other);

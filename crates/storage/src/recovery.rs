@@ -37,7 +37,7 @@ use crate::producers::EndMarker;
 use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError, segment_path};
 
 use batch_scanner::BatchScanner;
-use missing::{recover_without_directory, recover_without_segments};
+use missing::{recover_moved, recover_without_directory, recover_without_segments};
 pub(crate) use producers::{
     keep_snapshot, newest_snapshot, producers_before, replay_transactions, snapshot_offsets,
 };
@@ -76,7 +76,7 @@ pub(crate) enum Found {
 /// Opens the segments of `log`, which has none yet, and rebuilds its state.
 pub(crate) fn recover(
     mut log: Log,
-    from: OpenFrom,
+    mut from: OpenFrom,
     found: Found,
     on_damage: OnDamage,
     now_ms: i64,
@@ -90,6 +90,7 @@ pub(crate) fn recover(
         }
         Err(error) => return Err(LogError::io(format!("cannot list {}", log.dir.display()), error)),
     };
+    from.clean &= !recover_moved(&log, &entries, on_damage, &mut report)?;
     log.gaps_below = read_gaps(&log, &entries)?;
     let epochs = read_epochs(&log, &entries)?;
     log.epochs = epochs.clone();

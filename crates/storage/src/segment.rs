@@ -72,6 +72,8 @@ pub(crate) struct Segment {
     pub(crate) reserved_bytes: u64,
     /// The file holds [`FILLER`] from the last batch up to here, unless that ends here or above; see [`crate::log::Log::append`].
     pub(crate) filled_to: u64,
+    /// How often a truncation has made it the log's last.
+    pub(crate) cuts: u32,
     pub(crate) log: Arc<DescriptorSlot>,
     pub(crate) indexes: Indexes,
     /// `None` for a closed segment whose index was not read yet.
@@ -110,6 +112,7 @@ impl Segment {
             size_bytes: 0,
             reserved_bytes: 0,
             filled_to: 0,
+            cuts: 0,
             log: Arc::new(descriptors.slot(path("log"), Open::ReadWrite)),
             indexes: Indexes::new(descriptors, path, is_new),
             aborts: None,
@@ -142,6 +145,14 @@ impl Segment {
         let path = |extension: &str| segment_path(dir, self.base_offset, extension);
         self.log.moved_to(&path("log"));
         self.indexes.moved_to(path);
+    }
+
+    /// Continues with copies of its files in `dir`, which end with its last batch.
+    pub(crate) fn copied_to(&mut self, dir: &Path) {
+        let path = |extension: &str| segment_path(dir, self.base_offset, extension);
+        self.log.copied_to(&path("log"));
+        self.indexes.copied_to(path);
+        (self.reserved_bytes, self.filled_to) = (0, 0);
     }
 
     /// Max timestamp of the first batch; `None` for a segment without one.

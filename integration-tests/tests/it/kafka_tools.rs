@@ -1,5 +1,6 @@
 //! Kafka's own tools against a cluster with separate coordinators, and the answers that they rely on.
 
+mod directories;
 mod groups;
 
 use std::time::{Duration, Instant};
@@ -79,6 +80,7 @@ fn kafkas_tools_work() {
     quotas(&mut tools, &cluster);
     rollback(&mut tools, &cluster);
     throttled_move(&mut tools, &cluster);
+    directories::moves_between_directories(&mut tools, &cluster);
     loggers(&mut tools, &cluster);
     transactions(&mut tools, &cluster);
     // This tool never ends.
@@ -262,10 +264,6 @@ fn rollback(tools: &mut Tools, cluster: &Cluster) {
     let directory = |name: &str| cluster.brokers[0].directory().join(name).display().to_string();
     let to = |name| plan(0, &format!(r#""replicas":[1,2],"log_dirs":["{}","any"]"#, directory(name)));
     execute(&to("c"), 1, "LogDirNotFoundException");
-    let rollback = execute(&plan(0, r#""replicas":[1,2]"#), 0, "");
-    execute(&to(if rollback.contains(&directory("a")) { "b" } else { "a" }), 1, "See the broker logs");
-    let is_logged = || cluster.brokers[0].log_text().contains("refused to move a replica").then_some(());
-    wait_until(WAIT_MAX, "the reason in the log", is_logged);
 }
 
 fn throttled_move(tools: &mut Tools, cluster: &Cluster) {

@@ -123,6 +123,12 @@ pub(crate) fn layers<'a>(
     image.layers(resource, BrokerId(config.node_id), &config.fixed)
 }
 
+/// Bytes per second that all moves between log directories may copy.
+pub(crate) fn directory_move_rate(config: &BrokerConfig, image: &MetadataImage) -> f64 {
+    let layers = layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
+    number(&layers, "replica.alter.log.dirs.io.max.bytes.per.second") as f64
+}
+
 /// The configuration of a topic on this broker.
 pub(crate) fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
     let resolved = TopicConfig::resolve(&image.topic_layers(topic, BrokerId(config.node_id), &config.fixed));

@@ -4,6 +4,7 @@ mod closing;
 mod fencing;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod moving;
 mod opening;
 mod placing;
 mod removing;
@@ -32,6 +33,7 @@ use crate::disks::slow::Turns;
 use crate::limits::REPLY_FILES_SHARE;
 use crate::metrics::DirectorySpace;
 
+pub(crate) use moving::Move;
 use placing::Places;
 use removing::Removals;
 
@@ -50,10 +52,12 @@ pub(crate) struct Logs {
     /// Directories that could not be opened at the start.
     absent: Vec<AbsentDirectory>,
     /// Held while checkpoints are gathered and written and while directories are renamed: a deleted partition's offsets must not be written
-    /// for a new partition of the same name. Taken before `places` and before any partition's lock.
+    /// for a new partition of the same name, nor a moved one's in its old directory. Also held while a move begins or ends. Taken before `places` and before any partition's lock.
     upkeep: Mutex<()>,
     /// Notified when a directory becomes full or fails, for the disk monitor.
     pub(super) trouble: Notify,
+    /// Notified when a move is requested.
+    move_requested: Notify,
     /// Partitions whose damaged end was cut, to be reported to the controller. Guards nothing else.
     pub(super) mended: Mutex<Vec<(Uuid, i32)>>,
     /// When a lack of file descriptors for logs was last logged. Guards nothing else.
@@ -148,6 +152,7 @@ impl Logs {
             absent,
             upkeep: Mutex::new(()),
             trouble,
+            move_requested: Notify::new(),
             mended: Mutex::default(),
             out_of_files: Mutex::default(),
         })
@@ -214,13 +219,7 @@ impl Logs {
             vec![Vec::new(); self.directories.len()];
         for partition in partitions() {
             let Some(place) = self.directory_of(partition.key()) else { continue };
-            let progress = partition.observe(|log, high_watermark| CheckpointOffsets {
-                high_watermark: Some(high_watermark).filter(|known| known.0 > 0),
-                recovery_point: log.recovery_point(),
-                log_start_offset: Some(log.start_offset()).filter(|start| start.0 > 0),
-                cleaned_to: Some(log.cleaned_to()).filter(|cleaned_to| cleaned_to.0 > 0),
-            });
-            if let Some(progress) = progress {
+            if let Some(progress) = partition.observe(CheckpointOffsets::of) {
                 per_directory[place].push((name_of(partition.key()), progress));
             }
         }
@@ -242,39 +241,41 @@ impl Logs {
     /// Renames the directories of deleted partitions, and removes them in the background. The logs must be closed.
     pub(crate) fn delete(&self, keys: &[PartitionKey]) {
         let _upkeep = lock(&self.upkeep);
+        keys.iter().for_each(|key| self.cancel_move(key));
         let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
         {
             let mut places = lock(&self.places);
             for key in keys {
                 let name = name_of(key);
                 places.closed_sizes.remove(key);
-                if let Some(place) = places.of.remove(&name) {
+                for place in places.remove(&name) {
                     self.directories[place].partitions.fetch_sub(1, Ordering::Relaxed);
-                    per_directory[place].push(name);
+                    per_directory[place].push(name.clone());
                 }
             }
         }
-        for (place, names) in self.directories.iter().zip(per_directory) {
-            let directory = &place.directory;
-            if names.is_empty() {
-                continue;
+        let somewhere = per_directory.iter().enumerate().filter(|(_, names)| !names.is_empty());
+        somewhere.for_each(|(place, names)| self.delete_in(place, names));
+    }
+
+    fn delete_in(&self, place: usize, names: &[TopicPartition]) {
+        let place = &self.directories[place];
+        let directory = &place.directory;
+        if directory.fenced().is_some() {
+            // The next start sets these partitions aside, since the metadata does not know them.
+            tracing::warn!(directory = %directory.path().display(), partitions = names.len(), "cannot delete partitions in an offline log directory");
+            return;
+        }
+        match directory.rename_for_deletion(names) {
+            Ok(renamed) => {
+                lock(&place.unrecovered).retain(|name| !names.contains(name));
+                place.removals.add(directory, renamed);
             }
-            if directory.fenced().is_some() {
-                // The next start sets these partitions aside, since the metadata does not know them.
-                tracing::warn!(directory = %directory.path().display(), partitions = names.len(), "cannot delete partitions in an offline log directory");
-                continue;
-            }
-            match directory.rename_for_deletion(&names) {
-                Ok(renamed) => {
-                    lock(&place.unrecovered).retain(|name| !names.contains(name));
-                    place.removals.add(directory, renamed);
-                }
-                Err(error) => {
-                    tracing::error!(directory = %directory.path().display(), %error, "could not delete partitions");
-                    // Their logs were not closed in order, and a partition may be assigned to this broker again.
-                    place.is_unclean.store(true, Ordering::Relaxed);
-                    self.on_error(directory, &format!("cannot rename deleted partitions: {error}"), &error);
-                }
+            Err(error) => {
+                tracing::error!(directory = %directory.path().display(), %error, "could not delete partitions");
+                // Their logs were not closed in order, and a partition may be assigned to this broker again.
+                place.is_unclean.store(true, Ordering::Relaxed);
+                self.on_error(directory, &format!("cannot rename deleted partitions: {error}"), &error);
             }
         }
     }
@@ -291,8 +292,8 @@ impl Logs {
     pub(crate) fn set_aside(&self, names: Vec<TopicPartition>) {
         let mut per_directory: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.directories.len()];
         for name in names {
-            if let Some(place) = lock(&self.places).of.remove(&name) {
-                per_directory[place].push(name);
+            for place in lock(&self.places).remove(&name) {
+                per_directory[place].push(name.clone());
             }
         }
         let somewhere = per_directory.iter().enumerate().filter(|(_, names)| !names.is_empty());
@@ -345,10 +346,14 @@ impl Logs {
             .filter_map(|(i, place)| Some((i, place.directory.path(), place.directory.fenced()?)))
     }
 
-    /// Ids of the offline directories.
+    /// Ids of the offline directories, for the controller.
     pub(crate) fn offline_ids(&self) -> Vec<Uuid> {
-        let offline = self.directories.iter().filter(|place| place.directory.fenced().is_some());
-        offline.map(|place| place.directory.meta().directory_id).collect()
+        let offline = self.offline().map(|(place, ..)| place);
+        offline.filter(|place| !self.awaits_report(*place)).map(|place| self.id_of(place)).collect()
+    }
+
+    fn id_of(&self, place: usize) -> Uuid {
+        self.directories[place].directory.meta().directory_id
     }
 
     /// Paths of the full directories.

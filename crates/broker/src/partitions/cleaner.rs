@@ -160,6 +160,10 @@ impl Cleaner {
         let (mut still_uncleanable, mut without_room, mut short) = (BTreeMap::new(), 0, BTreeSet::new());
         for topic in partitions.topics.compacted.all() {
             for (_, partition) in topic.partitions() {
+                // As in Kafka. Each cleaning would make the copy begin again.
+                if partitions.logs.move_of(partition.key()).is_some_and(|it| it.progress.size_bytes > 0) {
+                    continue;
+                }
                 let known = self.uncleanable.remove_entry(partition.key());
                 let pause = backoff.saturating_mul(UNCLEANABLE_BACKOFFS);
                 if known.as_ref().is_some_and(|(_, since)| since.elapsed() < pause) {

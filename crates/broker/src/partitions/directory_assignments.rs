@@ -84,6 +84,12 @@ impl DirectoryAssignments {
         self.compare(&mut looks, &image, MetadataDelta::everything(&image).partitions_changed.into_iter());
     }
 
+    /// Reports a replica that is in another directory now.
+    pub(crate) fn look_at(&self, key: &PartitionKey, latest: impl FnOnce() -> Arc<MetadataImage>) {
+        let mut looks = self.looks();
+        self.compare(&mut looks, &latest(), std::iter::once((key.topic_id, key.index)));
+    }
+
     fn compare(&self, looks: &mut u64, image: &MetadataImage, partitions: impl Iterator<Item = (Uuid, i32)>) {
         *looks += 1;
         let due: Vec<_> = partitions.map(|key| (key, self.due(image, key.0, key.1))).collect();

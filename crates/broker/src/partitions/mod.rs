@@ -4,6 +4,7 @@ pub(crate) mod cleaner;
 pub(crate) mod directory_assignments;
 pub(crate) mod disk_monitor;
 pub(crate) mod maintenance;
+pub(crate) mod mover;
 pub(crate) mod produce_rules;
 pub(crate) mod reconciler;
 pub(crate) mod recovery;

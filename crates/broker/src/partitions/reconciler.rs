@@ -86,6 +86,7 @@ impl Reconciler {
             }
         }
         self.replication.note_brokers(image, delta);
+        self.observer.logs.delete_departed(image, BrokerId(self.config.node_id));
     }
 
     /// New and changed partitions by topic, and all partitions of topics whose configuration has changed.

@@ -41,7 +41,7 @@ use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::reconciler::Reconciler;
 use crate::partitions::replication::Replication;
 use crate::partitions::topics::Topics;
-use crate::partitions::{disk_monitor, maintenance, recovery};
+use crate::partitions::{disk_monitor, maintenance, mover, recovery};
 use crate::peers::Peers;
 use crate::security::authentication::{Authentication, ReservedNames};
 use crate::security::authorization;
@@ -210,6 +210,7 @@ impl Broker {
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
+        tasks.push(tokio::spawn(mover::run(state.partitions.clone(), assignments.clone(), stop.clone())));
         tasks.push(shell.control.spawn(assignments.clone().run(
             handle.clone(),
             lifecycle.clone(),

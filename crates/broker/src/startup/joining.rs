@@ -182,7 +182,8 @@ pub(crate) async fn join(
     let descriptors = Descriptors::new(files.clone(), descriptor_capacity());
     let partitions: Vec<_> = found.iter().map(|found| found.partitions.clone()).collect();
     let logs = Logs::new(directories, &partitions, absent, descriptors);
-    logs.remove_leftovers(found.into_iter().map(|found| found.deleted).collect());
+    let (deleted, futures) = found.into_iter().map(|found| (found.deleted, found.futures)).unzip();
+    logs.remove_leftovers(deleted);
     let request =
         registration::request(config, &cluster_id, &directory_ids, previous_epoch, &bound.listening());
     let (me, inter_broker) = (BrokerId(config.node_id), &*config.inter_broker_listener);
@@ -200,6 +201,7 @@ pub(crate) async fn join(
         return Err(refused);
     }
     logs.settle_duplicates(followed.image(), me);
+    logs.resume_moves(futures, followed.image(), me);
     let lifecycle = Lifecycle::new(me, epoch);
     Ok(JoinedCluster {
         coordinator,

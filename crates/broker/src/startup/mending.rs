@@ -208,7 +208,7 @@ fn partitions(log_dir: &Path) -> anyhow::Result<Vec<TopicPartition>> {
     let entries = RealFiles.list(log_dir).with_context(|| format!("cannot list {}", log_dir.display()))?;
     let partitions = entries.iter().filter_map(|entry| match dir_kind(&entry.name) {
         DirKind::Partition(partition) => Some(partition),
-        DirKind::Deleted | DirKind::Stray | DirKind::Metadata | DirKind::Other => None,
+        DirKind::Deleted | DirKind::Stray | DirKind::Future(_) | DirKind::Metadata | DirKind::Other => None,
     });
     Ok(partitions.collect())
 }

@@ -12,6 +12,7 @@ const KEYS: &[&str] = &[
     "group.coordinator.rebalance.protocols",
     "group.share.",
     "group.streams.",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
     "share.coordinator.",
     "transaction.state.log.load.buffer.size",
     "transaction.state.log.min.isr",

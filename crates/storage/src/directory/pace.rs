@@ -21,6 +21,12 @@ pub struct WritePace {
 }
 
 impl WritePace {
+    /// One that is slow before any write.
+    #[must_use]
+    pub fn slow() -> Self {
+        Self { is_slow: AtomicBool::new(true), slow_until: Mutex::default() }
+    }
+
     /// Whether the next write is expected to be slow.
     #[must_use]
     pub fn is_slow(&self) -> bool {

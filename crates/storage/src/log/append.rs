@@ -359,7 +359,7 @@ impl Log {
 
     /// Makes the log's directory, which names the topic before there is any record. Otherwise records of a deleted topic would be
     /// taken for those of a new topic of the same name.
-    fn make_dir(&mut self) -> Result<(), LogError> {
+    pub(super) fn make_dir(&mut self) -> Result<(), LogError> {
         self.journaled.has_made_dir |= matches!(self.files().exists(&self.dir), Ok(false));
         let made = self.descriptors.with_reclaim(|| {
             self.files().create_dir_all(&self.dir)?;

@@ -9,7 +9,9 @@ mod append;
 mod clean;
 mod committed;
 mod config;
+mod copy;
 mod journaled;
+mod moving;
 mod read;
 mod rolled;
 mod shared_files;
@@ -51,6 +53,8 @@ pub(crate) use clean::{
 pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
 pub use committed::{CommittedRead, READ_ABORTS_MAX};
 pub use config::{DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
+pub use copy::{CopyProgress, LogCopy};
+pub use moving::MoveError;
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
 };
@@ -90,7 +94,7 @@ pub struct Log {
     /// The leader epochs known to be in their file on disk.
     pub(crate) epochs_on_disk: LeaderEpochs,
     shared_files: Arc<SharedFiles>,
-    /// Counts truncations. A sync that began before one says nothing about data appended after it.
+    /// Counts truncations and moves. A sync that began before one says nothing about data appended after it.
     truncations: u64,
     /// Data of the outstanding ticket. How much of it is on disk is unknown.
     in_flight: InFlight,

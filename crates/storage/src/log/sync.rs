@@ -130,8 +130,10 @@ impl SyncTicket {
         }
     }
 
-    pub(crate) fn tail(&self) -> Option<&Tail> {
-        self.tail.as_ref().filter(|_| self.journaled.is_none())
+    /// What `journal` may take. Nothing if the log was moved into another log directory while it waited for this journal.
+    pub(crate) fn tail(&self, journal: &Journal) -> Option<&Tail> {
+        let is_own = self.journal.as_deref().is_some_and(|own| std::ptr::eq(own, journal));
+        self.tail.as_ref().filter(|_| is_own && self.journaled.is_none())
     }
 
     pub(crate) fn set_journaled(&mut self, outcome: Result<(), String>) {

@@ -17,7 +17,7 @@ use crate::producers::snapshot_offset;
 use crate::segment::{Segment, SegmentError, segment_path};
 
 /// Suffix of a segment's files once the segment is out of the log.
-const DELETED_SUFFIX: &str = ".deleted";
+pub(super) const DELETED_SUFFIX: &str = ".deleted";
 /// Extensions of the files beside a segment's `.log`.
 pub(crate) const SIDE_EXTENSIONS: [&str; 6] =
     ["index", "timeindex", INDEX_EXTENSION, SEAL_EXTENSION, "snapshot", UNSYNCED_MARK];
@@ -386,6 +386,7 @@ impl Log {
         // Names are synced first, so that on disk no cut segment is followed by another.
         self.sync_all_names().map_err(what)?;
         if let Some(mut segment) = self.segments.pop_back() {
+            segment.cuts += 1;
             let cut = match located {
                 Some(batch) => segment.cut(batch.position),
                 // The offset lies in a gap after this segment's last batch.

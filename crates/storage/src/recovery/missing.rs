@@ -1,10 +1,12 @@
-//! Logs of which nothing is left. An empty log must not lead in their place: its followers would truncate everything that they have. fsck
+//! Logs of which nothing is left here. An empty log must not lead in their place: its followers would truncate everything that they have. fsck
 //! or an operator can remove a partition's files while the log directory keeps its id, and by that id the controller would let the last
 //! member of an ISR lead again. So a recovery point without segments counts as damage, until an operator accepts the loss.
 
 use ottla_protocol::ids::Offset;
 
-use super::OnDamage;
+use super::{OnDamage, remove, sync_dir};
+use crate::directory::{MoveMarks, moved_mark};
+use crate::files::Entry;
 use crate::log::{DamagedRange, Log, LogError, RecoveryReport};
 
 /// Recovers a log without a directory. That is right if it was never written to; if it had records, they are lost. If all its
@@ -42,6 +44,25 @@ pub(super) fn recover_without_segments(
     }
     let why = format!("it has no segments, but contained records up to offset {recovery_point}");
     begin_anew(log, why, on_damage, now_ms, report)
+}
+
+/// Recovers what a move has left of a log, if its new directory is missing: later records may be there. A follower fetches them again.
+/// False if the log was not moved.
+pub(super) fn recover_moved(
+    log: &Log,
+    entries: &[Entry],
+    on_damage: OnDamage,
+    report: &mut RecoveryReport,
+) -> Result<bool, LogError> {
+    let Some(target) = MoveMarks::of(entries).moved_to else { return Ok(false) };
+    let (mark, file) = (log.dir.join(moved_mark(target)), log.dir.display().to_string());
+    let why = format!(
+        "it was moved to the log directory with id {target}, where it is missing; bring that back, or remove {} to lose what was written since",
+        mark.display()
+    );
+    on_damage.handle(DamagedRange { file, position: 0, from: log.start_offset, until: None, why }, report)?;
+    remove(log, &mark)?;
+    sync_dir(log).map(|()| true)
 }
 
 fn begin_anew(

@@ -1,6 +1,7 @@
-//! AlterReplicaLogDirs: confirms that replicas are in the directories named, and chooses the directories of those that are yet to come.
-//! No log is moved. The rollback file of `kafka-reassign-partitions` names the directory of every replica.
+//! AlterReplicaLogDirs: requests and cancels moves of replicas between log directories, and chooses the directories of replicas that are
+//! yet to come. The rollback file of `kafka-reassign-partitions` names the directory of every replica.
 
+use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::PartitionKey;
 use ottla_protocol::generated::ErrorCode;
@@ -11,9 +12,6 @@ use ottla_protocol::generated::alter_replica_log_dirs::{
 
 use crate::api::request::Context;
 use crate::api::state::State;
-
-/// The error for a replica in another directory. The response has no room for a text; that of this code refers to the broker's log.
-const IN_ANOTHER_DIRECTORY: ErrorCode = ErrorCode::InvalidRequest;
 
 /// Answers AlterReplicaLogDirs when it is the client's turn, since a look at the directories may wait for a disk.
 pub(crate) async fn handle(
@@ -27,51 +25,56 @@ pub(crate) async fn handle(
 
 fn alter(state: &State, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let (image, directories): (_, Vec<_>) = (state.image(), state.partitions.logs.directories().collect());
-    let mut first_move = None;
+    let mut first_refusal = None;
     let response = respond(request, |path, topic, index| {
         let place = directories.iter().position(|directory| directory.path.as_os_str() == path);
-        let code = match place {
+        match place {
             None => ErrorCode::LogDirNotFound,
             Some(place) if directories[place].failed => ErrorCode::KafkaStorageError,
-            Some(place) => assign(state, &image, topic, index, place),
-        };
-        if code == IN_ANOTHER_DIRECTORY {
-            first_move.get_or_insert_with(|| (format!("{topic}-{index}"), path.to_owned()));
+            Some(place) => assign(state, &image, topic, index, place).unwrap_or_else(|(code, why)| {
+                first_refusal.get_or_insert_with(|| (format!("{topic}-{index}"), path.to_owned(), why));
+                code
+            }),
         }
-        code
     });
-    if let Some((partition, directory)) = first_move {
-        tracing::warn!(
-            partition,
-            directory,
-            "refused to move a replica to another log directory, which is not supported yet: write \"any\" in the log_dirs of the reassignment"
-        );
+    if let Some((partition, directory, why)) = first_refusal {
+        tracing::warn!(partition, directory, why, "refused to move a replica to another log directory");
     }
     response
 }
 
-fn assign(state: &State, image: &MetadataImage, topic: &str, index: i32, place: usize) -> ErrorCode {
+/// The code for one replica. An error has a reason for the broker's log, since the response has no room for one.
+fn assign(
+    state: &State,
+    image: &MetadataImage,
+    topic: &str,
+    index: i32,
+    place: usize,
+) -> Result<ErrorCode, (ErrorCode, String)> {
     let Some(topic) = image.topic_by_name(topic).filter(|topic| topic.partition(index).is_some()) else {
-        return ErrorCode::UnknownTopicOrPartition;
+        return Ok(ErrorCode::UnknownTopicOrPartition);
     };
-    let key = PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index };
+    let (logs, key) =
+        (&state.partitions.logs, PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index });
     // A replica to which nothing was written may have no directory yet.
-    let only_one = (state.partitions.logs.directory_count() == 1).then_some(0);
-    match state
-        .partitions
-        .partition(topic, index)
-        .ok()
-        .and_then(|_| state.partitions.logs.directory_of(&key).or(only_one))
-    {
-        Some(present) if present == place => ErrorCode::None,
-        Some(_) if state.partitions.logs.failed_directory_of(&key).is_some() => ErrorCode::KafkaStorageError,
-        Some(_) => IN_ANOTHER_DIRECTORY,
-        None => {
-            state.partitions.logs.prefer(&key, place);
-            // Kafka's tool asks again until the replica has arrived.
-            ErrorCode::ReplicaNotAvailable
-        }
+    let only_one = (logs.directory_count() == 1).then_some(0);
+    let replica = state.partitions.partition(topic, index).ok();
+    let Some(present) = replica.and_then(|_| logs.directory_of(&key).or(only_one)) else {
+        logs.prefer(&key, place);
+        // Kafka's tool asks again until the replica has arrived.
+        return Ok(ErrorCode::ReplicaNotAvailable);
+    };
+    if logs.failed_directory_of(&key).is_some() {
+        return Ok(ErrorCode::KafkaStorageError);
     }
+    if present != place && image.feature(OTTLA_FEATURE) < DIRECTORY_MOVES_LEVEL {
+        let why = format!(
+            "that needs level {DIRECTORY_MOVES_LEVEL} of {OTTLA_FEATURE}: run ottla cluster upgrade, or write \"any\" in the log_dirs of the reassignment"
+        );
+        return Err((ErrorCode::InvalidRequest, why));
+    }
+    let requested = logs.request_move(&key, place).map(|()| ErrorCode::None);
+    requested.map_err(|error| (ErrorCode::KafkaStorageError, error.to_string()))
 }
 
 /// The response with the code that `decide` gives for each directory, topic and partition.

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: lists the partitions in each log directory and their sizes.
+//! DescribeLogDirs: lists the partitions in each log directory and their sizes, and the copies of those that are being moved there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,6 +11,7 @@ use ottla_protocol::generated::describe_log_dirs::{
 use crate::api::request::Context;
 use crate::api::state::State;
 use crate::clock::now_ms;
+use crate::disks::logs::Move;
 
 /// Answers DescribeLogDirs when it is the client's turn. Logs that have not been used since the start are opened to determine their size.
 pub(crate) async fn handle(context: Context, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
@@ -46,6 +47,8 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
             if indexes.is_some_and(|indexes| !indexes.contains(&index)) {
                 continue;
             }
+            // First, so that a move that ends meanwhile is seen in one of its states.
+            let moving = state.partitions.logs.move_of(partition.key());
             let (dir, size) = match state.partitions.logs.directory_of(partition.key()) {
                 Some(dir) => (dir, partition.size_bytes(now_ms()).unwrap_or(0)),
                 // Nothing has been written, so the partition has no directory yet. With a single log directory it is clear where it will
@@ -53,13 +56,23 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
                 None if only_one => (0, 0),
                 None => continue,
             };
-            by_dir.entry(dir).or_default().entry(topic.name.to_string()).or_default().push(
-                DescribeLogDirsPartition {
-                    partition_index: index,
-                    partition_size: i64::try_from(size).unwrap_or(i64::MAX),
-                    ..Default::default()
-                },
-            );
+            let mut add = |dir: usize, size_bytes: u64, future_lag: Option<i64>| {
+                by_dir.entry(dir).or_default().entry(topic.name.to_string()).or_default().push(
+                    DescribeLogDirsPartition {
+                        partition_index: index,
+                        partition_size: i64::try_from(size_bytes).unwrap_or(i64::MAX),
+                        offset_lag: future_lag.unwrap_or(0),
+                        is_future_key: future_lag.is_some(),
+                        ..Default::default()
+                    },
+                );
+            };
+            add(dir, size, None);
+            if let Some(Move { target, progress, .. }) = moving.filter(|moving| moving.target != dir) {
+                let lag = partition
+                    .observe(|log, _| log.end_offset().0 - progress.end_offset.max(log.start_offset()).0);
+                add(target, progress.size_bytes, Some(lag.unwrap_or(0).max(0)));
+            }
         }
     }
     let directories = state.partitions.logs.directories();

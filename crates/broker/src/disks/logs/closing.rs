@@ -38,6 +38,10 @@ impl Logs {
             }
         }
         self.checkpoint(|| partitions.to_vec());
+        // The old logs of moved replicas were not closed.
+        for departure in lock(&self.places).departures.values() {
+            self.directories[departure.place].is_unclean.store(true, Ordering::Relaxed);
+        }
         for place in &self.directories {
             let directory = &place.directory;
             let path = directory.path().display();

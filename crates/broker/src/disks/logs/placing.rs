@@ -1,16 +1,18 @@
 //! Determines in which log directory a partition is, and chooses one for new partitions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use ottla_cluster::controller::LOST_DIRECTORY;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
-use ottla_storage::directory::LogDirectory;
+use ottla_storage::directory::{LogDirectory, MoveMarks};
 use ottla_storage::names::TopicPartition;
 
+use super::moving::{Departure, Move};
 use super::{Logs, name_of};
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
@@ -27,6 +29,9 @@ pub(super) struct Places {
     pub closed_sizes: HashMap<PartitionKey, u64>,
     /// Directories with a second log of a partition, until it is known which one is valid.
     duplicates: Vec<(TopicPartition, usize)>,
+    /// These two are only for partitions in `of`. Entries come and go under [`Logs::upkeep`].
+    pub moves: BTreeMap<PartitionKey, Move>,
+    pub departures: HashMap<TopicPartition, Departure>,
 }
 
 impl Places {
@@ -40,6 +45,17 @@ impl Places {
         }
         places
     }
+
+    /// Forgets a partition. Returns the directories of its log, and of the old one that a move has left.
+    pub(super) fn remove(&mut self, name: &TopicPartition) -> impl Iterator<Item = usize> + use<> {
+        self.of.remove(name).into_iter().chain(self.departures.remove(name).map(|departure| departure.place))
+    }
+}
+
+/// The directory in which the controller expects a broker's replica; `None` if there is no such replica.
+pub(super) fn known_directory(image: &MetadataImage, name: &TopicPartition, me: BrokerId) -> Option<Uuid> {
+    let partition = image.topic_by_name(&name.topic)?.partition(name.partition)?;
+    partition.replicas.contains(&me).then(|| partition.directory_on(me))
 }
 
 impl Logs {
@@ -49,25 +65,40 @@ impl Logs {
         &self.absent
     }
 
-    /// Resolves partitions that are in two directories. This happens when one directory was absent for a while, and the partition was
-    /// filled again in another. The log that the controller knows is valid; the other is set aside.
+    /// Resolves partitions that are in two directories. A move that was interrupted at its end is finished or undone. Otherwise one
+    /// directory was absent for a while, and the partition was filled again in another: the log that the controller knows is valid, and the
+    /// other is set aside.
     pub(crate) fn settle_duplicates(&self, image: &MetadataImage, me: BrokerId) {
         let duplicates = std::mem::take(&mut lock(&self.places).duplicates);
         for (name, other) in duplicates {
-            let known = image.topic_by_name(&name.topic).and_then(|topic| {
-                let partition = topic.partition(name.partition)?;
-                let slot = partition.replicas.iter().position(|replica| *replica == me)?;
-                partition.directories.get(slot).copied()
-            });
-            let is_known =
-                |place: usize| Some(self.directories[place].directory.meta().directory_id) == known;
-            let mut places = lock(&self.places);
-            let spare = match places.of.get_mut(&name) {
-                Some(place) if is_known(other) && !is_known(*place) => std::mem::replace(place, other),
-                Some(_) | None => other,
+            let Some(first) = lock(&self.places).of.get(&name).copied() else { continue };
+            let known = known_directory(image, &name, me);
+            let marks = |place: usize| self.directories[place].directory.move_marks(&name);
+            let rank = |place: usize, rival: usize| {
+                let MoveMarks { moved_to, is_copy } = marks(place);
+                (
+                    moved_to != Some(self.id_of(rival)),
+                    known == Some(self.id_of(place)),
+                    moved_to.is_none(),
+                    !is_copy,
+                )
             };
+            let (valid, spare) =
+                if rank(other, first) > rank(first, other) { (other, first) } else { (first, other) };
+            let MoveMarks { moved_to, is_copy } = marks(spare);
+            let mut places = lock(&self.places);
+            places.of.insert(name.clone(), valid);
+            if moved_to == Some(self.id_of(valid)) && !places.departures.contains_key(&name) {
+                places.departures.insert(name, Departure { place: spare, since: Instant::now() });
+                continue;
+            }
             drop(places);
-            self.set_aside_in(spare, &[name]);
+            if is_copy && marks(valid).moved_to.is_none() {
+                self.directories[spare].partitions.fetch_sub(1, Ordering::Relaxed);
+                self.delete_in(spare, &[name]);
+            } else {
+                self.set_aside_in(spare, &[name]);
+            }
         }
     }
 

@@ -8,6 +8,7 @@ mod configs;
 pub mod consumer_groups;
 mod deletion;
 mod directories;
+pub mod directory_moves;
 mod disks;
 mod fetch_sessions;
 mod gates;

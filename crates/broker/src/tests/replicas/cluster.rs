@@ -390,14 +390,19 @@ impl Node {
         let listener =
             Listener::bind(&ListenerOptions::new("PLAINTEXT", "127.0.0.1:0".parse().unwrap())).unwrap();
         let address = listener.local_address();
-        let (node_id, new_directory_id) = (BrokerId(id), ottla_process::random::id());
-        let identity = Identity { cluster_id: CLUSTER.into(), node_id, new_directory_id };
-        let (directory, found) = LogDirectory::open(files.shared(), "/data".into(), &identity).unwrap();
+        let node_id = BrokerId(id);
+        let open = |path: &std::path::PathBuf| {
+            let new_directory_id = ottla_process::random::id();
+            let identity = Identity { cluster_id: CLUSTER.into(), node_id, new_directory_id };
+            let (directory, found) = LogDirectory::open(files.shared(), path.clone(), &identity).unwrap();
+            (directory, found.partitions)
+        };
+        let (opened, found): (Vec<_>, Vec<_>) = config.log_dirs.iter().map(open).unzip();
         let listening = [("PLAINTEXT".to_owned(), address)];
-        let directories = [directory.meta().directory_id];
+        let directories: Vec<_> = opened.iter().map(|directory| directory.meta().directory_id).collect();
         let epoch = metadata.admit(&registration::request(&config, CLUSTER, &directories, None, &listening));
         let descriptors = Descriptors::new(files.shared(), 100);
-        let logs = Logs::new(vec![directory], &[found.partitions], Vec::new(), descriptors);
+        let logs = Logs::new(opened, &found, Vec::new(), descriptors);
         let (publish, images) = watch::channel(Arc::new(MetadataImage::default()));
         let (metrics, lifecycle) = (Arc::new(Metrics::new()), Lifecycle::new(node_id, epoch));
         let controller = ControllerClient::new(handle, images, id, lifecycle.clone(), Shutdown::new());

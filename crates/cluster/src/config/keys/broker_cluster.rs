@@ -5,15 +5,13 @@ use super::super::Scope::{AllBrokers, ClusterWide, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Class, Int, List, Long, Text};
 use super::NONE;
-use super::reasons::{
-    JAVA, METADATA_LOG, NO_EARLY_START, NO_IDLE_ENTRIES, NO_THREADS, NO_WINDOWS, PATIENT, QUOTAS, RAFT,
-};
+use super::reasons::{JAVA, METADATA_LOG, NO_EARLY_START, NO_IDLE_ENTRIES, NO_WINDOWS, PATIENT, RAFT};
 use crate::config::Key;
 
 /// The keys, sorted by name.
 pub(super) const BROKER_CLUSTER: &[Key] = &[
-    Key::new("alter.log.dirs.replication.quota.window.num", Int, Some("11"), ReadOnly, Any, QUOTAS),
-    Key::new("alter.log.dirs.replication.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, QUOTAS),
+    Key::new("alter.log.dirs.replication.quota.window.num", Int, Some("11"), ReadOnly, Any, NO_WINDOWS),
+    Key::new("alter.log.dirs.replication.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, NO_WINDOWS),
     Key::new("auto.leader.rebalance.enable", Boolean, Some("true"), ReadOnly, Any, Honoured("Whether leadership automatically returns to preferred leaders that are in sync. Only takes effect on coordinators.")),
     Key::new("broker.heartbeat.interval.ms", Int, Some("500"), ReadOnly, AtLeast(1), Honoured("How often a broker sends a heartbeat to the controller."))
         .differs_from_kafka(Some("2000")),
@@ -98,12 +96,12 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     Key::new("metadata.max.idle.interval.ms", Int, Some("500"), ReadOnly, Any, NO_IDLE_ENTRIES),
     Key::new("metadata.max.retention.bytes", Long, Some("104857600"), ReadOnly, Any, METADATA_LOG),
     Key::new("metadata.max.retention.ms", Long, Some("604800000"), ReadOnly, Any, METADATA_LOG),
-    Key::new("num.replica.alter.log.dirs.threads", Int, NONE, ReadOnly, Any, NO_THREADS),
+    Key::new("num.replica.alter.log.dirs.threads", Int, NONE, ReadOnly, Any, NotUsed("a broker moves one replica at a time")),
     Key::new("num.replica.fetchers", Int, Some("1"), ClusterWide, Any, NotUsed("a broker has one fetcher for each leader, which fetches all partitions together")).accepted(),
     Key::new("process.roles", List, Some(""), ReadOnly, Any, Honoured("The roles of this node: broker, controller or both. If unset, ottla-broker has both, and ottla-coordinator is a controller.")),
     Key::new("quota.window.num", Int, Some("11"), ReadOnly, Any, Honoured("A client may use what its quotas of bytes and request time allow in this many windows, less one, at once.")),
     Key::new("quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, Honoured("Length of a window of quota.window.num, and the longest pause for request_percentage.")),
-    Key::new("replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"), ClusterWide, AtLeast(0), QUOTAS).throttle(),
+    Key::new("replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"), ClusterWide, AtLeast(0), Honoured("How many bytes per second a broker copies when it moves replicas between its log directories.")).throttle(),
     Key::new("replica.fetch.backoff.ms", Int, Some("1000"), ReadOnly, AtLeast(0), Honoured("Maximum pause of a follower after failed requests. The first pause is a twentieth of it, and each further error in a row doubles it.")),
     Key::new("replica.fetch.max.bytes", Int, Some("1048576"), ReadOnly, AtLeast(0), Honoured("Maximum number of bytes that a follower fetches from one partition with one request. A single batch may be larger.")),
     Key::new("replica.fetch.min.bytes", Int, Some("1"), ReadOnly, AtLeast(0), NotUsed("a follower's fetch request is answered as soon as there are new records, since acks=all waits for followers")),

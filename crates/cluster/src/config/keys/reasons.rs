@@ -40,7 +40,6 @@ pub(super) const OWN_PAUSES: Status =
     NotUsed("a leader has its own pauses for asking the transaction coordinator again");
 pub(super) const PATIENT: Status =
     NotUsed("a broker waits for the coordinators without a time limit, and logs that it waits");
-pub(super) const QUOTAS: Status = NotUsed("quotas are not supported yet");
 pub(super) const RAFT: Status = NotUsed("the metadata quorum uses Raft, with its own intervals and sizes");
 pub(super) const TIERED: Status = NotUsed("there is no tiered storage");
 pub(super) const TOKENS: Status = NotUsed("delegation tokens are not supported");

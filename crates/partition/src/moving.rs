@@ -1,0 +1,50 @@
+//! The end of a move between log directories: the only part of it for which the partition's users wait.
+
+use std::sync::Arc;
+
+use ottla_storage::directory::{LogDirectory, WritePace};
+use ottla_storage::log::{LogCopy, MoveError};
+
+use crate::partition::Partition;
+
+impl Partition {
+    /// Completes `copy`, and continues with it in `target`. Calls `moved` before anybody else uses the log there. False if too much is left
+    /// to copy: nothing was done then.
+    ///
+    /// # Errors
+    /// The log stays where it is, and goes offline only if its own directory fails.
+    pub fn move_log(
+        self: &Arc<Self>,
+        copy: &mut LogCopy,
+        target: &Arc<LogDirectory>,
+        moved: impl FnOnce(),
+    ) -> Result<bool, MoveError> {
+        let _flushing = self.flush_lock();
+        let mut inner = self.lock();
+        let (high_watermark, source) = (inner.replica.high_watermark(), inner.directory.clone());
+        let source = source.filter(|source| source.fenced().is_none());
+        let (Some(source), Some(log)) = (source, inner.open_log()) else {
+            return Err(MoveError::Unavailable);
+        };
+        copy.plan(log).map_err(MoveError::Copy)?;
+        if !copy.is_nearly_done() {
+            return Ok(false);
+        }
+        // So that those who wait for the lock hold up no other partition.
+        self.writes.replace_pace(Arc::new(WritePace::slow()));
+        let outcome = self.writing(|| log.move_to(copy, target, &self.name(), high_watermark));
+        self.writes.replace_pace(Arc::clone(if outcome.is_ok() { target } else { &source }.pace()));
+        match &outcome {
+            Ok(()) => {
+                inner.directory = Some(Arc::clone(target));
+                moved();
+            }
+            Err(MoveError::Source(error) | MoveError::Undecided(error)) => {
+                self.write_error(&mut inner, error.clone());
+            }
+            Err(MoveError::Unavailable | MoveError::Copy(_) | MoveError::Target(_)) => {}
+        }
+        self.after_sync(&mut inner);
+        outcome.map(|()| true)
+    }
+}

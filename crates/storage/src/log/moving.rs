@@ -1,0 +1,100 @@
+//! Moves an open log into another log directory. Its state in memory stays; only its files are others.
+//!
+//! While the owner's lock is held, the copy is completed, and gets the partition's name and checkpoints. Then a mark in the old directory
+//! commits the move: until that is on disk the old log counts, afterwards the copy. The two are equal at that moment. The owner deletes the
+//! old one; see [`crate::directory::MoveMarks`] for a start that finds both, or only the old one.
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
+
+use super::journaled::Journaled;
+use super::{Log, LogCopy, LogError, is_passing};
+use crate::directory::{COPY_MARK, CheckpointOffsets, LogDirectory, moved_mark};
+use crate::files::Open;
+use crate::names::TopicPartition;
+
+/// Why a log was not moved. Unless it is `Undecided`, the copy is not needed; see [`LogCopy::dir`] for its name.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveError {
+    /// Its owner has no log to move.
+    #[error("the log is damaged, offline or deleted")]
+    Unavailable,
+    /// The log itself cannot be written.
+    #[error(transparent)]
+    Source(#[from] LogError),
+    /// The copy cannot be made. No other log is affected.
+    #[error("cannot copy the log: {0}")]
+    Copy(io::Error),
+    /// A write or sync has failed that the other logs in the target rely on, too.
+    #[error("cannot add the log to its new directory: {0}")]
+    Target(io::Error),
+    /// It is unknown whether the mark is on disk. The log is fenced, and the next start decides: both directories have to stay.
+    #[error(transparent)]
+    Undecided(LogError),
+}
+
+impl Log {
+    /// Completes `copy`, which is in `target`, and continues there. No ticket may be outstanding. Slices keep their old files.
+    pub fn move_to(
+        &mut self,
+        copy: &mut LogCopy,
+        target: &LogDirectory,
+        name: &TopicPartition,
+        high_watermark: Offset,
+    ) -> Result<(), MoveError> {
+        assert!(self.in_flight.is_empty(), "a ticket would sync the old files");
+        self.check_usable()?;
+        if self.segments.is_empty() {
+            // The mark needs a directory.
+            self.make_dir()?;
+            (self.unsynced.dir, self.unsynced.parent) = (true, true);
+        }
+        self.sync()?;
+        copy.complete(self).map_err(MoveError::Copy)?;
+        let dir = target.partition_dir(name);
+        if self.files().exists(&dir).map_err(MoveError::Copy)? {
+            return Err(MoveError::Copy(io::Error::other(format!("{} exists", dir.display()))));
+        }
+        target.prepare_open(name).map_err(MoveError::Target)?;
+        self.files().rename(&copy.dir, &dir).map_err(MoveError::Copy)?;
+        copy.dir = dir;
+        self.files().sync_dir(target.path()).map_err(MoveError::Target)?;
+        let offsets = CheckpointOffsets::of(self, high_watermark);
+        target.write_checkpoints([(name.clone(), offsets)]).map_err(MoveError::Target)?;
+        self.mark_moved(target)?;
+        self.continue_in(copy, target);
+        Ok(())
+    }
+
+    fn mark_moved(&mut self, target: &LogDirectory) -> Result<(), MoveError> {
+        let mark = self.dir.join(moved_mark(target.meta().directory_id));
+        let marked = match self.descriptors.with_reclaim(|| self.files().open(&mark, Open::Create).map(drop))
+        {
+            Err(error) if is_passing(&error) => {
+                return Err(self.creation_error("cannot create a mark in", error).into());
+            }
+            made => made.and_then(|()| self.descriptors.with_reclaim(|| self.files().sync_dir(&self.dir))),
+        };
+        marked.map_err(|error| MoveError::Undecided(self.fence("cannot mark the log as moved", &error)))
+    }
+
+    fn continue_in(&mut self, copy: &LogCopy, target: &LogDirectory) {
+        self.dir.clone_from(&copy.dir);
+        self.segments.iter_mut().for_each(|segment| segment.copied_to(&copy.dir));
+        // Cleanings and readers of indexes that are under way use the old directory.
+        self.truncations += 1;
+        self.is_cut_unsynced = false;
+        self.deleted.clear();
+        // Entries in the old journal are cancelled when the old directory is deleted. Until then they apply to that one.
+        self.journaled = Journaled::default();
+        self.set_journal(Arc::clone(target.journal()));
+        // If it stays, the next opening removes it. The next sync makes this durable.
+        drop(self.files().remove_file(&self.dir.join(COPY_MARK)));
+        self.unsynced.dir = true;
+    }
+}
