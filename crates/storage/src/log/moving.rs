@@ -49,6 +49,7 @@ impl Log {
     ) -> Result<(), MoveError> {
         assert!(self.in_flight.is_empty(), "a ticket would sync the old files");
         self.check_usable()?;
+        check_online(target)?;
         if self.segments.is_empty() {
             // The mark needs a directory.
             self.make_dir()?;
@@ -66,6 +67,8 @@ impl Log {
         self.files().sync_dir(target.path()).map_err(MoveError::Target)?;
         let offsets = CheckpointOffsets::of(self, high_watermark);
         target.write_checkpoints([(name.clone(), offsets)]).map_err(MoveError::Target)?;
+        // Another log may have found it broken meanwhile.
+        check_online(target)?;
         self.mark_moved(target)?;
         self.continue_in(copy, target);
         Ok(())
@@ -97,4 +100,9 @@ impl Log {
         drop(self.files().remove_file(&self.dir.join(COPY_MARK)));
         self.unsynced.dir = true;
     }
+}
+
+fn check_online(target: &LogDirectory) -> Result<(), MoveError> {
+    let offline = |why| MoveError::Target(io::Error::other(format!("the log directory is offline: {why}")));
+    target.fenced().map(offline).map_or(Ok(()), Err)
 }

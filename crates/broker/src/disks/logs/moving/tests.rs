@@ -323,3 +323,15 @@ fn the_controller_learns_of_a_move_before_the_next_one_and_before_a_failure_of_t
     run.write(1);
     assert_eq!(run.told.end, 1);
 }
+
+#[test]
+fn a_move_does_not_end_in_a_directory_that_has_failed_since_its_last_round() {
+    let mut run = Run::new();
+    run.write(3);
+    let mut copy = run.copy_to(1, 0);
+    run.logs.directories[1].directory.fence("it is broken");
+    let outcome = run.logs.end_move(&run.partitions[0], &mut copy);
+    assert!(matches!(outcome, Err(MoveError::Target(_))), "{outcome:?}");
+    run.write(1);
+    assert_eq!((run.logs.directory_of(&key(0)), run.told.end), (Some(0), 4));
+}
