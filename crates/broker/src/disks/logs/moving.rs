@@ -223,7 +223,9 @@ impl Logs {
     /// Deletes the old logs of replicas that the controller no longer expects there.
     pub(crate) fn delete_departed(&self, image: &MetadataImage, me: BrokerId) {
         let is_due = |name: &TopicPartition, departure: &Departure| {
-            let is_elsewhere = |known: Uuid| !known.is_zero() && known != self.id_of(departure.place);
+            // After a full directory, the controller trusts whichever is reported next.
+            let is_elsewhere =
+                |known: Uuid| ![Uuid::ZERO, FULL_DIRECTORY, self.id_of(departure.place)].contains(&known);
             known_directory(image, name, me).is_some_and(is_elsewhere)
         };
         if !lock(&self.places).departures.iter().any(|(name, departure)| is_due(name, departure)) {

@@ -58,8 +58,12 @@ fn log_config() -> LogConfig {
 
 /// Metadata in which the controller expects partition 0 in this directory.
 fn image(place: usize) -> MetadataImage {
+    image_with(DIRECTORIES[place].1)
+}
+
+fn image_with(known: Uuid) -> MetadataImage {
     let topic = TopicRecord { name: "t".into(), topic_id: TOPIC, ..TopicRecord::default() };
-    let directories = vec![DIRECTORIES[place].1];
+    let directories = vec![known];
     let partition = PartitionRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -334,4 +338,16 @@ fn a_move_does_not_end_in_a_directory_that_has_failed_since_its_last_round() {
     assert!(matches!(outcome, Err(MoveError::Target(_))), "{outcome:?}");
     run.write(1);
     assert_eq!((run.logs.directory_of(&key(0)), run.told.end), (Some(0), 4));
+}
+
+#[test]
+fn the_old_log_stays_while_the_controller_only_knows_that_its_directory_is_full() {
+    let mut run = Run::new();
+    run.write(3);
+    let mut copy = run.copy_to(1, 0);
+    assert!(run.logs.end_move(&run.partitions[0], &mut copy).unwrap());
+    run.logs.delete_departed(&image_with(FULL_DIRECTORY), ME);
+    assert!(run.files.exists(Path::new("/a/t-0")).unwrap());
+    run.logs.delete_departed(&image(1), ME);
+    assert!(!run.files.exists(Path::new("/a/t-0")).unwrap());
 }
