@@ -1,5 +1,8 @@
 //! `ottla cluster` and `ottla health`: the state of brokers, metadata quorum and partitions.
 
+mod balance;
+mod planner;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -44,6 +47,12 @@ pub enum ClusterCommand {
     Quorum,
     /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any
     Health,
+    /// Shows a plan that evens out replicas, leaders and bytes, or that empties brokers; carries it out with --execute
+    #[command(after_help = "Examples:
+  ottla cluster balance
+  ottla cluster balance --execute --throttle 20MiB
+  ottla cluster balance --drain 4 --execute")]
+    Balance(balance::BalanceArgs),
     /// Unregisters a broker that will not return; move its partitions to others first, or replace it
     Unregister {
         /// The broker's id
@@ -88,6 +97,7 @@ pub async fn run(command: Option<ClusterCommand>, session: &mut Session) -> Resu
         ClusterCommand::Brokers => brokers(session).await?,
         ClusterCommand::Quorum => return quorum(session).await,
         ClusterCommand::Health => return health(session).await,
+        ClusterCommand::Balance(args) => return balance::run(args, session).await,
         ClusterCommand::Unregister { broker, yes } => unregister(broker, yes, session).await?,
         ClusterCommand::RemoveVoter { nodes, yes } => remove_voters(&nodes, yes, session).await?,
         ClusterCommand::Features => features(session).await?,

@@ -12,6 +12,7 @@ mod failure;
 mod group;
 mod login;
 mod manual;
+mod moves;
 mod options;
 mod output;
 mod platform;

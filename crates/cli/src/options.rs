@@ -24,7 +24,8 @@ use crate::user::UserArgs;
 const EXIT_CODES: &str = "Exit codes:
   0  done
   1  done, but a problem was found (health, security check, dump, transaction hanging),
-     or records were refused, or it is unknown whether they were written
+     or records were refused, or it is unknown whether they were written,
+     or a move was cancelled while the command waited for it
   2  the command or its input is wrong
   3  something that was named does not exist
   4  no broker was reached, or not in time
@@ -110,7 +111,7 @@ pub enum Command {
     Transaction(TransactionArgs),
     /// Shows and changes settings of topics and brokers
     Config(ConfigArgs),
-    /// Shows brokers, the metadata quorum, and unhealthy partitions
+    /// Shows brokers, the metadata quorum, and unhealthy partitions; balances and drains brokers
     Cluster(ClusterArgs),
     /// Creates, lists and deletes users that log in with a password, and changes passwords
     User(UserArgs),

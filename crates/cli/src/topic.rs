@@ -1,5 +1,6 @@
 //! `ottla topic`: creates, lists, describes, alters, deletes and empties topics, and moves partitions.
 
+mod relocate;
 mod replicas;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use ottla_client_sdk::{
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub use self::replicas::brokers;
 use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
 use crate::config::check_unset;
 use crate::failure::Failures;
@@ -64,11 +66,14 @@ pub enum TopicCommand {
     #[command(after_help = "Example:
   ottla topic purge orders --before 7d")]
     Purge(PurgeArgs),
-    /// Moves partitions to other brokers, or shows moves in progress
+    /// Moves partitions to other brokers or log directories, or shows moves in progress
     #[command(after_help = "Examples:
   ottla topic move orders clicks --to 1-4 --dry-run
+  ottla topic move orders --to 1-4 --throttle 10MiB
+  ottla topic move --plan plan.json --throttle 10MiB
+  ottla topic move orders --partitions 3 --broker 2 --directory /data/b
   ottla topic move")]
-    Move(replicas::MoveArgs),
+    Move(relocate::MoveArgs),
     /// Returns leadership to the preferred replicas
     Elect(replicas::ElectArgs),
 }
@@ -105,7 +110,7 @@ pub struct AlterArgs {
     #[arg(short, long)]
     partitions: Option<i32>,
     /// Brokers for the new partitions, for example 1,2,5 or 1-5; by default the cluster chooses
-    #[arg(long, value_name = "BROKERS", value_parser = replicas::brokers, requires = "partitions")]
+    #[arg(long, value_name = "BROKERS", value_parser = brokers, requires = "partitions")]
     to: Option<Partitions>,
     /// A topic setting; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::setting)]
@@ -146,7 +151,7 @@ pub async fn run(command: TopicCommand, session: &mut Session) -> Result<ExitCod
         TopicCommand::Alter(args) => alter(args, session).await?,
         TopicCommand::Delete { topics, yes } => delete(&topics, yes, session).await?,
         TopicCommand::Purge(args) => purge(args, session).await?,
-        TopicCommand::Move(args) => replicas::relocate(args, session).await?,
+        TopicCommand::Move(args) => return relocate::run(args, session).await,
         TopicCommand::Elect(args) => replicas::elect(args, session).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -3,6 +3,7 @@
 mod cluster;
 mod consume;
 mod group_types;
+mod moves;
 mod quotas;
 mod security;
 mod transactions;
@@ -34,6 +35,12 @@ impl ClusterAddress for Broker {
 impl ClusterAddress for Cluster {
     fn addresses(&self) -> String {
         self.bootstrap()
+    }
+}
+
+impl ClusterAddress for String {
+    fn addresses(&self) -> String {
+        self.clone()
     }
 }
 

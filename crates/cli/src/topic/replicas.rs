@@ -1,39 +1,14 @@
-//! `ottla topic move` and `ottla topic elect`: placement of replicas, and election of leaders.
+//! Placement of a topic's replicas on given brokers, and `ottla topic elect`.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_client_sdk::{Admin, Election, Partition, Reassignment, Topic, TopicPartition};
-use serde::Serialize;
+use ottla_client_sdk::{Election, Topic, TopicPartition};
 use serde_json::json;
 
 use crate::arguments::{self, Partitions};
-use crate::failure::NotFound;
-use crate::output::{Column, remark};
 use crate::session::Session;
-
-/// Arguments of `topic move`.
-#[derive(Debug, Args)]
-pub struct MoveArgs {
-    /// Topics; by default all that are being moved
-    topics: Vec<String>,
-    /// Brokers to move them to, for example 1,2,5 or 1-5
-    #[arg(long, value_name = "BROKERS", value_parser = brokers, conflicts_with = "cancel")]
-    to: Option<Partitions>,
-    /// New number of replicas of each partition; unchanged by default
-    #[arg(short, long, requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
-    replicas: Option<u16>,
-    /// Cancels moves in progress
-    #[arg(long)]
-    cancel: bool,
-    /// Only shows what would be moved
-    #[arg(short = 'N', long, requires = "to")]
-    dry_run: bool,
-    /// Does not ask for confirmation
-    #[arg(short, long, requires = "cancel")]
-    yes: bool,
-}
 
 /// Arguments of `topic elect`.
 #[derive(Debug, Args)]
@@ -48,15 +23,6 @@ pub struct ElectArgs {
     yes: bool,
 }
 
-/// A partition to move.
-#[derive(Serialize)]
-struct Move {
-    topic: String,
-    partition: i32,
-    from: Vec<i32>,
-    to: Vec<i32>,
-}
-
 /// Parses a list of broker ids.
 ///
 /// # Errors
@@ -64,102 +30,6 @@ struct Move {
 pub fn brokers(text: &str) -> Result<Partitions, String> {
     arguments::partitions(text)
         .map_err(|_wrong| format!("{text:?} names no brokers: say for example 1,2 or 1-3"))
-}
-
-/// Runs `topic move`.
-///
-/// # Errors
-/// Errors that the cluster returns.
-pub async fn relocate(args: MoveArgs, session: &mut Session) -> Result<()> {
-    let admin = session.admin();
-    let moves = match &args.to {
-        Some(Partitions(brokers)) => {
-            if args.topics.is_empty() {
-                bail!("say which topics go to brokers {}", Partitions(brokers.clone()));
-            }
-            let moves = plan_moves(&admin, &args, brokers).await?;
-            if !args.dry_run && !moves.is_empty() {
-                let places = moves.iter().map(|one| (place(&one.topic, one.partition), one.to.clone()));
-                admin.reassign_partitions(&places.collect::<Vec<_>>()).await?;
-            }
-            moves
-        }
-        None => {
-            let moving = admin.list_reassignments().await?;
-            let is_meant = |one: &Reassignment| {
-                args.topics.is_empty() || args.topics.iter().any(|topic| **topic == *one.place.topic)
-            };
-            let moving: Vec<Reassignment> = moving.into_iter().filter(is_meant).collect();
-            if args.cancel && !moving.is_empty() {
-                if args.topics.is_empty() {
-                    session.confirm("cancel all moves in the cluster?", args.yes)?;
-                }
-                let places: Vec<_> = moving.iter().map(|one| one.place.clone()).collect();
-                admin.cancel_reassignments(&places).await?;
-                if admin.list_reassignments().await?.iter().any(is_meant) {
-                    remark(
-                        "some partitions move back first, since too few of their old replicas have all records: `ottla topic move` shows them",
-                    );
-                }
-            }
-            moving.iter().map(|one| ongoing_move(one, args.cancel)).collect()
-        }
-    };
-    let columns = [
-        Column::new("topic", "TOPIC"),
-        Column::new("partition", "PARTITION"),
-        Column::new("from", "FROM"),
-        Column::new("to", "TO"),
-    ];
-    session.out.rows(&columns, &moves, "nothing moves")?;
-    if args.to.is_some() && !args.dry_run && !moves.is_empty() {
-        session.out.flush()?;
-        remark("the partitions move in the background: `ottla topic move` shows the remaining moves");
-    }
-    Ok(())
-}
-
-fn place(topic: &str, partition: i32) -> TopicPartition {
-    TopicPartition::new(topic, partition)
-}
-
-fn ongoing_move(one: &Reassignment, is_cancelled: bool) -> Move {
-    let without =
-        |gone: &[i32]| one.replicas.iter().filter(|id| !gone.contains(id)).copied().collect::<Vec<_>>();
-    let (from, to) = (without(&one.adding), without(&one.removing));
-    let (from, to) = if is_cancelled { (to, from) } else { (from, to) };
-    Move { topic: one.place.topic.to_string(), partition: one.place.partition, from, to }
-}
-
-async fn plan_moves(admin: &Admin, args: &MoveArgs, brokers: &[i32]) -> Result<Vec<Move>> {
-    let cluster = admin.describe_cluster().await?;
-    if let Some(absent) = brokers.iter().find(|id| !cluster.brokers.iter().any(|broker| broker.id == **id)) {
-        return Err(
-            NotFound(format!("there is no broker {absent}: `ottla cluster` shows all brokers")).into()
-        );
-    }
-    let mut now: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
-    for name in &args.topics {
-        let topic = admin.describe_topic(name).await?;
-        let held = |partition: &Partition| (place(name, partition.index), partition.replicas.clone());
-        now.extend(topic.partitions.iter().map(held));
-    }
-    // While a partition is being moved, its replicas include those that will be removed.
-    let moving = admin.list_reassignments().await?;
-    for (at, held) in &mut now {
-        if let Some(moving) = moving.iter().find(|moving| moving.place == *at) {
-            held.retain(|id| !moving.removing.contains(id));
-        }
-    }
-    let count = |held: &Vec<i32>| args.replicas.map_or(held.len(), usize::from);
-    if let Some((at, held)) = now.iter().find(|(_, held)| count(held) > brokers.len()) {
-        bail!("{at} should get {} replicas: name as many brokers, or lower --replicas", count(held));
-    }
-    let then = place_replicas(now.iter().map(|(_, held)| (held.as_slice(), count(held))), brokers);
-    let moves = now.into_iter().zip(then).filter(|((_, from), to)| from != to);
-    Ok(moves
-        .map(|((at, from), to)| Move { topic: at.topic.to_string(), partition: at.partition, from, to })
-        .collect())
 }
 
 /// Assigns brokers to the partitions that a topic lacks to have `count`. They get as many replicas as the existing
@@ -180,7 +50,7 @@ pub fn place_new_partitions(topic: &Topic, count: i32, brokers: &[i32]) -> Resul
 /// Assigns brokers to partitions, the preferred leader first. Each partition is given by its current brokers and its
 /// new number of replicas. Brokers get equal shares of replicas and of leaders, with a difference of at most one, and
 /// replicas stay where they can.
-fn place_replicas<'a>(now: impl Iterator<Item = (&'a [i32], usize)>, brokers: &[i32]) -> Vec<Vec<i32>> {
+pub fn place_replicas<'a>(now: impl Iterator<Item = (&'a [i32], usize)>, brokers: &[i32]) -> Vec<Vec<i32>> {
     let mut held: BTreeMap<i32, usize> = brokers.iter().map(|id| (*id, 0)).collect();
     let mut counts = Vec::new();
     let mut then: Vec<Vec<i32>> = Vec::new();
@@ -246,7 +116,7 @@ pub async fn elect(args: ElectArgs, session: &mut Session) -> Result<()> {
     let mut places = Vec::new();
     for name in &args.topics {
         let topic = admin.describe_topic(name).await?;
-        places.extend(topic.partitions.iter().map(|partition| place(name, partition.index)));
+        places.extend(topic.partitions.iter().map(|partition| TopicPartition::new(name, partition.index)));
     }
     let chosen = (!args.topics.is_empty()).then_some(places.as_slice());
     let mut refused = None;
@@ -273,6 +143,8 @@ pub async fn elect(args: ElectArgs, session: &mut Session) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client_sdk::Partition;
+
     use super::*;
 
     fn shares(then: &[Vec<i32>], of: impl Fn(&[i32], i32) -> bool, brokers: &[i32]) -> Vec<usize> {

@@ -1,0 +1,270 @@
+//! Plans in the JSON of `kafka-reassign-partitions`: reading, writing, and checking them against a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail};
+use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::directories::Directories;
+use super::{ANY_DIRECTORY, Move, describe_topics, in_progress};
+use crate::failure::NotFound;
+use crate::settings::read_text;
+
+const VERSION: i32 = 1;
+const FORM: &str = r#"{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
+
+/// Unknown fields are refused: a misspelled one would silently change what the plan means.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanFile {
+    version: Option<i32>,
+    partitions: Vec<Entry>,
+}
+
+/// Where a partition should be.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    topic: String,
+    partition: i32,
+    replicas: Vec<i32>,
+    log_dirs: Option<Vec<String>>,
+}
+
+impl PlanFile {
+    pub fn of(moves: &[Move]) -> PlanFile {
+        let entry = |one: &Move| {
+            let mut log_dirs = one.log_dirs.clone();
+            log_dirs.resize(one.to.len(), ANY_DIRECTORY.to_owned());
+            Entry {
+                topic: one.topic.clone(),
+                partition: one.partition,
+                replicas: one.to.clone(),
+                log_dirs: Some(log_dirs),
+            }
+        };
+        PlanFile { version: Some(VERSION), partitions: moves.iter().map(entry).collect() }
+    }
+
+    /// Reads a file, or standard input for `-`.
+    ///
+    /// # Errors
+    /// When it cannot be read, or is not a plan.
+    pub fn read(path: &Path) -> Result<PlanFile> {
+        if path != Path::new("-") {
+            return PlanFile::parse(&read_text(path)?).with_context(|| path.display().to_string());
+        }
+        let read = || {
+            let mut bytes = Vec::new();
+            std::io::stdin().read_to_end(&mut bytes)?;
+            PlanFile::parse(&ottla_protocol::text::decode(&bytes)?)
+        };
+        read().context("standard input")
+    }
+
+    fn parse(text: &str) -> Result<PlanFile> {
+        if text.contains("Current partition replica assignment") {
+            bail!(
+                "this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean"
+            );
+        }
+        let plan: PlanFile =
+            serde_json::from_str(text).with_context(|| format!("a plan looks like {FORM}"))?;
+        if let Some(version) = plan.version.filter(|version| *version != VERSION) {
+            bail!("the plan has version {version}, but only version {VERSION} is known");
+        }
+        let mut seen = BTreeSet::new();
+        for Entry { topic, partition, replicas, log_dirs } in &plan.partitions {
+            let place = format!("{topic}-{partition}");
+            if !seen.insert((topic, partition)) {
+                bail!("{place} is in the plan twice: keep one");
+            }
+            if replicas.is_empty() {
+                bail!("{place} has no replicas: name at least one broker");
+            }
+            let mut brokers = BTreeSet::new();
+            if let Some(twice) = replicas.iter().find(|id| !brokers.insert(*id)) {
+                bail!("{place} has broker {twice} twice among its replicas");
+            }
+            if let Some(paths) = log_dirs.as_ref().filter(|paths| paths.len() != replicas.len()) {
+                let (replicas, paths) = (replicas.len(), paths.len());
+                bail!(
+                    "{place} has {replicas} replicas, but {paths} log_dirs: give a path or \"any\" for each"
+                );
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Checks the whole plan against the cluster, and returns a move for each of its partitions.
+    ///
+    /// # Errors
+    /// For the first partition, broker or directory that does not exist, or is offline.
+    pub async fn moves(self, admin: &Admin) -> Result<Vec<Move>> {
+        let online = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.id).collect();
+        let fenced = match admin.list_fenced_brokers().await {
+            Err(Error::Unsupported { .. }) => None,
+            fenced => Some(fenced?.iter().map(|broker| broker.id).collect()),
+        };
+        let ongoing = in_progress(admin).await?;
+        let topics = describe_topics(admin, self.partitions.iter().map(|entry| entry.topic.as_str())).await?;
+        let mut paths = self.partitions.iter().flat_map(|entry| entry.log_dirs.iter().flatten());
+        let has_paths = paths.any(|path| path != ANY_DIRECTORY);
+        let directories = if has_paths { Directories::ask(admin).await? } else { Directories::default() };
+        let cluster = Cluster { online, fenced, topics, ongoing, directories };
+        self.partitions.into_iter().map(|entry| cluster.check(entry)).collect()
+    }
+}
+
+#[derive(Default)]
+struct Cluster {
+    online: BTreeSet<i32>,
+    /// Kafka before 4.0 does not report them.
+    fenced: Option<BTreeSet<i32>>,
+    topics: BTreeMap<String, Topic>,
+    ongoing: BTreeMap<TopicPartition, Move>,
+    directories: Directories,
+}
+
+impl Cluster {
+    fn check(&self, entry: Entry) -> Result<Move> {
+        let Entry { topic: name, partition, replicas, log_dirs } = entry;
+        let Some(topic) = self.topics.get(&name) else {
+            bail!(NotFound(format!(
+                "there is no topic {name}: `ottla topic list` shows the topics there are"
+            )));
+        };
+        let place = TopicPartition::new(&name, partition);
+        let Some(present) = topic.partition(partition) else {
+            let last = topic.partitions_count() - 1;
+            bail!(NotFound(format!("there is no partition {place}: {name} has partitions 0 to {last}")));
+        };
+        let from = self.ongoing.get(&place).map_or(&present.replicas, |one| &one.from);
+        let mut one = Move::new(&place, from.clone(), replicas);
+        for id in one.to.iter().filter(|id| one.from != one.to && !self.online.contains(id)) {
+            let is_present = present.replicas.contains(id);
+            if !self.fenced.as_ref().map_or(is_present, |fenced| fenced.contains(id)) {
+                bail!(NotFound(format!(
+                    "{place}: there is no broker {id}: `ottla cluster` shows all brokers"
+                )));
+            }
+            if !is_present {
+                bail!(
+                    "{place}: broker {id} is offline, so it cannot get a replica: start it, or name another"
+                );
+            }
+        }
+        for (broker, path) in one.to.clone().into_iter().zip(log_dirs.unwrap_or_default()) {
+            if path != ANY_DIRECTORY {
+                aim_at_directory(&mut one, broker, &path, &self.directories)?;
+            }
+        }
+        Ok(one)
+    }
+}
+
+/// Names the directory of a move's replica on `broker`, unless it is there and stays there.
+///
+/// # Errors
+/// When the broker has no such directory, or either is offline.
+pub fn aim_at_directory(one: &mut Move, broker: i32, path: &str, directories: &Directories) -> Result<()> {
+    let place = one.place();
+    let of_broker = || directories.all.iter().filter(|directory| directory.broker == broker);
+    let plain = |path: &'_ str| path.trim_end_matches(['/', '\\']).to_owned();
+    let Some(target) = of_broker().find(|directory| plain(&directory.path) == plain(path)) else {
+        let paths: Vec<&str> = of_broker().map(|directory| directory.path.as_str()).collect();
+        if paths.is_empty() {
+            bail!("{place}: broker {broker} is offline, so no log directory of it can be named");
+        }
+        bail!(NotFound(format!(
+            "{place}: broker {broker} has no log directory {path}, only {}",
+            paths.join(", ")
+        )));
+    };
+    if target.error.is_some() {
+        bail!("{place}: the log directory {path} of broker {broker} is offline: name another");
+    }
+    let is_there = directories.replica(&place, broker).is_some_and(|replica| replica.path == target.path);
+    if !is_there || directories.future(&place, broker).is_some() {
+        one.set_directory(broker, &target.path);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_sdk::{ErrorCode, LogDirectory, Partition};
+
+    use super::*;
+    use crate::failure::{MISUSED, NOT_FOUND, exit_code};
+
+    /// `t-0` is on brokers 1 and 3, of which 3 is fenced, as is 4.
+    fn cluster() -> Cluster {
+        let (mut topic, mut partition) = (Topic::default(), Partition::default());
+        partition.replicas = vec![1, 3];
+        topic.partitions.push(partition);
+        let mut all = vec![LogDirectory::default(); 3];
+        for (directory, path) in all.iter_mut().zip(["/a", "/b", "/broken"]) {
+            (directory.broker, directory.path) = (1, path.to_owned());
+        }
+        all[0].replicas.push((TopicPartition::new("t", 0), 7));
+        all[2].error = Some(ErrorCode::KafkaStorageError);
+        Cluster {
+            online: [1, 2].into(),
+            fenced: Some([3, 4].into()),
+            topics: [("t".to_owned(), topic)].into(),
+            directories: Directories::new(all),
+            ..Cluster::default()
+        }
+    }
+
+    fn moves(text: &str) -> Result<Vec<Move>> {
+        PlanFile::parse(text)?.partitions.into_iter().map(|entry| cluster().check(entry)).collect()
+    }
+
+    fn plan(fields: &str) -> String {
+        format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,{fields}}}]}}"#)
+    }
+
+    #[test]
+    fn a_plan_names_brokers_and_directories() {
+        let one = |fields| moves(&plan(fields)).unwrap().remove(0);
+        let moved = one(r#""replicas":[2,3]"#);
+        assert_eq!(moved, Move::new(&TopicPartition::new("t", 0), vec![1, 3], vec![2, 3]));
+        assert!(!one(r#""replicas":[1,3],"log_dirs":["/a","any"]"#).changes_anything());
+        assert_eq!(one(r#""replicas":[2,1],"log_dirs":["any","/b/"]"#).log_dirs, ["any", "/b"]);
+        assert!(moves("{\"partitions\": []}\r\n\r\n").unwrap().is_empty());
+        let written = serde_json::to_string(&PlanFile::of(&[moved])).unwrap();
+        assert_eq!(written, plan(r#""replicas":[2,3],"log_dirs":["any","any"]"#));
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_plan_is_named() {
+        let twice = r#""replicas":[1]},{"topic":"t","partition":0,"replicas":[2]"#;
+        let cases = [
+            (String::new(), MISUSED, "a plan looks like"),
+            (format!("Current partition replica assignment\n{FORM}"), MISUSED, "keep only the line"),
+            (r#"{"version":2,"partitions":[]}"#.to_owned(), MISUSED, "version 2"),
+            (plan(r#""replicas":[1],"logdirs":["/b"]"#), MISUSED, "unknown field `logdirs`"),
+            (plan(r#""replicas":["1"]"#), MISUSED, "line 1 column"),
+            (plan(twice), MISUSED, "t-0 is in the plan twice"),
+            (plan(r#""replicas":[]"#), MISUSED, "no replicas"),
+            (plan(r#""replicas":[1,2,1]"#), MISUSED, "broker 1 twice"),
+            (plan(r#""replicas":[1,2],"log_dirs":["any"]"#), MISUSED, "2 replicas, but 1 log_dirs"),
+            (FORM.to_owned(), NOT_FOUND, "no topic orders"),
+            (plan(r#""replicas":[1]"#).replace(":0", ":-1"), NOT_FOUND, "partitions 0 to 0"),
+            (plan(r#""replicas":[9]"#), NOT_FOUND, "no broker 9"),
+            (plan(r#""replicas":[4]"#), MISUSED, "broker 4 is offline"),
+            (plan(r#""replicas":[3],"log_dirs":["/a"]"#), MISUSED, "broker 3 is offline"),
+            (plan(r#""replicas":[1],"log_dirs":["/c"]"#), NOT_FOUND, "only /a, /b"),
+            (plan(r#""replicas":[1],"log_dirs":["/broken"]"#), MISUSED, "/broken of broker 1 is offline"),
+        ];
+        for (text, code, said) in cases {
+            let error = moves(&text).unwrap_err();
+            assert!(exit_code(&error) == code && format!("{error:#}").contains(said), "{text}: {error:#}");
+        }
+    }
+}
