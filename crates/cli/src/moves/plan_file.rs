@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ impl PlanFile {
             );
         }
         let plan: PlanFile =
-            serde_json::from_str(text).with_context(|| format!("a plan looks like {FORM}"))?;
+            serde_json::from_str(text).map_err(|wrong| anyhow!("{wrong}: a plan looks like {FORM}"))?;
         if let Some(version) = plan.version.filter(|version| *version != VERSION) {
             bail!("the plan has version {version}, but only version {VERSION} is known");
         }
