@@ -92,6 +92,11 @@ impl Move {
         }
     }
 
+    /// Whether the partition has got more replicas since this was planned, which this would take away again.
+    fn is_outgrown_by(&self, partition: &Partition) -> bool {
+        self.from != self.to && partition.replicas.len() > self.from.len().max(self.to.len())
+    }
+
     fn copies(&self) -> bool {
         self.adding().next().is_some() || !self.log_dirs.is_empty()
     }
@@ -250,7 +255,7 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Returns the partition whose move has vanished, if one has.
+    /// Returns the partition whose move has vanished or is out of date, if there is one.
     async fn finish(mut self) -> Result<Option<TopicPartition>, Error> {
         let mut pause = PAUSE_MIN;
         self.report().await;
@@ -259,7 +264,11 @@ impl<'a> Run<'a> {
             match missing.min_by_key(|(since, _)| *since) {
                 Some((since, one)) if since.elapsed() >= MISSING_MAX => return Ok(Some(one.place())),
                 Some(_) => {}
-                None => self.begin_more().await?,
+                None => {
+                    if let Some(outgrown) = self.begin_more().await? {
+                        return Ok(Some(outgrown));
+                    }
+                }
             }
             tokio::time::sleep(pause).await;
             pause = if self.end_some().await? { PAUSE_MIN } else { (2 * pause).min(PAUSE_MAX) };
@@ -273,7 +282,8 @@ impl<'a> Run<'a> {
         self.progress.update(self.admin, self.running.iter().map(|it| &it.one).chain(&self.waiting)).await;
     }
 
-    async fn begin_more(&mut self) -> Result<(), Error> {
+    /// A move may have waited for hours. If one is out of date, this begins none and returns its partition.
+    async fn begin_more(&mut self) -> Result<Option<TopicPartition>, Error> {
         let mut copying = self.running.iter().filter(|it| it.one.copies()).count();
         let mut batch = Vec::new();
         while self.running.len() + batch.len() < RUNNING_MAX
@@ -283,9 +293,16 @@ impl<'a> Run<'a> {
             copying += usize::from(one.copies());
             batch.push(one);
         }
+        let topics = describe_topics(self.admin, batch.iter().map(|one| one.topic.as_str())).await?;
+        for one in &batch {
+            let partition = topics.get(&one.topic).and_then(|topic| topic.partition(one.partition));
+            if partition.is_some_and(|partition| one.is_outgrown_by(partition)) {
+                return Ok(Some(one.place()));
+            }
+        }
         let targets = batch.iter().filter(|one| one.from != one.to).map(|one| (one.place(), one.to.clone()));
         let targets: Vec<_> = targets.collect();
-        self.begin(batch, &targets).await
+        self.begin(batch, &targets).await.map(|()| None)
     }
 
     async fn begin(&mut self, batch: Vec<Move>, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), Error> {
@@ -431,6 +448,18 @@ mod tests {
         for text in ["0", "", "-1", "10MB", "9223372036854775808"] {
             assert!(throttle(text).unwrap_err().contains("say bytes per second"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_move_takes_away_only_as_many_replicas_as_was_planned() {
+        let mut partition = Partition::default();
+        partition.replicas = vec![1, 2, 3];
+        let is_outgrown = |from: &[i32], to: &[i32]| {
+            Move::new(&TopicPartition::new("t", 0), from.to_vec(), to.to_vec()).is_outgrown_by(&partition)
+        };
+        assert!(is_outgrown(&[1, 2], &[1, 4]) && is_outgrown(&[1, 2], &[2, 1]));
+        assert!(!is_outgrown(&[1, 2, 3], &[4]) && !is_outgrown(&[1, 2], &[1, 2, 4]));
+        assert!(!is_outgrown(&[1, 2], &[1, 2]), "it is not reassigned");
     }
 
     #[test]
