@@ -47,11 +47,21 @@ pub struct Throttles {
     rate: Option<i64>,
     /// The rates that this run has dealt with, and the operator's value of each.
     before: BTreeMap<RateKey, Option<String>>,
+    /// Those of them that it has set.
+    taken: BTreeSet<RateKey>,
+    /// The operator's values that were noted in lists when it last tidied up.
+    noted: BTreeMap<RateKey, i64>,
 }
 
 impl Throttles {
     pub fn new(admin: &Admin, throttle: Throttle) -> Throttles {
-        Throttles { admin: admin.clone(), rate: throttle.0, before: BTreeMap::new() }
+        Throttles {
+            admin: admin.clone(),
+            rate: throttle.0,
+            before: BTreeMap::new(),
+            taken: BTreeSet::new(),
+            noted: BTreeMap::new(),
+        }
     }
 
     /// Throttles moves that are about to begin.
@@ -85,6 +95,9 @@ impl Throttles {
             for &index in &wanted[&broker] {
                 let entry = settings.iter().find(|entry| entry.key == RATES[index]);
                 if self.take_rate((broker, index), entry, rate, notebook).await? {
+                    self.taken.insert((broker, index));
+                    let noted = self.noted.get(&(broker, index)).copied();
+                    let rate = rate.min(entry.and_then(|entry| hidden_rate(entry, noted)).unwrap_or(rate));
                     changes.push(ConfigChange::Set(RATES[index].to_owned(), format!("0{rate}")));
                 }
             }
@@ -148,7 +161,7 @@ impl Throttles {
     ///
     /// # Errors
     /// Errors that the cluster returns.
-    pub async fn release(&self) -> Result<(), Error> {
+    pub async fn release(&mut self) -> Result<(), Error> {
         let staying: Vec<String> = self.tidy().await?.iter().map(ToString::to_string).collect();
         if !staying.is_empty() {
             remark(&format!(
@@ -161,7 +174,7 @@ impl Throttles {
     }
 
     /// Removes those throttles of this command that no move in progress needs. Returns the brokers that keep a rate.
-    pub(super) async fn tidy(&self) -> Result<BTreeSet<i32>, Error> {
+    pub(super) async fn tidy(&mut self) -> Result<BTreeSet<i32>, Error> {
         let admin = &self.admin;
         let topics = admin.list_topics().await?;
         let lists =
@@ -180,16 +193,16 @@ impl Throttles {
 
         let is_online = |id: &i32| brokers.iter().any(|(broker, _)| broker == id);
         let mut staying: BTreeSet<i32> =
-            self.before.keys().map(|key| key.0).filter(|id| !is_online(id)).collect();
+            self.taken.iter().map(|key| key.0).filter(|id| !is_online(id)).collect();
         let (mut settled, mut directories) = (BTreeSet::new(), None);
         for (broker, settings) in &brokers {
             let mut changes = Vec::new();
             for (index, name) in RATES.into_iter().enumerate() {
                 let key = (*broker, index);
                 let own = settings.iter().find(|entry| entry.key == name).and_then(own_value);
-                let before = self.before.get(&key);
+                let before = self.before.get(&key).filter(|_| self.taken.contains(&key));
                 // The broker may not have learnt yet of a rate that was set a moment ago.
-                if own.is_some_and(is_marked) || (own.is_none() && before == Some(&None)) {
+                if own.is_some_and(is_marked) || before.is_some_and(|before| before.as_deref() == own) {
                     let is_in_use = match (index, &mut directories) {
                         (DIRECTORY_RATE, Some(known)) => has_futures(known, *broker),
                         (DIRECTORY_RATE, unknown) => {
@@ -228,6 +241,7 @@ impl Throttles {
             alter_topic(admin, &list.topic, vec![change]).await
         });
         cleared.await?;
+        self.noted = noted;
         Ok(staying)
     }
 }
@@ -299,6 +313,15 @@ fn own_value(entry: &ConfigEntry) -> Option<&str> {
     entry.synonyms.iter().find(|synonym| synonym.source == ConfigSource::Broker)?.value.as_deref()
 }
 
+/// The operator's rate that one of an earlier run hides: the one that was noted, or else that of all brokers.
+fn hidden_rate(entry: &ConfigEntry, noted: Option<i64>) -> Option<i64> {
+    if !own_value(entry).is_some_and(is_marked) {
+        return None;
+    }
+    let inherited = entry.synonyms.iter().find(|synonym| synonym.source != ConfigSource::Broker);
+    noted.or_else(|| inherited?.value.as_deref()?.parse().ok())
+}
+
 /// The settings of online brokers.
 async fn read_brokers(
     admin: &Admin,
@@ -344,7 +367,26 @@ fn unless_hidden<T>(answer: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client_sdk::ConfigSynonym;
+
     use super::*;
+
+    #[test]
+    fn the_operators_rate_is_found_behind_that_of_an_earlier_run() {
+        let entry = |values: &[&str]| {
+            let mut entry = ConfigEntry::default();
+            for (value, source) in values.iter().zip([ConfigSource::Broker, ConfigSource::Brokers]) {
+                let mut synonym = ConfigSynonym::default();
+                (synonym.value, synonym.source) = (Some((*value).to_owned()), source);
+                entry.synonyms.push(synonym);
+            }
+            entry
+        };
+        assert_eq!(hidden_rate(&entry(&["010", "500"]), Some(700)), Some(700));
+        assert_eq!(hidden_rate(&entry(&["010", "500"]), None), Some(500));
+        assert_eq!(hidden_rate(&entry(&["010"]), None), None);
+        assert_eq!(hidden_rate(&entry(&["900", "500"]), Some(700)), None);
+    }
 
     #[test]
     fn old_replicas_are_throttled_as_leaders_and_new_ones_as_followers() {
