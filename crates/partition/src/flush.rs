@@ -73,16 +73,20 @@ impl Partition {
         let (mut left, mut begun, mut tickets) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
             partition.noted_for_journal.swap(false, Ordering::AcqRel);
+            // Nobody waits for a flush lock while holding others. It comes first: the end of a move holds it and the log, for long.
+            let Ok(flushing) = partition.flushing.try_lock() else {
+                left.push(partition);
+                continue;
+            };
             let Some(fits) =
                 partition.with_open_log(|log| log.wants_sync().then(|| log.fits_journal())).flatten()
             else {
                 continue;
             };
-            // Nobody waits for a flush lock while holding others.
-            let Some(flushing) = fits.then(|| partition.flushing.try_lock().ok()).flatten() else {
+            if !fits {
                 left.push(partition);
                 continue;
-            };
+            }
             if let Some(ticket) = partition.begin_flush() {
                 begun.push((partition, flushing));
                 tickets.push(ticket);

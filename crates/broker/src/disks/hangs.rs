@@ -39,12 +39,21 @@ impl HangWatch {
 
     /// The partition of a write or sync that takes too long, even for a slow disk that has much to write. Deletions and checkpoints are not
     /// checked: on a healthy disk they may have to wait for everything that the system has yet to write.
-    pub(super) fn late(&self, limit: Duration, awake_since: Instant) -> Option<PartitionKey> {
+    /// For the partition in `excused`, time counts only from that instant on.
+    pub(super) fn late(
+        &self,
+        limit: Duration,
+        awake_since: Instant,
+        excused: Option<&(PartitionKey, Instant)>,
+    ) -> Option<PartitionKey> {
         let flushes = lock(&self.flushes);
         let size_bytes: u64 = flushes.iter().map(|flush| flush.size_bytes).sum();
         let limit = limit + Duration::from_secs(size_bytes / DISK_BYTES_PER_SECOND_MIN);
-        let is_late = |since: Instant| since.max(awake_since).elapsed() >= limit;
-        if let Some(flush) = flushes.iter().find(|flush| is_late(flush.since)) {
+        let is_late = |key: &PartitionKey, since: Instant| {
+            let from = excused.filter(|it| it.0 == *key).map_or(since, |it| since.max(it.1));
+            Instant::now() >= from.max(awake_since) + limit
+        };
+        if let Some(flush) = flushes.iter().find(|flush| is_late(&flush.key, flush.since)) {
             return Some(flush.key.clone());
         }
         drop(flushes);
@@ -58,7 +67,9 @@ impl HangWatch {
             // If it is idle, there is nothing to check before the next write.
             !partition.forget_writes()
         });
-        let late = written.iter().find(|watch| watch.write.is_some() && is_late(watch.since))?;
-        Some(late.partition.upgrade()?.key().clone())
+        written.iter().filter(|watch| watch.write.is_some()).find_map(|watch| {
+            let key = watch.partition.upgrade()?.key().clone();
+            is_late(&key, watch.since).then_some(key)
+        })
     }
 }

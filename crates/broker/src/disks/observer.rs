@@ -37,7 +37,7 @@ impl LogObserver {
 
     /// See [`Logs::fence_hung`]. Time before `awake_since` does not count.
     pub(crate) fn fence_hung(&self, limit: Duration, awake_since: Instant) -> Option<String> {
-        self.logs.fence_hung(&self.hangs.late(limit, awake_since)?, limit)
+        self.logs.fence_hung(&self.hangs.late(limit, awake_since, self.logs.excused().as_ref())?, limit)
     }
 }
 

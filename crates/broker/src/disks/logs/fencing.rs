@@ -66,8 +66,10 @@ impl Logs {
     pub(in crate::disks) fn fence_hung(&self, key: &PartitionKey, limit: Duration) -> Option<String> {
         let directory = self.directory(key)?;
         let (path, seconds) = (directory.path().display(), limit.as_secs());
+        let or_target = self.ending_in(key).map(|to| format!(" or {}, the target of a move,", to.display()));
+        let or_target = or_target.unwrap_or_default();
         let why = format!(
-            "log directory {path} hangs: a write or sync of {key} has not finished within {seconds} s"
+            "log directory {path}{or_target} hangs: a write or sync of {key} has not finished within {seconds} s"
         );
         directory.fence(&why);
         Some(why)

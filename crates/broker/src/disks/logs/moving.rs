@@ -28,6 +28,8 @@ use crate::disks::lock;
 const SPARE_BYTES_MIN: u64 = 16 << 20;
 /// How long the failure of a directory is kept from the controller while it has not learnt that a replica has left.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How much longer than a single write the end of a move may take: it is many syncs, in two directories.
+const END_GRACE: Duration = Duration::from_secs(50);
 
 /// A move that is requested or under way.
 #[derive(Clone, Debug)]
@@ -44,6 +46,15 @@ pub(crate) struct Move {
 pub(super) struct Departure {
     pub place: usize,
     pub since: Instant,
+}
+
+/// The last step of a move, for which the partition's writes and flushes wait.
+#[derive(Clone, Debug)]
+pub(super) struct MoveEnd {
+    pub key: PartitionKey,
+    pub target: usize,
+    /// When it was over. While it runs, when its [`END_GRACE`] is.
+    pub until: Instant,
 }
 
 impl Logs {
@@ -200,7 +211,14 @@ impl Logs {
             // The controller is not told where a damaged log is.
             Err(MoveError::Unavailable)
         } else {
-            partition.move_log(copy, &place.directory, moved)
+            let excuse_until = |until: Instant| {
+                lock(&self.places).move_end =
+                    Some(MoveEnd { key: key.clone(), target: wanted.target, until });
+            };
+            excuse_until(Instant::now() + END_GRACE);
+            let outcome = partition.move_log(copy, &place.directory, moved);
+            excuse_until(Instant::now());
+            outcome
         };
         let Err(error) = &outcome else { return outcome };
         lock(&self.places).moves.remove(key);
@@ -218,6 +236,19 @@ impl Logs {
             self.on_error(&place.directory, &format!("cannot add {key}: {error}"), error);
         }
         outcome
+    }
+
+    /// The partition whose move has come to its last step most recently, and the time before which its waits are no sign of a hang.
+    pub(in crate::disks) fn excused(&self) -> Option<(PartitionKey, Instant)> {
+        lock(&self.places).move_end.as_ref().map(|end| (end.key.clone(), end.until))
+    }
+
+    /// The target of the partition's move, from the first attempt at its last step until it is over.
+    pub(super) fn ending_in(&self, key: &PartitionKey) -> Option<&Path> {
+        let places = lock(&self.places);
+        let target = places.moves.get(key)?.target;
+        let is_ending = places.move_end.as_ref().is_some_and(|end| end.key == *key && end.target == target);
+        is_ending.then(|| self.directories[target].directory.path())
     }
 
     /// Deletes the old logs of replicas that the controller no longer expects there.

@@ -12,7 +12,7 @@ use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use ottla_storage::directory::{LogDirectory, MoveMarks};
 use ottla_storage::names::TopicPartition;
 
-use super::moving::{Departure, Move};
+use super::moving::{Departure, Move, MoveEnd};
 use super::{Logs, name_of};
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
@@ -32,6 +32,8 @@ pub(super) struct Places {
     /// These two are only for partitions in `of`. Entries come and go under [`Logs::upkeep`].
     pub moves: BTreeMap<PartitionKey, Move>,
     pub departures: HashMap<TopicPartition, Departure>,
+    /// The latest one: moves end one at a time.
+    pub move_end: Option<MoveEnd>,
 }
 
 impl Places {

@@ -24,6 +24,7 @@ use super::*;
 use crate::config::{BrokerConfig, StaticSettings};
 use crate::disks::directories::LockedDirectories;
 use crate::disks::logs::fixtures;
+use crate::disks::observer::LogObserver;
 
 const ME: BrokerId = BrokerId(1);
 const TOPIC: Uuid = Uuid([7; 16]);
@@ -42,6 +43,7 @@ struct Told {
 struct Run {
     files: FaultyFiles,
     logs: Arc<Logs>,
+    observer: Arc<LogObserver>,
     partitions: Vec<Arc<Partition>>,
     told: Told,
     /// Each with the number of operations before it.
@@ -124,7 +126,7 @@ impl Run {
             partition
         });
         let history = vec![(files.operation_count(), Told::default())];
-        Self { files, logs, partitions: partitions.into(), told: Told::default(), history }
+        Self { files, logs, observer, partitions: partitions.into(), told: Told::default(), history }
     }
 
     fn tell(&mut self) {
@@ -350,4 +352,37 @@ fn the_old_log_stays_while_the_controller_only_knows_that_its_directory_is_full(
     assert!(run.files.exists(Path::new("/a/t-0")).unwrap());
     run.logs.delete_departed(&image(1), ME);
     assert!(!run.files.exists(Path::new("/a/t-0")).unwrap());
+}
+
+fn becomes_true(condition: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !condition() && Instant::now() < deadline {
+        std::thread::yield_now();
+    }
+    condition()
+}
+
+#[test]
+fn the_slow_end_of_a_move_holds_up_no_neighbour_and_is_a_hang_only_after_its_grace() {
+    let mut run = Run::new();
+    run.write(3);
+    let (mut copy, began) = (run.copy_to(1, 0), Instant::now());
+    assert!(append(&run.partitions[0]));
+    let (logs, partitions) = (&run.logs, &run.partitions);
+    let journal = logs.directories[0].directory.journal();
+    std::thread::scope(|scope| {
+        let _hanging = run.files.hang();
+        scope.spawn(|| drop(logs.end_move(&partitions[0], &mut copy)));
+        assert!(becomes_true(|| partitions[0].write_under_way().is_some()));
+        let together = scope.spawn(|| Partition::flush_together(&partitions[..2], journal).len());
+        assert!(becomes_true(|| together.is_finished()), "the journal waits for the move");
+        assert_eq!(together.join().unwrap(), 1);
+
+        scope.spawn(|| partitions[0].flush_now());
+        assert_eq!(run.observer.fence_hung(Duration::ZERO, began), None);
+        lock(&logs.places).move_end.as_mut().unwrap().until = began;
+        let why = run.observer.fence_hung(Duration::ZERO, began).unwrap();
+        assert!(why.contains("/a or /b"), "{why}");
+    });
+    assert!(logs.excused().unwrap().1 > began, "time counts from the end of the step");
 }
