@@ -88,6 +88,11 @@ impl Logs {
                     .and_then(|named| image.topic_by_id(&named.topic_id))
                     .filter(|topic| topic.partition(index).is_some_and(|it| it.replicas.contains(&me)))
                     .map(|topic| PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index });
+                if !self.absent.is_empty() && key.as_ref().is_some_and(|key| self.directory_of(key).is_none())
+                {
+                    keep_future(&future);
+                    continue;
+                }
                 match key.filter(|key| self.directory_of(key).is_some_and(|present| present != target)) {
                     Some(key) => self.add_move(&key, target, future),
                     None => self.discard_future(target, &future),
@@ -126,7 +131,10 @@ impl Logs {
     pub(crate) fn give_up_move(&self, key: &PartitionKey, future: &Path) -> bool {
         let _upkeep = lock(&self.upkeep);
         let is_wanted = self.is_wanted(key, future);
-        if is_wanted {
+        if is_wanted && self.failed_directory_of(key).is_some() {
+            lock(&self.places).moves.remove(key);
+            keep_future(future);
+        } else if is_wanted {
             self.cancel_move(key);
         }
         is_wanted
@@ -225,10 +233,12 @@ impl Logs {
         match error {
             MoveError::Undecided(_) => place.is_unclean.store(true, Ordering::Relaxed),
             MoveError::Unavailable | MoveError::Source(_) | MoveError::Copy(_) | MoveError::Target(_) => {
-                if copy.dir() == wanted.future {
-                    self.discard_future(wanted.target, &wanted.future);
-                } else {
+                if copy.dir() != wanted.future {
                     self.delete_in(wanted.target, &[name]);
+                } else if self.failed_directory_of(key).is_some() {
+                    keep_future(&wanted.future);
+                } else {
+                    self.discard_future(wanted.target, &wanted.future);
                 }
             }
         }
@@ -276,4 +286,9 @@ impl Logs {
         let is_recent = |it: &Departure| it.place == place && it.since.elapsed() < REPORT_WAIT_MAX;
         lock(&self.places).departures.values().any(is_recent)
     }
+}
+
+/// Leaves a copy to the next start: it may be all that remains of its log.
+fn keep_future(future: &Path) {
+    tracing::warn!(path = %future.display(), "kept the partial copy of a log whose directory is offline");
 }

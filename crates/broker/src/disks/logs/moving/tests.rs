@@ -386,3 +386,19 @@ fn the_slow_end_of_a_move_holds_up_no_neighbour_and_is_a_hang_only_after_its_gra
     });
     assert!(logs.excused().unwrap().1 > began, "time counts from the end of the step");
 }
+
+#[test]
+fn the_copy_stays_if_its_source_fails() {
+    for is_at_end in [false, true] {
+        let mut run = Run::new();
+        run.write(3);
+        let mut copy = run.copy_to(1, 0);
+        run.logs.directories[0].directory.fence("it is broken");
+        if is_at_end {
+            run.logs.end_move(&run.partitions[0], &mut copy).unwrap_err();
+        } else {
+            assert!(run.logs.give_up_move(&key(0), copy.dir()));
+        }
+        assert!(!run.logs.has_moves() && run.files.exists(copy.dir()).unwrap());
+    }
+}
