@@ -52,7 +52,8 @@ pub(crate) struct Logs {
     /// Directories that could not be opened at the start.
     absent: Vec<AbsentDirectory>,
     /// Held while checkpoints are gathered and written and while directories are renamed: a deleted partition's offsets must not be written
-    /// for a new partition of the same name, nor a moved one's in its old directory. Also held while a move begins or ends. Taken before `places` and before any partition's lock.
+    /// for a new partition of the same name, nor a moved one's in its old directory. Also held while a move begins or ends. Taken
+    /// before `places` and before any partition's lock.
     upkeep: Mutex<()>,
     /// Notified when a directory becomes full or fails, for the disk monitor.
     pub(super) trouble: Notify,

@@ -1,4 +1,4 @@
-//! Logs of which nothing is left here. An empty log must not lead in their place: its followers would truncate everything that they have. fsck
+//! Logs of which nothing is left. An empty log must not lead in their place: its followers would truncate everything that they have. fsck
 //! or an operator can remove a partition's files while the log directory keeps its id, and by that id the controller would let the last
 //! member of an ISR lead again. So a recovery point without segments counts as damage, until an operator accepts the loss.
 

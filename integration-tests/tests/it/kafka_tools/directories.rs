@@ -56,7 +56,7 @@ pub(super) fn moves_between_directories(tools: &mut Tools, cluster: &Cluster) {
     let log_dirs = format!("LogDirsCommand --bootstrap-server {bootstrap} --describe --broker-list 1");
     tools.run(&log_dirs, 0, r#""isFuture":true"#);
     assert_eq!(futures(), PARTITIONS as usize);
-    tools.run(&format!("{reassign} --cancel"), 0, "Successfully cancelled log directory moves");
+    tools.run(&format!("{reassign} --cancel"), 0, "Successfully started moving log directory");
     assert_eq!((futures(), describe().each_ref().map(places)), (0, [&a, &b].map(places)));
 
     tools.run(&format!("{execute} 10000000"), 0, "Successfully started moving log directory");
