@@ -53,7 +53,12 @@ pub fn java_class_path() -> String {
 /// Runs a Java program with these arguments and input, and returns its output. Panics with its output if it fails.
 pub fn run_java(program: &str, arguments: &[&str], input: &str) -> String {
     let mut command = java(program);
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.args(arguments);
+    run_with_input(program, command, input)
+}
+
+fn run_with_input(program: &str, mut command: Command, input: &str) -> String {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let output = command.spawn().and_then(|mut child| {
         // The program prints little before it has read all input, and ends when the input is closed.
         child.stdin.take().expect("a pipe").write_all(input.as_bytes())?;
@@ -67,6 +72,7 @@ pub fn run_java(program: &str, arguments: &[&str], input: &str) -> String {
 pub struct JavaTries {
     input: String,
     expected: Vec<String>,
+    allowed_url: Option<String>,
 }
 
 impl JavaTries {
@@ -80,9 +86,18 @@ impl JavaTries {
         self.expected.push(expected.to_owned());
     }
 
+    /// Lets the client request tokens at this URL.
+    pub fn allow_url(&mut self, url: &str) {
+        self.allowed_url = Some(url.to_owned());
+    }
+
     /// Runs all of them in one process, one after the other.
     pub fn run(self) {
-        let said = run_java("Secured", &[], &self.input);
+        let mut command = java("Secured");
+        let option =
+            |url| ("JDK_JAVA_OPTIONS", format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"));
+        command.envs(self.allowed_url.as_ref().map(option));
+        let said = run_with_input("Secured", command, &self.input);
         assert_eq!(said.lines().count(), self.expected.len(), "{said}");
         for ((said, expected), asked) in said.lines().zip(&self.expected).zip(self.input.lines()) {
             assert!(said.contains(expected.as_str()), "{asked}: {said}");

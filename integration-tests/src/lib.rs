@@ -11,6 +11,7 @@ pub mod group_members;
 pub mod groups;
 pub mod healthy;
 pub mod http;
+pub mod identity_provider;
 pub mod kafka;
 pub mod process;
 pub mod program;

@@ -283,6 +283,22 @@ pub(crate) const PRODUCERS_MAX: usize = 1_000_000;
 /// How long a client may take to log in after connecting, where a login is required. Then its connection is closed.
 pub(crate) const LOGIN_MAX: Duration = Duration::from_secs(30);
 
+/// Least time between two requests for an identity provider's keys that tokens with unknown key ids cause.
+pub(crate) const JWKS_PAUSE_MIN: Duration = Duration::from_secs(2);
+
+/// How long a login waits for such a request. Then its connection is closed, and the client tries again.
+pub(crate) const JWKS_WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// Keys with which the signature of a token is tried, if it has no key id.
+pub(crate) const TOKEN_KEYS_TRIED_MAX: usize = 16;
+
+/// Least lifetime of a login with a token that is about to expire, or is only accepted for the clock skew. To clients 0 means forever, and
+/// they may not renew a login within a second.
+pub(crate) const TOKEN_SESSION_MIN: Duration = Duration::from_secs(2);
+
+/// Longest lifetime of a login with a token. Clients convert it to nanoseconds.
+pub(crate) const TOKEN_SESSION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// Interval between attempts to open a listener that was added at run time, while its port is in use or its host is unknown.
 pub(crate) const LISTEN_RETRY_PAUSE: Duration = Duration::from_secs(30);
 

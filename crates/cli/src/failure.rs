@@ -51,7 +51,8 @@ fn of_cluster(error: &Error) -> u8 {
     match error {
         Error::Options(_) | Error::RecordTooLarge { .. } | Error::Encode { .. } => MISUSED,
         Error::NoSuchPartition { .. } => NOT_FOUND,
-        Error::Login { .. } => REFUSED,
+        Error::Token { is_retriable: true, .. } => UNREACHABLE,
+        Error::Login { .. } | Error::Token { .. } => REFUSED,
         Error::Bootstrap { .. } | Error::Connection { .. } => UNREACHABLE,
         Error::TimedOut { last, .. } => match of_cluster(last) {
             NOT_FOUND => NOT_FOUND,
@@ -154,6 +155,11 @@ fn of_error(error: &Error) -> Option<&'static str> {
         Error::Bootstrap { last, .. } => {
             let absent = "name the cluster with --bootstrap HOST:PORT, or start a broker: `ottla-broker`";
             return wanted(last).or(Some(absent));
+        }
+        Error::Login { user: None, reason, .. } if reason.ends_with("by OAUTHBEARER") => {
+            return Some(
+                "say --oauth-endpoint URL and --oauth-client-id ID, or --command-config FILE with Kafka's own settings",
+            );
         }
         Error::Login { user: None, .. } => {
             return Some("say --user NAME, or --command-config FILE with Kafka's own settings");

@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 use ottla_client_sdk::{SaslLogin, SaslMechanism, ScramMechanism, Tls};
 use ottla_protocol::settings::typed;
 
+use crate::oauth::OAuthArgs;
 use crate::settings::read_text;
 
 /// How to reach a cluster that requires TLS or a login.
@@ -46,6 +47,8 @@ pub struct SecurityArgs {
     /// A properties file as for Kafka's own tools, with security.protocol, sasl.jaas.config and so on
     #[arg(long, global = true, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
+    #[command(flatten)]
+    pub oauth: OAuthArgs,
 }
 
 /// [`SaslMechanism`] on the command line.

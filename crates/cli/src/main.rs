@@ -13,6 +13,7 @@ mod group;
 mod login;
 mod manual;
 mod moves;
+mod oauth;
 mod options;
 mod output;
 mod platform;

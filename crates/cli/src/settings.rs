@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::arguments;
 use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
+use crate::oauth::{ClientCredentials, TokenSource};
 use crate::options::{GlobalArgs, OutputFormat};
 use crate::output::{Column, OutputWriter, remark};
 use crate::platform;
@@ -54,10 +55,17 @@ struct Profile {
     key_file: Option<PathBuf>,
     key_password: Option<String>,
     key_password_file: Option<PathBuf>,
+    oauth_endpoint: Option<String>,
+    oauth_client_id: Option<String>,
+    oauth_secret: Option<String>,
+    oauth_secret_file: Option<PathBuf>,
+    oauth_scope: Option<String>,
+    oauth_ca: Option<PathBuf>,
+    oauth_token_file: Option<PathBuf>,
 }
 
 /// The variables of this command.
-const VARIABLES: [&str; 8] = [
+const VARIABLES: [&str; 13] = [
     "OTTLA_BOOTSTRAP",
     "OTTLA_PROFILE",
     "OTTLA_CONFIG",
@@ -66,6 +74,11 @@ const VARIABLES: [&str; 8] = [
     "OTTLA_CA_PASSWORD",
     "OTTLA_KEY_PASSWORD",
     "OTTLA_NEW_PASSWORD",
+    "OTTLA_OAUTH_ENDPOINT",
+    "OTTLA_OAUTH_CLIENT_ID",
+    "OTTLA_OAUTH_SECRET",
+    "OTTLA_OAUTH_SCOPE",
+    "OTTLA_OAUTH_TOKEN",
 ];
 
 /// A variable, without the carriage return of a script from Windows. An empty one counts as unset.
@@ -107,6 +120,11 @@ pub struct Environment {
     password: Option<String>,
     ca_password: Option<String>,
     key_password: Option<String>,
+    oauth_endpoint: Option<String>,
+    oauth_client_id: Option<String>,
+    oauth_secret: Option<String>,
+    oauth_scope: Option<String>,
+    oauth_token: Option<String>,
 }
 
 impl Environment {
@@ -123,6 +141,11 @@ impl Environment {
             password: variable("OTTLA_PASSWORD"),
             ca_password: variable("OTTLA_CA_PASSWORD"),
             key_password: variable("OTTLA_KEY_PASSWORD"),
+            oauth_endpoint: plain("OTTLA_OAUTH_ENDPOINT"),
+            oauth_client_id: plain("OTTLA_OAUTH_CLIENT_ID"),
+            oauth_secret: variable("OTTLA_OAUTH_SECRET"),
+            oauth_scope: plain("OTTLA_OAUTH_SCOPE"),
+            oauth_token: variable("OTTLA_OAUTH_TOKEN"),
         }
     }
 
@@ -137,6 +160,21 @@ impl Environment {
     }
 }
 
+/// How one source of settings says to log in.
+#[derive(Clone)]
+enum Way {
+    Token(TokenSource),
+    ClientCredentials,
+    Password,
+}
+
+impl Way {
+    fn of(token: Option<TokenSource>, client: [&Option<String>; 2], user: &Option<String>) -> Option<Way> {
+        let client = client.into_iter().any(Option::is_some).then_some(Way::ClientCredentials);
+        token.map(Way::Token).or(client).or(user.is_some().then_some(Way::Password))
+    }
+}
+
 /// The sources of settings.
 struct Sources<'a> {
     security: &'a SecurityArgs,
@@ -147,12 +185,12 @@ struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    fn nearest(
+    fn nearest<T: Clone>(
         &self,
-        said: &Option<String>,
-        of_profile: &Option<String>,
-        of_environment: &Option<String>,
-    ) -> Option<String> {
+        said: &Option<T>,
+        of_profile: &Option<T>,
+        of_environment: &Option<T>,
+    ) -> Option<T> {
         let (first, second) =
             if self.is_near { (of_profile, of_environment) } else { (of_environment, of_profile) };
         said.as_ref().or(first.as_ref()).or(second.as_ref()).cloned()
@@ -186,6 +224,53 @@ impl Sources<'_> {
         let password = self.password(&security.password_file, of_profile, &environment.password)?;
         let mechanism = security.mechanism.or(profile.mechanism).or(of_file).unwrap_or_default();
         Ok(Some(Login { user, mechanism, password }))
+    }
+
+    /// `None` if the nearest source that says how to log in names a user, or if none does.
+    fn tokens(&self) -> Result<Option<TokenSource>> {
+        let Sources { security, profile, environment, .. } = self;
+        let said = &security.oauth;
+        let file = |path: &Option<PathBuf>| path.as_ref().map(typed::path).map(TokenSource::File);
+        let text = environment.oauth_token.clone().map(TokenSource::Text);
+        let way = self.nearest(
+            &Way::of(
+                file(&said.oauth_token_file),
+                [&said.oauth_endpoint, &said.oauth_client_id],
+                &security.user,
+            ),
+            &Way::of(
+                file(&profile.oauth_token_file),
+                [&profile.oauth_endpoint, &profile.oauth_client_id],
+                &profile.user,
+            ),
+            &Way::of(text, [&environment.oauth_endpoint, &environment.oauth_client_id], &environment.user),
+        );
+        Ok(match way {
+            Some(Way::Token(source)) => Some(source),
+            Some(Way::ClientCredentials) => Some(TokenSource::Provider(self.client_credentials()?)),
+            Some(Way::Password) | None => None,
+        })
+    }
+
+    fn client_credentials(&self) -> Result<ClientCredentials> {
+        let Sources { security, profile, environment, .. } = self;
+        let said = &security.oauth;
+        let endpoint =
+            self.nearest(&said.oauth_endpoint, &profile.oauth_endpoint, &environment.oauth_endpoint);
+        let client_id =
+            self.nearest(&said.oauth_client_id, &profile.oauth_client_id, &environment.oauth_client_id);
+        // The profile's secret must not be sent to another provider.
+        let is_of_profile = endpoint == profile.oauth_endpoint && client_id == profile.oauth_client_id;
+        let of_profile = is_of_profile.then_some((&profile.oauth_secret, &profile.oauth_secret_file));
+        Ok(ClientCredentials {
+            endpoint: endpoint.context("say --oauth-endpoint URL, or set OTTLA_OAUTH_ENDPOINT")?,
+            client_id: client_id.context("say --oauth-client-id ID, or set OTTLA_OAUTH_CLIENT_ID")?,
+            secret: self.password(&said.oauth_secret_file, of_profile, &environment.oauth_secret)?,
+            scope: self
+                .nearest(&said.oauth_scope, &profile.oauth_scope, &environment.oauth_scope)
+                .unwrap_or_default(),
+            ca: said.oauth_ca.as_ref().or(profile.oauth_ca.as_ref()).map(typed::path),
+        })
     }
 
     fn encryption(&self) -> Result<Option<Encryption>> {
@@ -226,6 +311,8 @@ pub struct Settings {
     pub own_timeout: Option<Duration>,
     /// Credentials, which take precedence over `properties`.
     pub login: Option<Login>,
+    /// Likewise; never set together with `login`.
+    tokens: Option<TokenSource>,
     /// TLS settings, which take precedence over `properties`.
     encryption: Option<Encryption>,
     /// Kafka's own settings, with the name of their file.
@@ -264,6 +351,7 @@ impl Settings {
         let properties = properties.map(typed::path).map(|path| read_text(&path).map(|text| (path, text)));
         let properties = properties.transpose()?;
         let mechanism = properties.as_ref().and_then(|(_, text)| mechanism_in(text));
+        let tokens = sources.tokens()?;
         Ok(Settings {
             bootstrap: sources
                 .nearest(&global.bootstrap, &profile.bootstrap, &environment.bootstrap)
@@ -271,7 +359,8 @@ impl Settings {
             output: global.output.or(profile.output).unwrap_or_default(),
             timeout: own_timeout.unwrap_or(TIMEOUT),
             own_timeout,
-            login: sources.login(mechanism)?,
+            login: if tokens.is_none() { sources.login(mechanism)? } else { None },
+            tokens,
             encryption: sources.encryption()?,
             properties,
             said: (global.bootstrap.clone(), global.timeout),
@@ -296,12 +385,15 @@ impl Settings {
         let within = |options, limit| within(options, limit, self.bootstrap.split(',').count());
         let mut options = within(Client::options(&self.bootstrap).client_id("ottla-cli"), self.timeout);
         let login = self.login.as_ref().map(Login::complete).transpose()?;
+        let oauth = self.tokens.as_ref().map(TokenSource::complete).transpose()?;
+        let with_login = |options: ClientOptions| match (&login, &oauth) {
+            (Some(login), _) => options.login(login.clone()),
+            (None, Some(oauth)) => options.oauth(oauth.clone()),
+            (None, None) => options,
+        };
         if let Some((path, text)) = &self.properties {
             // The file may leave out the credentials.
-            if let Some(login) = &login {
-                options = options.login(login.clone());
-            }
-            options = options.properties(text).with_context(|| path.display().to_string())?;
+            options = with_login(options).properties(text).with_context(|| path.display().to_string())?;
             if let Some(bootstrap) = &self.said.0 {
                 options = options.bootstrap(bootstrap);
             }
@@ -312,10 +404,7 @@ impl Settings {
         if let Some(encryption) = &self.encryption {
             options = options.tls(encryption.complete()?);
         }
-        Ok(match login {
-            Some(login) => options.login(login),
-            None => options,
-        })
+        Ok(with_login(options))
     }
 }
 
@@ -438,6 +527,10 @@ ca = "ca.p12"
 ca-password = "of ca.p12"
 certificate = "own.p12"
 key-password = "of own.p12"
+[profiles.app]
+oauth-endpoint = "https://idp/token"
+oauth-client-id = "app"
+oauth-secret = "of app"
 "#;
 
     fn resolve(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings> {
@@ -451,6 +544,7 @@ key-password = "of own.p12"
             bootstrap: of("OTTLA_BOOTSTRAP"),
             profile: of("OTTLA_PROFILE"),
             key_password: of("OTTLA_KEY_PASSWORD"),
+            oauth_token: of("OTTLA_OAUTH_TOKEN"),
             ..Environment::default()
         };
         let arguments = ["ottla"].iter().chain(arguments).chain(&["health"]);
@@ -487,6 +581,26 @@ key-password = "of own.p12"
         assert_eq!(passwords(&other, &[])?, [of_ca.clone(), None]);
         assert_eq!(passwords(&other, &[("OTTLA_KEY_PASSWORD", "near")])?, [of_ca, Some("near".to_owned())]);
         assert!(resolve(&[], &[])?.encryption.is_none());
+        Ok(())
+    }
+
+    #[test]
+    fn the_nearest_way_to_log_in_counts_and_an_oauth_secret_stays_with_its_provider() -> Result<()> {
+        let way = |arguments: &[&str], environment: &[(&str, &str)]| -> Result<String> {
+            let settings = resolve(arguments, &[&[("OTTLA_PROFILE", "app")], environment].concat())?;
+            Ok(match (settings.login, settings.tokens) {
+                (Some(login), None) => login.user,
+                (None, Some(TokenSource::Text(token))) => token,
+                (None, Some(TokenSource::Provider(client))) => client.secret.unwrap_or_default(),
+                _ => bail!("something else"),
+            })
+        };
+        let token = [("OTTLA_OAUTH_TOKEN", "a.b.c")];
+        assert_eq!([way(&[], &[])?, way(&[], &token)?], ["of app", "a.b.c"]);
+        assert_eq!(way(&["--profile", "app"], &token)?, "of app");
+        assert_eq!(way(&["--user", "alice"], &token)?, "alice");
+        assert_eq!(way(&["--oauth-endpoint", "https://other/token"], &[])?, "");
+        assert!(way(&["--user", "alice", "--oauth-client-id", "app"], &[]).is_err());
         Ok(())
     }
 

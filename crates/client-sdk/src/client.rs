@@ -18,6 +18,7 @@ use crate::connection::{Connection, ConnectionOptions, required_mechanisms};
 use crate::consumer::ConsumerOptions;
 use crate::error::{Error, code_of};
 use crate::metadata::{ClusterMetadata, Topic};
+use crate::oauth::{OAuthLogin, Tokens};
 use crate::producer::ProducerOptions;
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::tls::Tls;
@@ -106,7 +107,13 @@ impl ClientOptions {
     /// # }
     /// ```
     pub fn login(mut self, login: SaslLogin) -> Self {
-        self.connection.login = Some(login);
+        (self.connection.login, self.connection.tokens) = (Some(login), None);
+        self
+    }
+
+    /// Logs in with tokens of an identity provider (OAUTHBEARER), instead of an earlier [`ClientOptions::login`].
+    pub fn oauth(mut self, login: OAuthLogin) -> Self {
+        (self.connection.login, self.connection.tokens) = (None, Some(Arc::new(Tokens::new(login))));
         self
     }
 
@@ -121,6 +128,7 @@ impl ClientOptions {
     /// # Errors
     /// [`Error::TimedOut`] when no address answers within [`ClientOptions::call_max`]; [`Error::Bootstrap`] when all of
     /// them fail for reasons that a retry cannot fix; [`Error::Login`] when the login fails or is missing;
+    /// [`Error::Token`] when an [`OAuthLogin`] gets no token;
     /// [`Error::Options`] for an empty list, an address without a port, and for files of [`Tls`] that cannot be used.
     pub async fn connect(mut self) -> Result<Client, Error> {
         if self.bootstrap.is_empty() {
@@ -212,6 +220,7 @@ impl Client {
                 connect_max: Duration::from_secs(10),
                 request_max: Duration::from_secs(30),
                 login: None,
+                tokens: None,
                 tls: None,
             },
             tls: None,
@@ -409,7 +418,7 @@ impl Client {
     /// [`Error::Login`] when the connection was closed because the client had not logged in.
     async fn check_login(&self, connection: &Connection, error: &Error) -> Result<(), Error> {
         let options = &self.shared.options.connection;
-        if options.login.is_some() || !error.is_closed() {
+        if options.has_login() || !error.is_closed() {
             return Ok(());
         }
         let broker = connection.address().clone();
@@ -424,7 +433,7 @@ impl Client {
     /// A connection to any broker: a known one, or else a bootstrap address. Addresses that failed are tried last.
     ///
     /// # Errors
-    /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login.
+    /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login; `Token`.
     pub(crate) async fn any_connection(&self) -> Result<Arc<Connection>, Error> {
         let mut addresses: Vec<String> =
             self.cluster().brokers.values().map(crate::metadata::Broker::address).collect();
@@ -450,7 +459,7 @@ impl Client {
             });
             match opened {
                 Ok(connection) => return Ok(connection),
-                Err(error @ Error::Login { .. }) => return Err(error),
+                Err(error @ (Error::Login { .. } | Error::Token { .. })) => return Err(error),
                 // A retriable error takes precedence: that address may answer later, whatever is wrong with the others.
                 Err(error) if error.is_retriable() => last = Some(error),
                 Err(error) => last = last.filter(Error::is_retriable).or(Some(error)),

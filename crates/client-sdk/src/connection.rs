@@ -15,6 +15,7 @@ use ottla_transport::tls::ClientTls;
 use tokio::time::Instant;
 
 use crate::error::{Error, check};
+use crate::oauth::Tokens;
 use crate::throttle::Throttle;
 
 /// Effectively disables the transport's own time limit: each call has its own, and JoinGroup may wait for minutes.
@@ -36,7 +37,15 @@ pub(crate) struct ConnectionOptions {
     pub connect_max: Duration,
     pub request_max: Duration,
     pub login: Option<SaslLogin>,
+    /// Never set together with `login`.
+    pub tokens: Option<Arc<Tokens>>,
     pub tls: Option<Arc<ClientTls>>,
+}
+
+impl ConnectionOptions {
+    pub fn has_login(&self) -> bool {
+        self.login.is_some() || self.tokens.is_some()
+    }
 }
 
 /// One connection. Requests are sent in the order of the calls and answered in that order, so a request that waits in
@@ -55,16 +64,44 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, logs in and requests the supported API versions, all within `connect_max`.
+    /// Connects, logs in and requests the supported API versions, all within `connect_max`. Getting a token has a limit
+    /// of its own.
     pub async fn open(address: &str, options: &ConnectionOptions) -> Result<Connection, Error> {
+        let Some(tokens) = &options.tokens else {
+            return Connection::open_with(address, options, None).await;
+        };
+        let mut message = tokens.message(None).await?;
+        let mut may_replace = true;
+        loop {
+            let opened = Connection::open_with(address, options, Some(&message)).await;
+            if !matches!(opened, Err(Error::Login { .. })) || !std::mem::take(&mut may_replace) {
+                return opened;
+            }
+            match tokens.message(Some(&message)).await? {
+                same if same == message => return opened,
+                other => message = other,
+            }
+        }
+    }
+
+    /// `bearer` is the message of a login with a token.
+    async fn open_with(
+        address: &str,
+        options: &ConnectionOptions,
+        bearer: Option<&[u8]>,
+    ) -> Result<Connection, Error> {
         let limit = options.connect_max;
-        let opened = tokio::time::timeout(limit, Connection::establish(address, options)).await;
+        let opened = tokio::time::timeout(limit, Connection::establish(address, options, bearer)).await;
         opened.unwrap_or_else(|_elapsed| {
             Err(Error::Connection { broker: address.into(), source: ClientError::Timeout(limit) })
         })
     }
 
-    async fn establish(address: &str, options: &ConnectionOptions) -> Result<Connection, Error> {
+    async fn establish(
+        address: &str,
+        options: &ConnectionOptions,
+        bearer: Option<&[u8]>,
+    ) -> Result<Connection, Error> {
         let broker: Arc<str> = address.into();
         let transport_options = ClientOptions {
             client_id: Some(options.client_id.clone()),
@@ -74,9 +111,15 @@ impl Connection {
             tls: options.tls.clone(),
             ..ClientOptions::default()
         };
-        let transport = Transport::connect_with(address.to_owned(), transport_options)
+        let mut transport = Transport::connect_with(address.to_owned(), transport_options)
             .await
             .map_err(|source| connect_error(&broker, source))?;
+        if let Some(message) = bearer {
+            transport
+                .log_in_with_token(message.to_vec())
+                .await
+                .map_err(|source| connect_error(&broker, source))?;
+        }
         let now = Instant::now();
         let renew_at = transport.login_ends().map(|end| now + end.saturating_duration_since(now) / 2);
         let mut connection = Connection {
@@ -300,6 +343,7 @@ mod tests {
             connect_max: Duration::from_secs(60),
             request_max: Duration::from_secs(2),
             login: None,
+            tokens: None,
             tls: None,
         };
         let connection = Connection::open(&address, &options).await.unwrap();

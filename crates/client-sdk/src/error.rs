@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::ErrorCode;
-use ottla_transport::client::ClientError;
+use ottla_transport::client::{ClientError, TOKEN_USER};
 
 use crate::coordinator::Key;
 
@@ -34,7 +34,7 @@ pub enum Error {
         source: ClientError,
     },
     /// A login failed, or the broker requires one and the client has no credentials.
-    #[error("broker {broker}: {}: {reason}: check user, password and mechanism", as_whom(user))]
+    #[error("broker {broker}: {}: {reason}: {}", as_whom(user), what_to_check(user))]
     Login {
         /// Host and port.
         broker: Arc<str>,
@@ -42,6 +42,17 @@ pub enum Error {
         user: Option<String>,
         /// The broker's reason, or why the client does not trust the broker.
         reason: String,
+    },
+    /// An [`OAuthLogin`](crate::OAuthLogin) got no token, and has none that is still valid.
+    #[error("cannot get a token from {from}: {reason}")]
+    #[non_exhaustive]
+    Token {
+        /// The token endpoint and the client id, or the file.
+        from: String,
+        /// What went wrong. It contains no secret.
+        reason: String,
+        /// Whether the provider may only be down, as opposed to refusing the client.
+        is_retriable: bool,
     },
     /// The call did not succeed before its deadline, retries included.
     #[error("{what} did not succeed within {after:.1?}; last: {last}")]
@@ -271,6 +282,7 @@ impl Error {
                 )
             }
             Error::Bootstrap { last, .. } => last.is_retriable(),
+            Error::Token { is_retriable, .. } => *is_retriable,
             Error::TimedOut { .. } => true,
             Error::Aborted { cause, .. } => {
                 cause.as_ref().is_none_or(|cause| cause.is_retriable() || cause.ends_with_transaction())
@@ -419,6 +431,13 @@ fn where_to_begin(last: &Error) -> &'static str {
 
 fn as_whom(user: &Option<String>) -> String {
     user.as_ref().map_or_else(|| "not logged in".to_owned(), |user| format!("cannot log in as {user}"))
+}
+
+fn what_to_check(user: &Option<String>) -> &'static str {
+    match user.as_deref() {
+        Some(TOKEN_USER) => "check the token, and the broker's settings sasl.oauthbearer.*",
+        _ => "check user, password and mechanism",
+    }
 }
 
 fn because(cause: Option<&Error>) -> String {

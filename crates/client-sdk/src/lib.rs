@@ -22,8 +22,8 @@
 //! # }
 //! ```
 //!
-//! [`Client::options`] connects with TLS ([`Tls`]), a login ([`SaslLogin`]), other timeouts, or a properties file of
-//! Kafka's tools.
+//! [`Client::options`] connects with TLS ([`Tls`]), a login ([`SaslLogin`], [`OAuthLogin`]), other timeouts, or a
+//! properties file of Kafka's tools.
 //!
 //! Calls retry transient failures until a deadline. After that they return an [`Error`] that names the topic or
 //! partition and says what to do. No background task outlives the object that started it. All calls need a tokio
@@ -43,6 +43,7 @@ mod error;
 mod group;
 mod heartbeats;
 mod metadata;
+mod oauth;
 mod offsets;
 mod partitioner;
 mod producer;
@@ -66,6 +67,7 @@ pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, StartAt
 pub use error::Error;
 pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, GroupProtocol, RebalanceListener};
 pub use metadata::{Broker, Partition, Topic};
+pub use oauth::OAuthLogin;
 pub use offsets::{FoundOffset, Position, TopicPartition};
 pub use ottla_protocol::acl::{Operation, PatternType, Permission, ResourceType};
 pub use ottla_protocol::generated::ErrorCode;

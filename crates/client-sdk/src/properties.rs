@@ -1,18 +1,21 @@
 //! Reads client settings in the format of Kafka's own tools and clients (`client.properties`).
 
+mod oauth;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
+use ottla_protocol::sasl::{OAUTHBEARER, SaslLogin, SaslMechanism};
 use ottla_protocol::settings::{jaas, properties, typed};
 use ottla_transport::tls::TlsOptions;
 
 use crate::client::ClientOptions;
 use crate::error::Error;
 use crate::tls::Tls;
+use oauth::Found;
 
 /// The keys that have an effect.
-const KEYS: [&str; 28] = [
+const KEYS: [&str; 38] = [
     "bootstrap.servers",
     "client.id",
     "request.timeout.ms",
@@ -25,6 +28,16 @@ const KEYS: [&str; 28] = [
     "sasl.jaas.config",
     "sasl.username",
     "sasl.password",
+    "sasl.oauthbearer.token.endpoint.url",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.secret",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.extensions",
+    "sasl.oauthbearer.header.urlencode",
+    "https.ca.location",
+    "https.ca.pem",
     "ssl.ca.location",
     "ssl.certificate.location",
     "ssl.key.location",
@@ -55,6 +68,8 @@ struct SecuritySettings {
     jaas: Option<String>,
     user: Option<String>,
     password: Option<String>,
+    /// `sasl.oauthbearer.*` and `https.*`
+    oauth: BTreeMap<String, String>,
     /// `ssl.*`
     tls: BTreeMap<String, String>,
 }
@@ -65,7 +80,10 @@ impl ClientOptions {
     /// `metadata.max.age.ms`, `security.protocol`, `sasl.mechanism` and `sasl.jaas.config` (or librdkafka's
     /// `sasl.username` and `sasl.password`), and Kafka's `ssl.*` (or librdkafka's `ssl.ca.location`,
     /// `ssl.certificate.location` and `ssl.key.location`). Other settings are ignored. If the file requires a login but
-    /// has no credentials, those of an earlier [`ClientOptions::login`] are kept.
+    /// has no credentials, those of an earlier [`ClientOptions::login`] or [`ClientOptions::oauth`] are kept.
+    ///
+    /// OAUTHBEARER has `sasl.oauthbearer.token.endpoint.url` (a `file:` URL names a token), and the client's id, secret,
+    /// scope, extensions and authorities by the names of Java's client or of librdkafka.
     ///
     /// Paths, numbers and addresses may have quotes and a `# remark`, and paths may begin with `~`. Users and passwords
     /// are literal. A misspelled key is logged as a warning. Placeholders such as `${file:…}` are refused.
@@ -121,6 +139,9 @@ impl ClientOptions {
                 "sasl.jaas.config" => security.jaas = Some(value),
                 "sasl.username" => security.user = Some(value),
                 "sasl.password" => security.password = Some(entry.value),
+                _ if key.starts_with("sasl.oauthbearer.") || key.starts_with("https.") => {
+                    security.oauth.insert(key.to_owned(), value);
+                }
                 _ if key.starts_with("ssl.") => drop(security.tls.insert(key.to_owned(), value)),
                 _ => tracing::debug!(key, "ignored a setting that this client does not use"),
             }
@@ -143,13 +164,20 @@ impl SecuritySettings {
         };
         let tls = self.tls()?;
         options.tls = has_tls.then_some(tls);
+        if !has_login {
+            (options.connection.login, options.connection.tokens) = (None, None);
+            return Ok(options);
+        }
+        let had_login = options.connection.has_login();
+        if self.mechanism.as_deref() == Some(OAUTHBEARER) {
+            return match oauth::login(&self.oauth, self.jaas.as_deref())? {
+                Found::Login(login) => Ok(options.oauth(*login)),
+                Found::Missing(_) if had_login => Ok(options),
+                Found::Missing(error) => Err(error),
+            };
+        }
         let names_nobody = self.jaas.is_none() && self.password.is_none();
-        options.connection.login = match options.connection.login.filter(|_| names_nobody) {
-            _ if !has_login => None,
-            None => Some(self.login()?),
-            before => before,
-        };
-        Ok(options)
+        Ok(if had_login && names_nobody { options } else { options.login(self.login()?) })
     }
 
     fn tls(&self) -> Result<Tls, Error> {
@@ -172,7 +200,7 @@ impl SecuritySettings {
         let mechanism = self.mechanism.as_deref().and_then(SaslMechanism::from_name);
         let mechanism = mechanism.ok_or_else(|| {
             let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-            wrong("sasl.mechanism", &format!("choose one of {names}"))
+            wrong("sasl.mechanism", &format!("choose one of {names}, {OAUTHBEARER}"))
         })?;
         let (mut user, mut password) = (self.user, self.password);
         if let Some(text) = self.jaas {
@@ -202,7 +230,7 @@ fn understood(key: &str, value: &str) -> String {
         Some("location") => typed::path(value.trim()).display().to_string(),
         Some(
             "ms" | "servers" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites"
-            | "rack",
+            | "rack" | "url" | "urlencode",
         ) => typed::plain(value).to_owned(),
         _ => value.trim().to_owned(),
     }
@@ -235,6 +263,7 @@ fn wrong(key: &str, advice: &str) -> Error {
 mod tests {
     use super::*;
     use crate::client::Client;
+    use crate::oauth::OAuthLogin;
 
     fn read(text: &str) -> Result<ClientOptions, String> {
         Client::options("a:1").properties(text).map_err(|error| error.to_string())
@@ -273,6 +302,37 @@ mod tests {
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=y\n";
         assert_eq!(login(bob), Some(SaslLogin::plain("bob", "y")));
         assert_eq!(login("security.protocol=PLAINTEXT"), None);
+    }
+
+    #[test]
+    fn oauth_has_the_names_of_java_or_librdkafka() {
+        let oauth = "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n";
+        let endpoint = format!("{oauth}sasl.oauthbearer.token.endpoint.url=\"https://idp/token\" # ours\n");
+        let shown = |options: ClientOptions| format!("{:?}", options.connection.tokens.unwrap());
+        let login = OAuthLogin::client_credentials("https://idp/token", "a%3Ab", "hidden");
+        let expected = format!("{:?}", login.scope("x y").extension("pool", "7").authorities("ca.pem"));
+        assert!(
+            expected.contains("https://idp/token for a%3Ab") && !expected.contains("hidden"),
+            "{expected}"
+        );
+        for text in [
+            "sasl.jaas.config=M required clientId=a%3Ab clientSecret=hidden scope='x y' extension_pool=7 \
+             ssl.truststore.location=ca.pem;",
+            "sasl.jaas.config=M required clientId=old extension_pool=7 ssl.truststore.location=ca.pem;\n\
+             sasl.oauthbearer.client.credentials.client.id=a:b\nsasl.oauthbearer.header.urlencode=true\n\
+             sasl.oauthbearer.client.credentials.client.secret=hidden\nsasl.oauthbearer.scope=x y",
+            "sasl.oauthbearer.method=oidc\nsasl.oauthbearer.client.id=a%3Ab\nsasl.oauthbearer.client.secret=hidden\n\
+             sasl.oauthbearer.scope=x y\nsasl.oauthbearer.extensions=pool=7\nhttps.ca.location=ca.pem",
+        ] {
+            assert_eq!(shown(read(&format!("{endpoint}{text}")).unwrap()), expected, "{text}");
+        }
+        let file = read(&format!("{oauth}sasl.oauthbearer.token.endpoint.url=file:///run/token")).unwrap();
+        assert_eq!(shown(file), format!("{:?}", OAuthLogin::token_file("/run/token")));
+        assert!(read(oauth).unwrap_err().contains("sasl.oauthbearer.token.endpoint.url: name"));
+        assert!(read(&endpoint).unwrap_err().contains("client.id: name the client"));
+        let earlier = Client::options("a:1").oauth(OAuthLogin::token_file("mine"));
+        assert!(shown(earlier.clone().properties(&endpoint).unwrap()).contains("mine"));
+        assert!(!earlier.properties("security.protocol=SSL").unwrap().connection.has_login());
     }
 
     #[test]

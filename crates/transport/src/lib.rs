@@ -12,6 +12,7 @@ compile_error!(
 );
 
 pub mod client;
+pub mod http;
 pub mod limits;
 pub mod network;
 #[cfg(feature = "server")]

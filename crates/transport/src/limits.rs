@@ -208,3 +208,12 @@ pub const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// A frame that a client receives gets up to this much address space when it begins. The buffer of a longer one grows as bytes arrive.
 pub const FRAME_RESERVE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Most bytes of an identity provider's keys, or of its response with a token.
+pub const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
+
+/// How long to wait for the connection to an identity provider, and how much longer for its response.
+pub const PROVIDER_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Redirects that a request without secrets follows.
+pub const REDIRECTS_MAX: u32 = 3;

@@ -36,5 +36,6 @@ mod secrets;
 mod share_groups;
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod tls;
+mod tokens;
 mod upgrade;
 mod versions;

@@ -1,30 +1,36 @@
 //! Logins on listeners that require them: until a client has proven its identity, its connection accepts only a few small requests.
 
+mod jwks;
 mod reserved_names;
 mod sessions;
+mod tokens;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dashmap::DashMap;
+use ottla_cluster::acl::Principal;
 use ottla_cluster::image::MetadataImage;
 use ottla_process::audit::Audit;
-use ottla_process::config::{SaslConfig, SaslListener};
+use ottla_process::config::{JwksConfig, Mechanism, OAuthConfig, SaslConfig, SaslListener};
 use ottla_process::login_backoff::LoginBackoff;
 use ottla_process::random;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::sasl::{
-    PlainCredentials, SaslError, SaslMechanism, ScramChallenge, ScramCredential, ScramFirst, ScramMechanism,
+    BearerCredentials, INVALID_TOKEN_CHALLENGE, OAUTHBEARER, PlainCredentials, SaslError, SaslMechanism,
+    ScramChallenge, ScramCredential, ScramFirst, ScramMechanism,
 };
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::limits::LOGIN_MAX;
+use jwks::Jwks;
 pub(crate) use reserved_names::ReservedNames;
 use sessions::Sessions;
+use tokens::Bearer;
 
 /// Users who may log in, and logins in progress.
 pub(crate) struct Authentication {
@@ -35,8 +41,11 @@ pub(crate) struct Authentication {
     started: BTreeMap<String, SaslListener>,
     /// The user as whom brokers log in at each other. These logins do not expire, since renewing them would interrupt replication.
     broker_user: Option<String>,
-    /// Users who cannot log in by SCRAM.
+    /// Users who cannot log in by SCRAM or with a token.
     reserved: ReservedNames,
+    /// The keys that sign tokens, which listeners with the same settings share. Clients cannot add any: these settings are only read at
+    /// the start. The lock guards nothing else.
+    providers: Mutex<Vec<(JwksConfig, Arc<Jwks>)>>,
     receive_bytes_max: usize,
     failure_delay: Duration,
     /// Secret for the decoy credentials of unknown users, if the metadata has none.
@@ -59,7 +68,7 @@ pub(crate) struct LoginReply {
 
 /// A login in progress.
 struct Exchange {
-    mechanism: SaslMechanism,
+    mechanism: Mechanism,
     /// Whether the messages are frames of their own, as after SaslHandshake version 0.
     is_bare: bool,
     state: ExchangeState,
@@ -70,6 +79,8 @@ enum ExchangeState {
     First,
     /// The client has received a challenge, and its proof is expected.
     Proof { challenge: Box<ScramChallenge>, user: String },
+    /// The client's token is refused for this reason, which it is told when it has acknowledged the challenge.
+    Refused(&'static str),
     /// The login has failed. Another attempt needs a new connection.
     Failed,
 }
@@ -89,8 +100,10 @@ impl From<SaslError> for LoginFailure {
 
 /// Result of a valid login message.
 enum StepResult {
-    /// The client has proven its identity.
-    Authenticated { user: String, answer: Vec<u8> },
+    /// The client has proven its identity, by a token only for a limited time.
+    Authenticated { user: String, answer: Vec<u8>, lifetime: Option<Duration> },
+    /// The client's token is not accepted.
+    InvalidToken { why: &'static str, user: Option<String> },
     /// The client has to send another message.
     Continue { next: ExchangeState, answer: Vec<u8> },
 }
@@ -100,11 +113,12 @@ impl Authentication {
     #[must_use]
     pub(crate) fn new(config: &SaslConfig, reserved: ReservedNames, audit: Arc<Audit>) -> Self {
         let listeners = config.listeners.iter().map(|(name, asks)| (name.clone(), Arc::new(asks.clone())));
-        Self {
+        let authentication = Self {
             listeners: RwLock::new(listeners.collect()),
             started: config.listeners.clone(),
             broker_user: config.inter_broker.as_ref().map(|login| login.user.clone()),
             reserved,
+            providers: Mutex::default(),
             receive_bytes_max: config.receive_bytes_max,
             failure_delay: config.failure_delay,
             secret: random::id(),
@@ -112,7 +126,31 @@ impl Authentication {
             sessions: Sessions::default(),
             backoff: LoginBackoff::default(),
             audit,
+        };
+        config.listeners.iter().for_each(|(name, asks)| authentication.prepare_tokens(name, asks));
+        authentication
+    }
+
+    /// Has the keys fetched before the first client needs them, if the listener accepts tokens.
+    fn prepare_tokens(&self, listener: &str, asks: &SaslListener) {
+        let Some(oauth) = &asks.oauth else { return };
+        self.provider(oauth);
+        if oauth.issuer.is_none() || oauth.audiences.is_empty() {
+            tracing::warn!(
+                listener,
+                "tokens of any issuer or audience are accepted, also those that are meant for other services"
+            );
         }
+    }
+
+    fn provider(&self, oauth: &OAuthConfig) -> Arc<Jwks> {
+        let mut providers = self.providers.lock().expect("no code panics while it holds the providers");
+        if let Some((_, known)) = providers.iter().find(|(config, _)| *config == oauth.jwks) {
+            return known.clone();
+        }
+        let started = Arc::new(Jwks::start(oauth.jwks.clone()));
+        providers.push((oauth.jwks.clone(), started.clone()));
+        started
     }
 
     /// How long the response to a failed login is delayed.
@@ -135,7 +173,12 @@ impl Authentication {
         self.check(listener, &asks)?;
         let asks = Arc::new(asks);
         let mut listeners = self.listeners.write().expect("no code panics while it holds the listeners");
-        Ok(listeners.insert(listener.to_owned(), asks.clone()) != Some(asks))
+        let is_new = listeners.insert(listener.to_owned(), asks.clone()).as_ref() != Some(&asks);
+        drop(listeners);
+        if is_new {
+            self.prepare_tokens(listener, &asks);
+        }
+        Ok(is_new)
     }
 
     /// Requires no login on a listener that was opened again, and may have required one before.
@@ -246,7 +289,7 @@ impl Authentication {
         if self.exchanges.contains_key(&connection.id()) {
             return Err(ErrorCode::IllegalSaslState);
         }
-        let mechanism = SaslMechanism::from_name(name).filter(|known| listener.mechanisms.contains(known));
+        let mechanism = listener.mechanisms.iter().copied().find(|offered| offered.name() == name);
         let mechanism = mechanism.ok_or_else(|| {
             // Without a name, the client asks for the mechanisms.
             if !name.is_empty() {
@@ -275,12 +318,13 @@ impl Authentication {
     ) -> Result<Duration, (ErrorCode, String)> {
         let Some(exchange) = self.exchanges.get(&connection.id()) else { return Ok(Duration::ZERO) };
         let user = match (exchange.mechanism, &exchange.state) {
-            (SaslMechanism::Plain, ExchangeState::First) => match PlainCredentials::parse(message) {
+            (Mechanism::PLAIN, ExchangeState::First) => match PlainCredentials::parse(message) {
                 Ok(credentials) if self.is_broker(connection, &credentials) => return Ok(Duration::ZERO),
                 parsed => parsed.map(|credentials| credentials.user).unwrap_or_default(),
             },
             (_, ExchangeState::Proof { user, .. }) => user.clone(),
-            (SaslMechanism::Scram(_), ExchangeState::First) | (_, ExchangeState::Failed) => {
+            // SCRAM begins without a secret, and a token cannot be guessed.
+            (_, ExchangeState::First | ExchangeState::Refused(_) | ExchangeState::Failed) => {
                 return Ok(Duration::ZERO);
             }
         };
@@ -290,6 +334,30 @@ impl Authentication {
                 "too many logins of this user or from this address have failed, and too many are waiting";
             (ErrorCode::ThrottlingQuotaExceeded, text.to_owned())
         })
+    }
+
+    /// Waits for the identity provider, if the message has a token whose key is not known yet.
+    ///
+    /// # Errors
+    /// THROTTLING_QUOTA_EXCEEDED if the provider does not answer: the token may be valid, and the client should retry.
+    pub(crate) async fn look_up_key(
+        &self,
+        connection: &ConnectionInfo,
+        message: &[u8],
+    ) -> Result<(), (ErrorCode, String)> {
+        let expects_token = self.exchanges.get(&connection.id()).is_some_and(|exchange| {
+            matches!((exchange.mechanism, &exchange.state), (Mechanism::OAuthBearer, ExchangeState::First))
+        });
+        let listener = self.listener(connection).filter(|_| expects_token);
+        if let Some(oauth) = listener.as_ref().and_then(|listener| listener.oauth.as_ref())
+            && let Ok(credentials) = BearerCredentials::parse(message)
+            && !self.provider(oauth).look_up_key_of(credentials.token).await
+        {
+            let why = "the token's key is unknown, and the keys cannot be fetched from the identity provider";
+            self.audit.login_refused(connection, None, OAUTHBEARER, why);
+            return Err((ErrorCode::ThrottlingQuotaExceeded, why.to_owned()));
+        }
+        Ok(())
     }
 
     /// Whether another broker logs in. It never has to wait: otherwise, failing logins from a broker's address could cut it off.
@@ -317,6 +385,10 @@ impl Authentication {
             return Err((ErrorCode::IllegalSaslState, text.to_owned()));
         };
         let state = std::mem::replace(&mut exchange.state, ExchangeState::Failed);
+        if let ExchangeState::Refused(why) = state {
+            let text = format!("Authentication failed: invalid_token: {why}");
+            return Err((ErrorCode::SaslAuthenticationFailed, text));
+        }
         let mechanism = exchange.mechanism;
         let said = self.judge(&listener, mechanism, state, message, image);
         match said.and_then(|said| is_the_same(connection, said)) {
@@ -324,56 +396,69 @@ impl Authentication {
                 exchange.state = next;
                 Ok(LoginReply { answer: answer.into(), ..LoginReply::default() })
             }
-            Ok(StepResult::Authenticated { user, answer }) => {
+            Ok(StepResult::InvalidToken { why, user }) => {
+                exchange.state = ExchangeState::Refused(why);
+                self.failed(connection, mechanism, user.as_deref(), &format!("invalid token: {why}"));
+                Ok(LoginReply {
+                    answer: Bytes::from_static(INVALID_TOKEN_CHALLENGE),
+                    ..LoginReply::default()
+                })
+            }
+            Ok(StepResult::Authenticated { user, answer, lifetime }) => {
                 drop(exchange);
                 self.exchanges.remove(&connection.id());
-                let is_plain = mechanism == SaslMechanism::Plain;
+                let is_plain = mechanism == Mechanism::PLAIN;
                 if !is_plain || self.is_stored(connection.listener(), &listener, &user) {
                     connection.set_stored_user();
                 }
                 connection.set_principal(format!("User:{user}"));
                 connection.limit_frames(None);
                 connection.limit_login(None);
-                let lifetime =
+                let configured =
                     listener.lifetimes.get(&mechanism).filter(|_| self.broker_user.as_ref() != Some(&user));
-                let lifetime = lifetime.copied().unwrap_or_default();
+                let lifetime = configured.copied().into_iter().chain(lifetime).min().unwrap_or_default();
                 if !lifetime.is_zero() {
                     self.sessions.begin(connection.id(), mechanism, lifetime, Instant::now());
                 }
                 Ok(LoginReply { answer: answer.into(), lifetime })
             }
             Err(LoginFailure { error, user }) => {
-                let now = Instant::now();
-                self.backoff.failed(connection.peer().ip(), user.as_deref().unwrap_or_default(), now);
-                self.sessions.end(connection.id(), now);
-                let is_reserved = |user: &String| mechanism != SaslMechanism::Plain && self.is_reserved(user);
+                let is_reserved = |user: &String| mechanism != Mechanism::PLAIN && self.is_reserved(user);
                 let why = match user.as_ref().is_some_and(is_reserved) {
                     true => "this name is reserved for nodes, which do not log in by SCRAM".to_owned(),
                     false => error.to_string(),
                 };
-                self.audit.login_refused(connection, user.as_deref(), mechanism.name(), &why);
+                self.failed(connection, mechanism, user.as_deref(), &why);
                 Err((ErrorCode::SaslAuthenticationFailed, format!("Authentication failed: {error}")))
             }
         }
     }
 
+    /// Counts and logs a failed login, and ends the one that it should have renewed.
+    fn failed(&self, connection: &ConnectionInfo, mechanism: Mechanism, user: Option<&str>, why: &str) {
+        let now = Instant::now();
+        self.backoff.failed(connection.peer().ip(), user.unwrap_or_default(), now);
+        self.sessions.end(connection.id(), now);
+        self.audit.login_refused(connection, user, mechanism.name(), why);
+    }
+
     fn judge(
         &self,
         listener: &SaslListener,
-        mechanism: SaslMechanism,
+        mechanism: Mechanism,
         state: ExchangeState,
         message: &[u8],
         image: &MetadataImage,
     ) -> Result<StepResult, LoginFailure> {
         match (mechanism, state) {
-            (SaslMechanism::Plain, ExchangeState::First) => {
+            (Mechanism::Password(SaslMechanism::Plain), ExchangeState::First) => {
                 let credentials = PlainCredentials::parse(message)?;
                 if !credentials.is_right(listener.plain_users.get(&credentials.user).map(String::as_str)) {
                     return Err(LoginFailure { error: SaslError::Refused, user: Some(credentials.user) });
                 }
-                Ok(StepResult::Authenticated { user: credentials.user, answer: Vec::new() })
+                Ok(StepResult::Authenticated { user: credentials.user, answer: Vec::new(), lifetime: None })
             }
-            (SaslMechanism::Scram(mechanism), ExchangeState::First) => {
+            (Mechanism::Password(SaslMechanism::Scram(mechanism)), ExchangeState::First) => {
                 let first = ScramFirst::parse(message)?;
                 let user = first.user.clone();
                 let credential = self.credential(image, &user, mechanism);
@@ -384,14 +469,39 @@ impl Authentication {
                     answer,
                 })
             }
+            (Mechanism::OAuthBearer, ExchangeState::First) => {
+                // The listener may have been changed since the handshake.
+                let oauth = listener.oauth.as_ref().ok_or(SaslError::Unsupported(OAUTHBEARER))?;
+                self.judge_token(oauth, message)
+            }
             (_, ExchangeState::Proof { challenge, user }) => match challenge.check(message) {
-                Ok(answer) => Ok(StepResult::Authenticated { answer, user }),
+                Ok(answer) => Ok(StepResult::Authenticated { answer, user, lifetime: None }),
                 Err(error) => Err(LoginFailure { error, user: Some(user) }),
             },
-            (_, ExchangeState::Failed) => {
+            (_, ExchangeState::Refused(_) | ExchangeState::Failed) => {
                 Err(SaslError::Unsupported("a second attempt on the same connection").into())
             }
         }
+    }
+
+    fn judge_token(&self, oauth: &OAuthConfig, message: &[u8]) -> Result<StepResult, LoginFailure> {
+        let credentials = BearerCredentials::parse(message)?;
+        let Bearer { user, lifetime } = match self.provider(oauth).keys().verify(credentials.token, oauth) {
+            Ok(bearer) => bearer,
+            Err(why) => return Ok(StepResult::InvalidToken { why, user: None }),
+        };
+        // Nodes on open listeners are anonymous, which makes that a super user in many clusters.
+        if self.is_reserved(&user) || Principal::user(&user) == Principal::anonymous() {
+            return Ok(StepResult::InvalidToken {
+                why: "its user name is reserved for nodes",
+                user: Some(user),
+            });
+        }
+        if credentials.authorization_id.is_some_and(|id| id != user) {
+            let error = SaslError::Unsupported("an authorization id other than the user's name");
+            return Err(LoginFailure { error, user: Some(user) });
+        }
+        Ok(StepResult::Authenticated { user, answer: Vec::new(), lifetime: Some(lifetime) })
     }
 
     /// The user's stored credential, or a decoy with which nobody can log in. Like a real credential, the decoy is the same on all brokers

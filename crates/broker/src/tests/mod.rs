@@ -6,6 +6,7 @@ mod authorization;
 mod hardening;
 mod replicas;
 mod share;
+pub mod signer;
 mod transactions;
 #[path = "../../../../integration-tests/src/verdict.rs"]
 mod verdict;

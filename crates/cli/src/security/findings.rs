@@ -107,13 +107,19 @@ fn of_listener(listener: &Listener<'_>, settings: &Settings) -> Vec<Finding> {
         true => value(settings, "sasl.mechanism.controller.protocol"),
         false => of_listener_or_all(settings, listener.name, "sasl.enabled.mechanisms").unwrap_or_default(),
     };
-    let shows_passwords = has_passwords && mechanisms.split(',').any(|name| name.trim() == "PLAIN");
+    let offers = |mechanism| has_passwords && mechanisms.split(',').any(|name| name.trim() == mechanism);
+    let shows_passwords = offers("PLAIN");
     if !is_encrypted {
         found.push(match shows_passwords {
             true => finding(
                 Severity::Open,
                 "passwords cross the network unencrypted (PLAIN without TLS)",
                 "use SASL_SSL, or SCRAM-SHA-512 only",
+            ),
+            false if offers("OAUTHBEARER") => finding(
+                Severity::Open,
+                "tokens cross the network unencrypted (OAUTHBEARER without TLS)",
+                "use SASL_SSL",
             ),
             false => finding(Severity::Weak, "the traffic can be read on the network", "use TLS"),
         });
@@ -274,6 +280,19 @@ mod tests {
             "Open, broker 1, OUT db1:9093: passwords cross the network unencrypted (PLAIN without TLS)",
         ];
         assert_eq!(found(&[&CLOSED[..], &settings].concat()), expected);
+    }
+
+    #[test]
+    fn oauth_without_tls_is_open() {
+        let settings = [
+            ("listeners", "SASL_PLAINTEXT://db1:9093,SASL_SSL://:9094"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ];
+        let found = found(&[&CLOSED[..], &settings].concat());
+        assert!(
+            matches!(&found[..], [one] if one.starts_with("Open") && one.contains("tokens cross")),
+            "{found:?}"
+        );
     }
 
     #[test]

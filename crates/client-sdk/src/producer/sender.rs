@@ -295,9 +295,9 @@ fn split_if_too_large(shared: &Shared, batch: &Batch, outcome: ProduceOutcome) -
 /// far, so the batches are retried until `delivery_max` has passed.
 pub(super) fn outcome_of_unsent(error: &Error) -> ProduceOutcome {
     match error {
-        Error::Login { .. } | Error::Connection { source: ClientError::Tls { .. }, .. } => {
-            ProduceOutcome::Retry(error.clone())
-        }
+        Error::Login { .. }
+        | Error::Token { .. }
+        | Error::Connection { source: ClientError::Tls { .. }, .. } => ProduceOutcome::Retry(error.clone()),
         _ => outcome_of_error(error),
     }
 }

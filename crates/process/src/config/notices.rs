@@ -4,11 +4,14 @@
 use std::ffi::OsString;
 
 use ottla_cluster::config::{Status, listener_key};
+use ottla_protocol::sasl::OAUTHBEARER;
 use ottla_protocol::text::printable;
 
 use super::error::ConfigError;
+use super::oauth;
 use super::providers::{ALLOWED_PATHS, ALLOWLIST, PROVIDERS};
-use super::reader::registered;
+use super::reader::{registered, scoped};
+use super::sasl::MECHANISMS;
 use super::sources::{Source, StaticSettings};
 use super::spelling::{self, Names};
 
@@ -83,6 +86,13 @@ pub enum Notice {
         /// Where it was given.
         origin: String,
     },
+    /// OAUTHBEARER is enabled on a controller listener.
+    TokensAmongNodes {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+    },
     /// A variable of another image that promises a protection, which no listener has.
     Idle {
         /// The variable.
@@ -109,6 +119,7 @@ impl Notice {
             | Notice::LiteralPath { key, .. }
             | Notice::Invalid { key, .. }
             | Notice::Idle { key, .. }
+            | Notice::TokensAmongNodes { key, .. }
             | Notice::Unprotected { key, .. } => Some(key),
             Notice::NotUsed { .. } => None,
         }
@@ -154,6 +165,9 @@ impl Notice {
             Notice::Unprotected { key, origin } => {
                 tracing::warn!(key, origin, "this setting protects nothing: it is unknown or not supported");
             }
+            Notice::TokensAmongNodes { key, origin } => {
+                tracing::warn!(key, origin, "OAUTHBEARER is ignored: controller listeners accept only PLAIN");
+            }
             Notice::Idle { key, missing } => {
                 tracing::warn!("{key} protects nothing: this node has no listener {missing}");
             }
@@ -194,8 +208,13 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
     for (name, setting) in settings.iter() {
         let (key, origin) = (name.to_owned(), setting.source.to_string());
         let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix));
-        if names.contains(name) {
+        let is_of_nodes =
+            settings.items("controller.listener.names").any(|listener| name == scoped(listener, MECHANISMS));
+        if is_of_nodes && setting.value.contains(OAUTHBEARER) {
+            notices.push(Notice::TokensAmongNodes { key, origin });
+        } else if names.contains(name) {
             let changes = registered(name).filter(|known| known.default != Some(setting.value.as_str()));
+            let changes = changes.filter(|known| !oauth::is_built_in(known.name, &setting.value));
             match changes.map(|known| known.status) {
                 Some(Status::NotUsed(_)) if is_protection => {
                     notices.push(Notice::Unprotected { key, origin })

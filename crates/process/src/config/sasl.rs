@@ -5,18 +5,46 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
+use ottla_protocol::sasl::{OAUTHBEARER, SaslLogin, SaslMechanism};
 use ottla_protocol::settings::jaas;
 
 use super::error::ConfigError;
 use super::listeners::Listener;
+use super::oauth::{self, OAuthConfig};
 use super::reader::{Reader, scoped};
 
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
+pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const LIFETIME: &str = "connections.max.reauth.ms";
 const JAAS: &str = "sasl.jaas.config";
 const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
+
+/// A mechanism that a listener can offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mechanism {
+    /// PLAIN or SCRAM.
+    Password(SaslMechanism),
+    /// A token of an identity provider.
+    OAuthBearer,
+}
+
+impl Mechanism {
+    /// The mechanism of the users in the configuration, which include the nodes.
+    pub const PLAIN: Self = Self::Password(SaslMechanism::Plain);
+
+    /// Its name in SaslHandshake.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Password(mechanism) => mechanism.name(),
+            Self::OAuthBearer => OAUTHBEARER,
+        }
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        SaslMechanism::ALL.into_iter().map(Self::Password).chain([Self::OAuthBearer])
+    }
+}
 
 /// Logins on the listeners that require them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,11 +63,13 @@ pub struct SaslConfig {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SaslListener {
     /// The offered mechanisms, in the order of the configuration.
-    pub mechanisms: Vec<SaslMechanism>,
+    pub mechanisms: Vec<Mechanism>,
     /// Passwords of the users who may log in by PLAIN.
     pub plain_users: BTreeMap<String, String>,
     /// `connections.max.reauth.ms`: time within which clients have to log in again. Contains only mechanisms with such a limit.
-    pub lifetimes: BTreeMap<SaslMechanism, Duration>,
+    pub lifetimes: BTreeMap<Mechanism, Duration>,
+    /// The tokens that are accepted, if OAUTHBEARER is offered.
+    pub oauth: Option<OAuthConfig>,
 }
 
 impl fmt::Debug for SaslListener {
@@ -49,6 +79,7 @@ impl fmt::Debug for SaslListener {
             .field("mechanisms", &self.mechanisms)
             .field("plain_users", &users)
             .field("lifetimes", &self.lifetimes)
+            .field("oauth", &self.oauth)
             .finish()
     }
 }
@@ -56,7 +87,7 @@ impl fmt::Debug for SaslListener {
 /// Reads how clients log in.
 ///
 /// # Errors
-/// An unsupported mechanism, PLAIN without users, or brokers without a login of their own. Never contains a password.
+/// An unsupported mechanism, PLAIN without users, OAUTHBEARER without keys, or brokers without a login of their own. Never contains a password.
 pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Result<SaslConfig, ConfigError> {
     let mut config = SaslConfig {
         receive_bytes_max: r.number("sasl.server.max.receive.size"),
@@ -66,10 +97,10 @@ pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Resul
     for listener in listeners.iter().filter(|listener| listener.protocol.has_logins()) {
         let mechanisms = mechanisms(r, &listener.name)?;
         let mut plain_users = BTreeMap::new();
-        if mechanisms.contains(&SaslMechanism::Plain) {
+        if mechanisms.contains(&Mechanism::PLAIN) {
             plain_users = self::plain_users(r, &listener.name)?;
             if plain_users.is_empty() {
-                let key = jaas_key(&listener.name, SaslMechanism::Plain);
+                let key = jaas_key(&listener.name, Mechanism::PLAIN);
                 let advice = "name them: org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";";
                 return Err(r.bad(&key, "PLAIN is enabled, but there are no users", advice));
             }
@@ -78,7 +109,9 @@ pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Resul
             config.inter_broker = Some(inter_broker_login(r, &listener.name, &mechanisms)?);
         }
         let lifetimes = lifetimes(r, &listener.name, &mechanisms)?;
-        config.listeners.insert(listener.name.clone(), SaslListener { mechanisms, plain_users, lifetimes });
+        let oauth = mechanisms.contains(&Mechanism::OAuthBearer).then(|| oauth::read(r, &listener.name));
+        let asks = SaslListener { mechanisms, plain_users, lifetimes, oauth: oauth.transpose()? };
+        config.listeners.insert(listener.name.clone(), asks);
     }
     Ok(config)
 }
@@ -88,8 +121,8 @@ pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Resul
 fn lifetimes(
     r: &Reader<'_>,
     listener: &str,
-    mechanisms: &[SaslMechanism],
-) -> Result<BTreeMap<SaslMechanism, Duration>, ConfigError> {
+    mechanisms: &[Mechanism],
+) -> Result<BTreeMap<Mechanism, Duration>, ConfigError> {
     let of_listener = r.scoped(listener, LIFETIME)?;
     let mut lifetimes = BTreeMap::new();
     for mechanism in mechanisms {
@@ -103,15 +136,16 @@ fn lifetimes(
     Ok(lifetimes)
 }
 
-fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<SaslMechanism>, ConfigError> {
+fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<Mechanism>, ConfigError> {
     let own = scoped(listener, MECHANISMS);
     let key = if r.is_set(&own) { own.as_str() } else { MECHANISMS };
     let text = r.settings().get(key).map(|setting| setting.value.clone());
     let text = text.or_else(|| r.text(MECHANISMS)).unwrap_or_default();
     let mut mechanisms = Vec::new();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        let served = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-        let mechanism = SaslMechanism::from_name(name)
+        let served = Mechanism::all().map(Mechanism::name).collect::<Vec<_>>().join(", ");
+        let mechanism = Mechanism::all()
+            .find(|known| known.name() == name)
             .ok_or_else(|| r.bad(key, format!("{name} is not supported"), format!("choose from {served}")))?;
         if !mechanisms.contains(&mechanism) {
             mechanisms.push(mechanism);
@@ -123,15 +157,15 @@ fn mechanisms(r: &Reader<'_>, listener: &str) -> Result<Vec<SaslMechanism>, Conf
     Ok(mechanisms)
 }
 
-pub(super) fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
+pub(super) fn jaas_key(listener: &str, mechanism: Mechanism) -> String {
     scoped(listener, &format!("{}.{JAAS}", mechanism.name().to_lowercase()))
 }
 
 /// The options in the listener's login configuration for a mechanism; empty if it is not set.
-fn login_options(
+pub(super) fn login_options(
     r: &Reader<'_>,
     listener: &str,
-    mechanism: SaslMechanism,
+    mechanism: Mechanism,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     let key = jaas_key(listener, mechanism);
     let Some(setting) = r.settings().get(&key) else { return Ok(BTreeMap::new()) };
@@ -141,7 +175,7 @@ fn login_options(
 
 /// Passwords of the PLAIN users in the listener's login configuration.
 pub(super) fn plain_users(r: &Reader<'_>, listener: &str) -> Result<BTreeMap<String, String>, ConfigError> {
-    let options = login_options(r, listener, SaslMechanism::Plain)?;
+    let options = login_options(r, listener, Mechanism::PLAIN)?;
     let user = |(key, value): (String, String)| Some((key.strip_prefix("user_")?.to_owned(), value));
     Ok(options.into_iter().filter_map(user).collect())
 }
@@ -151,9 +185,9 @@ pub(super) fn plain_users(r: &Reader<'_>, listener: &str) -> Result<BTreeMap<Str
 fn inter_broker_login(
     r: &Reader<'_>,
     listener: &str,
-    enabled: &[SaslMechanism],
+    enabled: &[Mechanism],
 ) -> Result<SaslLogin, ConfigError> {
-    let mechanism = SaslMechanism::Plain;
+    let mechanism = Mechanism::PLAIN;
     if r.text(INTER_BROKER).as_deref() != Some(mechanism.name()) || !enabled.contains(&mechanism) {
         let advice = format!(
             "write PLAIN, and add it to {MECHANISMS}; or name a listener without logins in inter.broker.listener.name, preferably one with \
@@ -165,32 +199,28 @@ fn inter_broker_login(
             advice,
         ));
     }
-    own_login(r, listener, mechanism)?.ok_or_else(|| {
+    own_login(r, listener)?.ok_or_else(|| {
         let advice = "add username=\"NAME\" password=\"PASSWORD\", or name an open listener in inter.broker.listener.name";
         let reason = "there is no user with which brokers log in to each other";
         r.bad(&jaas_key(listener, mechanism), reason, advice)
     })
 }
 
-/// `username` and `password` in the listener's login configuration for a mechanism, if both are there.
-fn own_login(
-    r: &Reader<'_>,
-    listener: &str,
-    mechanism: SaslMechanism,
-) -> Result<Option<SaslLogin>, ConfigError> {
-    let mut options = login_options(r, listener, mechanism)?;
+/// `username` and `password` in the listener's login configuration for PLAIN, if both are there.
+fn own_login(r: &Reader<'_>, listener: &str) -> Result<Option<SaslLogin>, ConfigError> {
+    let mut options = login_options(r, listener, Mechanism::PLAIN)?;
     let own = options.remove("username").zip(options.remove("password"));
-    Ok(own.map(|(user, password)| SaslLogin { mechanism, user, password }))
+    Ok(own.map(|(user, password)| SaslLogin::plain(user, password)))
 }
 
 /// The login of nodes at coordinators, which is always by PLAIN.
 pub(super) fn node_login(r: &Reader<'_>, listener: &str) -> Result<SaslLogin, ConfigError> {
-    let mechanism = SaslMechanism::Plain;
+    let mechanism = Mechanism::PLAIN;
     if r.text(CONTROLLER).as_deref() != Some(mechanism.name()) {
         let reason = format!("nodes log in by PLAIN on {listener}");
         return Err(r.bad(CONTROLLER, reason, "write PLAIN"));
     }
-    own_login(r, listener, mechanism)?.ok_or_else(|| {
+    own_login(r, listener)?.ok_or_else(|| {
         let advice = "write org.apache.kafka.common.security.plain.PlainLoginModule required username=\"NAME\" password=\"PASSWORD\";";
         let reason = "there is no user with which nodes log in to coordinators";
         r.bad(&jaas_key(listener, mechanism), reason, advice)

@@ -130,7 +130,7 @@ fn a_listener_with_logins_says_what_it_lacks() {
     assert!(read(&scram).unwrap().inter_broker.is_none(), "brokers use the open listener");
     let among = [scram[0], ("inter.broker.listener.name", "SASL_PLAINTEXT")];
     let key = "sasl.mechanism.inter.broker.protocol";
-    for mechanism in ["GSSAPI", "SCRAM-SHA-256", "PLAIN"] {
+    for mechanism in ["GSSAPI", "SCRAM-SHA-256", "OAUTHBEARER", "PLAIN"] {
         fails(&[among[0], among[1], (key, mechanism)], "brokers log in to each other by PLAIN");
     }
     let among = [("sasl.enabled.mechanisms", "SCRAM-SHA-256,PLAIN"), among[1], (key, "PLAIN")];

@@ -1,11 +1,16 @@
 //! The messages of the SASL mechanisms inside SaslAuthenticate, for both ends. Pure functions: nonces are arguments, and the caller
 //! stores the credentials. No secret is ever printed.
 
+mod oauthbearer;
 mod plain;
 mod scram;
 #[cfg(test)]
 mod tests;
 
+pub use oauthbearer::{
+    BearerCredentials, CHALLENGE_ACKNOWLEDGEMENT, INVALID_TOKEN_CHALLENGE, OAUTHBEARER, TOKEN_BYTES_MAX,
+    bearer_message,
+};
 pub use plain::PlainCredentials;
 pub use scram::{
     ITERATIONS_MAX, ITERATIONS_MIN, ScramChallenge, ScramClient, ScramCredential, ScramFirst, ScramMechanism,
@@ -14,7 +19,7 @@ pub use scram::{
 
 use std::fmt;
 
-/// A supported mechanism.
+/// A mechanism for logins with a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SaslMechanism {
     /// User and password in plain text: only for encrypted connections.
@@ -24,7 +29,7 @@ pub enum SaslMechanism {
 }
 
 impl SaslMechanism {
-    /// All supported mechanisms.
+    /// All of them.
     pub const ALL: [Self; 3] =
         [Self::Plain, Self::Scram(ScramMechanism::Sha256), Self::Scram(ScramMechanism::Sha512)];
 

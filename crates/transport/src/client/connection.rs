@@ -88,7 +88,7 @@ pub struct Client {
     pending: Arc<Mutex<Pending>>,
     reader: JoinHandle<()>,
     /// When the broker requires another login, if it does.
-    login_ends: Option<Instant>,
+    pub(super) login_ends: Option<Instant>,
 }
 
 struct FrameWriter {
@@ -137,8 +137,7 @@ impl Client {
             connected.unwrap_or_else(|_| Err(unreachable(&name, io::ErrorKind::TimedOut.into())))?;
         if let Some(login) = login {
             let logged_in = tokio::time::timeout(connect_max, client.log_in(&login)).await;
-            let lifetime = logged_in.unwrap_or(Err(ClientError::Timeout(connect_max)))?;
-            client.login_ends = lifetime.map(|lifetime| Instant::now() + lifetime);
+            logged_in.unwrap_or(Err(ClientError::Timeout(connect_max)))?;
         }
         Ok(client)
     }

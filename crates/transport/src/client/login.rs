@@ -6,7 +6,10 @@ use ottla_protocol::generated::api_versions::{ApiVersionsRequest, ApiVersionsRes
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::sasl::{PlainCredentials, SaslLogin, SaslMechanism, ScramClient};
+use ottla_protocol::sasl::{
+    CHALLENGE_ACKNOWLEDGEMENT, OAUTHBEARER, PlainCredentials, SaslLogin, SaslMechanism, ScramClient,
+};
+use tokio::time::Instant;
 
 use super::{Client, ClientError};
 
@@ -15,46 +18,71 @@ const HANDSHAKE_VERSION: i16 = 1;
 /// From this version on, the broker says how long a login is valid (KIP-368). Every broker with that handshake has the version before.
 const LIFETIME_SINCE: i16 = 1;
 
+/// The user in the errors of a login with a token, whose name only the broker reads.
+pub const TOKEN_USER: &str = "the token's user";
+
 impl Client {
-    /// Proves the client's identity to the broker; with SCRAM, the broker also has to prove that it knows the password. Returns how
-    /// long the login is valid, if that is limited.
-    pub(super) async fn log_in(&self, login: &SaslLogin) -> Result<Option<Duration>, ClientError> {
-        let refused = |reason: String| ClientError::Login { user: login.user.clone(), reason };
-        let name = login.mechanism.name();
-        let versions: ApiVersionsResponse = self.call(&ApiVersionsRequest::default(), 0).await?;
-        let served = versions.api_keys.iter().find(|api| api.api_key == ApiKey::SaslAuthenticate.code());
-        let version = served.map_or(0, |api| api.max_version.min(LIFETIME_SINCE));
-        let request = SaslHandshakeRequest { mechanism: name.into() };
-        let answer: SaslHandshakeResponse = self.call(&request, HANDSHAKE_VERSION).await?;
-        if answer.error_code != ErrorCode::None.code() {
-            let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
-            return Err(refused(match &offered[..] {
-                [] => "this listener does not ask for a login".to_owned(),
-                offered => format!("the broker does not offer {name}, but {}", offered.join(", ")),
-            }));
-        }
-        let SaslLogin { user, password, .. } = login;
-        let lifetime_ms = match login.mechanism {
+    /// Proves the client's identity to the broker; with SCRAM, the broker also has to prove that it knows the password.
+    pub(super) async fn log_in(&mut self, login: &SaslLogin) -> Result<(), ClientError> {
+        let SaslLogin { mechanism, user, password } = login;
+        let version = self.handshake(user, mechanism.name()).await?;
+        let last = match *mechanism {
             SaslMechanism::Plain => {
                 let credentials = PlainCredentials { user: user.clone(), password: password.clone() };
-                self.exchange(login, version, credentials.message()).await?.session_lifetime_ms
+                self.exchange(user, version, credentials.message()).await?
             }
             SaslMechanism::Scram(mechanism) => {
                 let (client, first) = ScramClient::begin(mechanism, user, password, &nonce());
-                let challenge = self.exchange(login, version, first).await?.auth_bytes;
-                let (client, proof) = client.prove(&challenge).map_err(|error| refused(error.to_string()))?;
-                let last = self.exchange(login, version, proof).await?;
-                client.check(&last.auth_bytes).map_err(|error| refused(error.to_string()))?;
-                last.session_lifetime_ms
+                let challenge = self.exchange(user, version, first).await?.auth_bytes;
+                let (client, proof) = client.prove(&challenge).map_err(|error| refused(user, error))?;
+                let last = self.exchange(user, version, proof).await?;
+                client.check(&last.auth_bytes).map_err(|error| refused(user, error))?;
+                last
             }
         };
-        Ok(u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis))
+        self.login_ends = end_of_login(&last);
+        Ok(())
+    }
+
+    /// Logs in by OAUTHBEARER, on a connection that was opened without a login. `message` is that of
+    /// [`bearer_message`](ottla_protocol::sasl::bearer_message).
+    ///
+    /// # Errors
+    /// `Login`, and the errors of a request.
+    pub async fn log_in_with_token(&mut self, message: Vec<u8>) -> Result<(), ClientError> {
+        let version = self.handshake(TOKEN_USER, OAUTHBEARER).await?;
+        let answer = self.exchange(TOKEN_USER, version, message).await?;
+        if !answer.auth_bytes.is_empty() {
+            // The broker tells its reason when the challenge is acknowledged.
+            self.exchange(TOKEN_USER, version, CHALLENGE_ACKNOWLEDGEMENT.to_vec()).await?;
+            return Err(refused(TOKEN_USER, "the broker refuses the token"));
+        }
+        self.login_ends = end_of_login(&answer);
+        Ok(())
+    }
+
+    /// Selects the mechanism. Returns the version of SaslAuthenticate to use.
+    async fn handshake(&self, user: &str, mechanism: &str) -> Result<i16, ClientError> {
+        let versions: ApiVersionsResponse = self.call(&ApiVersionsRequest::default(), 0).await?;
+        let served = versions.api_keys.iter().find(|api| api.api_key == ApiKey::SaslAuthenticate.code());
+        let request = SaslHandshakeRequest { mechanism: mechanism.into() };
+        let answer: SaslHandshakeResponse = self.call(&request, HANDSHAKE_VERSION).await?;
+        if answer.error_code == ErrorCode::None.code() {
+            return Ok(served.map_or(0, |api| api.max_version.min(LIFETIME_SINCE)));
+        }
+        let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
+        Err(match &offered[..] {
+            [] => refused(user, "this listener does not ask for a login"),
+            offered => {
+                refused(user, format!("the broker does not offer {mechanism}, but {}", offered.join(", ")))
+            }
+        })
     }
 
     /// Sends one message of the mechanism, and returns the broker's answer.
     async fn exchange(
         &self,
-        login: &SaslLogin,
+        user: &str,
         version: i16,
         message: Vec<u8>,
     ) -> Result<SaslAuthenticateResponse, ClientError> {
@@ -64,9 +92,18 @@ impl Client {
             return Ok(answer);
         }
         let code = ErrorCode::from_code(answer.error_code).map_or("an unknown error", ErrorCode::name);
-        let reason = answer.error_message.map_or_else(|| code.to_owned(), |text| text.as_str().to_owned());
-        Err(ClientError::Login { user: login.user.clone(), reason })
+        Err(refused(user, answer.error_message.as_deref().unwrap_or(code)))
     }
+}
+
+fn refused(user: &str, reason: impl ToString) -> ClientError {
+    ClientError::Login { user: user.to_owned(), reason: reason.to_string() }
+}
+
+/// When the login expires that the broker has just accepted; `None` for never.
+fn end_of_login(last: &SaslAuthenticateResponse) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(last.session_lifetime_ms).ok().filter(|ms| *ms > 0)?;
+    Instant::now().checked_add(Duration::from_millis(lifetime_ms))
 }
 
 /// A random string of letters and digits, different each time: for an exchange, or to derive a salt from.

@@ -5,7 +5,7 @@ mod login;
 mod raw;
 
 pub use connection::{Client, ClientOptions, Credentials, PendingResponse};
-pub use login::nonce;
+pub use login::{TOKEN_USER, nonce};
 pub use raw::RawConnection;
 
 use ottla_protocol::wire::{DecodeError, EncodeError};

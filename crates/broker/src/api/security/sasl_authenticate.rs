@@ -56,7 +56,7 @@ pub(crate) fn handle_bare(state: &Arc<State>, message: Bytes, connection: &Arc<C
     })
 }
 
-/// Checks a login message. This is immediate, except after failed logins.
+/// Checks a login message. This is immediate, except after failed logins, and for a token with an unknown key.
 async fn handle_message(
     state: Arc<State>,
     connection: Arc<ConnectionInfo>,
@@ -68,7 +68,8 @@ async fn handle_message(
             if !wait.is_zero() {
                 tokio::time::sleep(wait).await;
             }
-            authentication.handle_message(&connection, &message, &state.image())
+            let looked_up = authentication.look_up_key(&connection, &message).await;
+            looked_up.and_then(|()| authentication.handle_message(&connection, &message, &state.image()))
         }
         Err(refused) => Err(refused),
     };

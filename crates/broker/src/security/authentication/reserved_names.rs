@@ -10,7 +10,7 @@ use ottla_transport::tls::ServerTls;
 
 use crate::config::BrokerConfig;
 
-/// Names by which nobody can log in with SCRAM.
+/// Names by which nobody can log in with SCRAM or a token.
 #[derive(Debug, Default)]
 pub(crate) struct ReservedNames {
     users: BTreeSet<String>,

@@ -1,9 +1,10 @@
-//! Logins that expire: within `connections.max.reauth.ms`, a client has to log in again on the same connection (KIP-368).
+//! Logins that expire: within `connections.max.reauth.ms`, and before its token expires, a client has to log in again on the same
+//! connection (KIP-368).
 
 use std::time::{Duration, Instant};
 
 use dashmap::DashMap;
-use ottla_protocol::sasl::SaslMechanism;
+use ottla_process::config::Mechanism;
 
 /// Minimum time between two logins on a connection. Earlier ones are refused, as in Kafka.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -14,14 +15,14 @@ pub(super) struct Sessions(DashMap<u64, Session>);
 
 #[derive(Debug)]
 struct Session {
-    mechanism: SaslMechanism,
+    mechanism: Mechanism,
     since: Instant,
     until: Instant,
 }
 
 impl Sessions {
     /// Adds a login with this lifetime.
-    pub(super) fn begin(&self, connection: u64, mechanism: SaslMechanism, lifetime: Duration, now: Instant) {
+    pub(super) fn begin(&self, connection: u64, mechanism: Mechanism, lifetime: Duration, now: Instant) {
         self.0.insert(connection, Session { mechanism, since: now, until: now + lifetime });
     }
 
@@ -36,7 +37,7 @@ impl Sessions {
     }
 
     /// Whether the client may log in again now: by the same mechanism, and not immediately after the last time.
-    pub(super) fn may_renew(&self, connection: u64, mechanism: SaslMechanism, now: Instant) -> bool {
+    pub(super) fn may_renew(&self, connection: u64, mechanism: Mechanism, now: Instant) -> bool {
         let session = self.0.get(&connection);
         session.is_some_and(|it| it.mechanism == mechanism && now.duration_since(it.since) >= PAUSE_MIN)
     }
@@ -63,14 +64,14 @@ mod tests {
         let (sessions, start) = (Sessions::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let is_over = |connection, seconds| sessions.is_over(connection, || at(seconds));
-        sessions.begin(1, SaslMechanism::Plain, Duration::from_secs(10), start);
+        sessions.begin(1, Mechanism::PLAIN, Duration::from_secs(10), start);
         assert!(!is_over(1, 9) && is_over(1, 10));
         assert!(!is_over(2, 10), "a login that does not expire");
-        assert!(!sessions.may_renew(1, SaslMechanism::Plain, start), "too soon");
-        assert!(sessions.may_renew(1, SaslMechanism::Plain, at(1)));
-        let other = SaslMechanism::ALL.into_iter().find(|other| *other != SaslMechanism::Plain).unwrap();
+        assert!(!sessions.may_renew(1, Mechanism::PLAIN, start), "too soon");
+        assert!(sessions.may_renew(1, Mechanism::PLAIN, at(1)));
+        let other = Mechanism::OAuthBearer;
         assert!(!sessions.may_renew(1, other, at(1)));
-        sessions.begin(1, SaslMechanism::Plain, Duration::from_secs(10), at(8));
+        sessions.begin(1, Mechanism::PLAIN, Duration::from_secs(10), at(8));
         assert!(!is_over(1, 17));
         sessions.end(1, at(9));
         assert!(is_over(1, 9));

@@ -123,8 +123,8 @@ impl Authorization {
     }
 
     /// Whether the connection's client may send this request between brokers. That needs a right. If no rule decides it, the client has to
-    /// identify itself as brokers do. Clients with a SCRAM login, which brokers never use, or with a certificate of an authority that was
-    /// set at run time are always refused: more people may create such users than know how brokers log in.
+    /// identify itself as brokers do. Clients with a SCRAM login or a token, which brokers never use, or with a certificate of an authority
+    /// that was set at run time are always refused: more people may create such users than know how brokers log in.
     #[must_use]
     pub(crate) fn may_replicate(
         &self,

@@ -25,6 +25,7 @@ mod static_keys;
 pub mod streams_groups;
 pub mod support;
 mod throttling;
+mod tokens;
 mod transaction_coordinator;
 mod transaction_traffic;
 mod transactional_offsets;

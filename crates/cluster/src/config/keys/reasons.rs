@@ -3,6 +3,9 @@
 use super::super::Status;
 use super::super::Status::NotUsed;
 
+pub(super) const BUILT_IN_VALIDATOR: Status = NotUsed(
+    "Ottla cannot load Java classes; a listener with OAUTHBEARER accepts the name of Kafka's own for signed tokens, and refuses others",
+);
 pub(super) const BY_VERSIONS: Status = NotUsed("ssl.enabled.protocols determines the TLS versions");
 pub(super) const JAVA: Status = NotUsed("Ottla cannot load Java classes");
 pub(super) const KERBEROS: Status = NotUsed("Kerberos is not supported");
@@ -31,7 +34,10 @@ pub(super) const NO_THREADS: Status = NotUsed("work runs on one thread per core,
 pub(super) const NO_WARMUP: Status = NotUsed("the task assignor `sticky` assigns no warm-up tasks");
 pub(super) const NO_WINDOWS: Status =
     NotUsed("throttles keep an even pace, and do not average over windows of samples");
-pub(super) const OAUTH: Status = NotUsed("OAUTHBEARER is not supported yet");
+pub(super) const NO_SCOPES: Status =
+    NotUsed("rights come from access control entries, not from the scope of a token");
+pub(super) const OAUTH_CLIENT: Status =
+    NotUsed("nodes log in at each other by PLAIN, and never request a token");
 pub(super) const ONE_TASK_ASSIGNOR: Status = NotUsed("`sticky` is the only task assignor");
 pub(super) const OWN_DEADLINE: Status = NotUsed(
     "nothing is scanned at intervals: each transaction and each transactional id has its own deadline",

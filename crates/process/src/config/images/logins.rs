@@ -11,7 +11,7 @@ use super::addresses::{is_alone, protocols};
 use super::java::Properties;
 use super::{Image, Variable, fill, given, is_there, read_file, refused, warn_of_idle};
 use crate::config::reader::scoped;
-use crate::config::sasl::jaas_key;
+use crate::config::sasl::{Mechanism, jaas_key};
 use crate::config::{ConfigError, Listeners, Source, StaticSettings};
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -76,7 +76,7 @@ fn from_file(
     settings: &mut StaticSettings,
 ) -> Result<(), ConfigError> {
     let mut lacking = guarded.to_vec();
-    lacking.retain(|listener| given(settings, &jaas_key(listener, SaslMechanism::Plain)).is_none());
+    lacking.retain(|listener| given(settings, &jaas_key(listener, Mechanism::PLAIN)).is_none());
     // The variable may be meant for Kafka's tools.
     let is_needed = lacking.iter().any(|listener| is_enabled(settings, listener, SaslMechanism::Plain));
     if lacking.is_empty() || !is_needed && !is_there(path) {
@@ -90,7 +90,7 @@ fn from_file(
         reason: error.reason.to_owned(),
     })?;
     for listener in lacking {
-        let key = jaas_key(listener, SaslMechanism::Plain);
+        let key = jaas_key(listener, Mechanism::PLAIN);
         let own = format!("{}.KafkaServer", listener.to_lowercase());
         let section = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own));
         let entries = section.map(|(_, entries)| entries).or(sections.get("KafkaServer"));
@@ -154,7 +154,7 @@ fn plain_users(
     let source = image.first_of(&PASSWORDS).map_or(Source::Default, Variable::source);
     let is_for_clients = |name: &str| listeners.clients.iter().any(|listener| listener.name == name);
     for &listener in guarded {
-        let key = jaas_key(listener, SaslMechanism::Plain);
+        let key = jaas_key(listener, Mechanism::PLAIN);
         let has_plain = !is_for_clients(listener) || is_enabled(settings, listener, SaslMechanism::Plain);
         if !has_plain || settings.get(&key).is_some() {
             continue;

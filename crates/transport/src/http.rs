@@ -1,0 +1,271 @@
+//! Small documents of an identity provider, which are named by a URL: its keys, and tokens.
+//!
+//! Each request has a thread of its own, which nobody joins: a runtime waits for its blocking threads when it shuts down, and a provider
+//! that hangs must not delay the end of a program.
+
+use std::fmt;
+use std::io::Read as _;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use ureq::http::Uri;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::{Agent, Proxy};
+
+use crate::limits::{DOCUMENT_BYTES_MAX, PROVIDER_WAIT_MAX, REDIRECTS_MAX};
+use crate::tls::{Secret, Store, explain};
+
+/// A URL, and how it is reached. It is displayed without user and query, which may be secret.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    place: Place,
+    /// The authorities that are trusted with `https:`; `None` for the system's. They are read for each request.
+    pub trust: Option<Store>,
+    /// How long to wait for the connection.
+    pub connect_max: Duration,
+    /// How much longer the whole request may take.
+    pub read_max: Duration,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Place {
+    File(PathBuf),
+    Server(Uri),
+}
+
+/// A form to post, with the credentials for it.
+#[derive(Debug)]
+pub struct Form {
+    /// The value of the header `Authorization`.
+    pub authorization: Secret,
+    /// Names and values, not encoded yet.
+    pub fields: Vec<(&'static str, String)>,
+}
+
+/// Why there is no document.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct FetchError {
+    /// In plain words, without secrets.
+    pub reason: String,
+    /// Whether the same request may succeed later, without a change of settings.
+    pub is_retriable: bool,
+}
+
+impl FetchError {
+    /// An error that a retry will not fix.
+    pub fn lasting(reason: impl ToString) -> FetchError {
+        FetchError { reason: reason.to_string(), is_retriable: false }
+    }
+
+    /// An error that a retry may fix.
+    pub fn passing(reason: impl ToString) -> FetchError {
+        FetchError { reason: reason.to_string(), is_retriable: true }
+    }
+}
+
+impl Endpoint {
+    /// Parses an `https:`, `http:` or `file:` URL.
+    ///
+    /// # Errors
+    /// It is none of those.
+    pub fn parse(url: &str) -> Result<Endpoint, &'static str> {
+        if let Some(path) = url.strip_prefix("file:").filter(|path| !path.is_empty()) {
+            let path = path.strip_prefix("//localhost").or(path.strip_prefix("//")).unwrap_or(path);
+            return Ok(Endpoint::file(path.into()));
+        }
+        let is_usable = |uri: &Uri| {
+            matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some_and(|it| !it.is_empty())
+        };
+        let uri = url.parse().ok().filter(is_usable).ok_or("it is not an https:, http: or file: URL")?;
+        Ok(Endpoint::at(Place::Server(uri)))
+    }
+
+    /// A file.
+    #[must_use]
+    pub fn file(path: PathBuf) -> Endpoint {
+        Endpoint::at(Place::File(path))
+    }
+
+    fn at(place: Place) -> Endpoint {
+        Endpoint { place, trust: None, connect_max: PROVIDER_WAIT_MAX, read_max: PROVIDER_WAIT_MAX }
+    }
+
+    /// Whether it is a file.
+    #[must_use]
+    pub fn is_file(&self) -> bool {
+        matches!(self.place, Place::File(_))
+    }
+
+    /// Whether others on the network can read and change what is exchanged.
+    #[must_use]
+    pub fn is_exposed(&self) -> bool {
+        matches!(&self.place, Place::Server(uri) if !is_encrypted(uri) && !is_local(uri))
+    }
+
+    /// Gets the document, or posts a form for it. A file is read in both cases. Only requests without a form follow redirects.
+    ///
+    /// # Errors
+    /// There is no answer in time, it has another status than 200, or it is too long.
+    pub async fn fetch(&self, form: Option<Form>) -> Result<Vec<u8>, FetchError> {
+        let (endpoint, (sender, receiver)) = (self.clone(), oneshot::channel());
+        let request = move || {
+            let fetched = match &endpoint.place {
+                Place::File(path) => read_file(path),
+                Place::Server(uri) => endpoint.request(uri, form),
+            };
+            // The caller may have given up.
+            sender.send(fetched).ok();
+        };
+        std::thread::Builder::new()
+            .name("ottla-http".to_owned())
+            .spawn(request)
+            .map_err(FetchError::passing)?;
+        // The library has the same limit, but reading a file has none.
+        let limit = self.connect_max + self.read_max;
+        match tokio::time::timeout(limit, receiver).await {
+            Ok(fetched) => fetched.map_err(FetchError::passing)?,
+            Err(_elapsed) => Err(FetchError::passing(format!("no answer within {limit:?}"))),
+        }
+    }
+
+    fn request(&self, uri: &Uri, form: Option<Form>) -> Result<Vec<u8>, FetchError> {
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .https_only(is_encrypted(uri))
+            .max_redirects(if form.is_some() { 0 } else { REDIRECTS_MAX })
+            // A proxy would see the secrets of an unencrypted request.
+            .proxy(Proxy::try_from_env().filter(|_| is_encrypted(uri) && !is_local(uri)))
+            .timeout_connect(Some(self.connect_max))
+            .timeout_global(Some(self.connect_max + self.read_max))
+            .user_agent("ottla")
+            .accept("application/json")
+            .tls_config(self.tls(uri)?);
+        let agent = config.build().new_agent();
+        let response = match form {
+            None => agent.get(uri).call(),
+            Some(form) => {
+                agent.post(uri).header("Authorization", form.authorization.0).send_form(form.fields)
+            }
+        };
+        let mut response = response.map_err(|error| match error {
+            // The certificate is refused, or the server does not speak TLS.
+            ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                FetchError::lasting(explain(&error))
+            }
+            ureq::Error::Io(error) => FetchError::passing(error),
+            error => FetchError::passing(error),
+        })?;
+        let (status, body) = (response.status(), read(&mut response.body_mut().as_reader()));
+        let reason = || format!("it answers {status}{}", error_code(body.as_deref().unwrap_or_default()));
+        match status.as_u16() {
+            200 => body,
+            408 | 429 | 500.. => Err(FetchError::passing(reason())),
+            _ => Err(FetchError::lasting(reason())),
+        }
+    }
+
+    fn tls(&self, uri: &Uri) -> Result<TlsConfig, FetchError> {
+        let authorities = match &self.trust {
+            Some(store) => store.certificates().map_err(FetchError::lasting)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        if authorities.is_empty() && is_encrypted(uri) {
+            return Err(FetchError::lasting(
+                "this system has no trusted certificates: name a PEM file with them in the variable SSL_CERT_FILE",
+            ));
+        }
+        let authorities = authorities.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(authorities)));
+        Ok(config.unversioned_rustls_crypto_provider(provider).build())
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.place {
+            Place::File(path) => write!(f, "{}", path.display()),
+            Place::Server(uri) => {
+                let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next()).unwrap_or_default();
+                write!(f, "{}://{host}{}", uri.scheme_str().unwrap_or_default(), uri.path())
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+fn is_encrypted(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
+}
+
+fn is_local(uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// A pipe could block forever, and would be empty the next time.
+fn read_file(path: &Path) -> Result<Vec<u8>, FetchError> {
+    if !path.metadata().map_err(FetchError::lasting)?.is_file() {
+        return Err(FetchError::lasting("it is not a regular file"));
+    }
+    read(&mut std::fs::File::open(path).map_err(FetchError::lasting)?)
+}
+
+fn read(source: &mut dyn std::io::Read) -> Result<Vec<u8>, FetchError> {
+    let mut bytes = Vec::new();
+    source.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(FetchError::passing)?;
+    match bytes.len() <= DOCUMENT_BYTES_MAX {
+        true => Ok(bytes),
+        false => Err(FetchError::lasting(format!("it has more than {DOCUMENT_BYTES_MAX} bytes"))),
+    }
+}
+
+/// The code in an error of OAuth (RFC 6749, 5.2), such as `invalid_client`. Other parts of the body may repeat the request's secrets.
+fn error_code(body: &[u8]) -> String {
+    let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let is_code = |code: &&str| code.len() <= 40 && code.bytes().all(|it| matches!(it, b'a'..=b'z' | b'_'));
+    body["error"].as_str().filter(is_code).map(|code| format!(" ({code})")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_is_shown_without_its_secrets() {
+        let shown = |url| Endpoint::parse(url).map(|it| (it.to_string(), it.is_exposed())).ok();
+        for (url, expected, is_exposed) in [
+            ("https://me:hush@idp:8443/keys?code=hush", "https://idp:8443/keys", false),
+            ("http://idp/keys", "http://idp/keys", true),
+            ("http://[::1]:80/keys", "http://[::1]:80/keys", false),
+            ("file:///etc/keys", "/etc/keys", false),
+            ("file:/etc/keys", "/etc/keys", false),
+            ("file://localhost/etc/keys", "/etc/keys", false),
+        ] {
+            assert_eq!(shown(url), Some((expected.to_owned(), is_exposed)));
+        }
+        for wrong in ["", "idp/keys", "/etc/keys", "ftp://idp/keys", "https://", "file:"] {
+            assert_eq!(shown(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_document_has_a_limit_and_an_error_only_its_code() {
+        assert!(read(&mut std::io::repeat(b' ')).unwrap_err().reason.contains("more than"));
+        assert_eq!(
+            error_code(br#"{"error":"invalid_client","error_description":"hush"}"#),
+            " (invalid_client)"
+        );
+        assert_eq!(error_code(br#"{"error":"wrong secret hush"}"#), "");
+        assert_eq!(error_code(b"<html>"), "");
+    }
+}
