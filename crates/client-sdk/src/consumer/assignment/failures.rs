@@ -73,9 +73,10 @@ impl Assignment {
         if moved {
             state.leader = None;
         }
+        // Each broker learns of new users at a different time, and a provider may refuse a client only for a moment.
+        let is_refused = matches!(error, Error::Login { .. } | Error::Token { is_retriable: false, .. });
         let (pause, report_after) = match &error {
-            // Each broker learns of new users at a different time.
-            Error::Login { .. } => (LOGIN_PAUSE, self.report_after),
+            _ if is_refused => (LOGIN_PAUSE, self.report_after),
             _ if moved || error.is_retriable() || error.is_unforeseen() => (RETRY_PAUSE, self.report_after),
             _ if self.retries_denied && is_denied(&error) => (DENIED_PAUSE, Duration::ZERO),
             _ => {
@@ -85,7 +86,7 @@ impl Assignment {
         };
         state.retry_at = Some(Instant::now() + pause);
         if state.failures.is_news_after(report_after) {
-            if matches!(error, Error::Login { .. }) && !self.retries_denied {
+            if is_refused && !self.retries_denied {
                 self.fail(&target.place);
             }
             self.queue_error(lasting_error(&target.place, report_after, error));

@@ -61,6 +61,16 @@ fn a_member_asks_again_for_what_it_may_not_read() {
 }
 
 #[test]
+fn a_refused_request_for_a_token_is_tried_again() {
+    let options = ConsumerOptions::new(Client::options("nowhere:1").unconnected());
+    let (mut assignment, asked) = asking(Duration::MAX, &options);
+    let refused = Error::Token { from: "idp".to_owned(), reason: "403".to_owned(), is_retriable: false };
+    assignment.fetch_failed(&asked, refused);
+    assert!(matches!(assignment.next(Waker::noop()), NextItem::Nothing));
+    assert!(assignment.plan(1, &options).retry_at.is_some(), "it is asked again");
+}
+
+#[test]
 fn what_is_dropped_makes_room_for_other_partitions() {
     let options = ConsumerOptions::new(Client::options("nowhere:1").unconnected()).prefetch_bytes(1);
     let ways: [fn(&mut Assignment, &TopicPartition); 2] =
