@@ -51,7 +51,7 @@ fn of_brokers(rows: &[Value], field: &str) -> Vec<i64> {
 
 /// Waits until the brokers report this many replicas and leaders, and a new plan is empty.
 fn wait_for_shares(cluster: &Cluster, balance: &[&str], replicas: &[i64], leaders: &[i64]) {
-    wait_until(TIMEOUT, "the shares of the plan", || {
+    wait_until(TIMEOUT, &format!("replicas {replicas:?} and leaders {leaders:?}"), || {
         let now = rows(cluster, balance);
         let is_reached = of_brokers(&now, "replicas") == replicas && of_brokers(&now, "leaders") == leaders;
         (is_reached && now.iter().all(|row| row["kind"] != "move")).then_some(())
@@ -94,19 +94,21 @@ fn a_cluster_grown_from_three_brokers_to_five_is_balanced_and_drained_under_load
 
     let drained = rows(&cluster, &["cluster", "balance", "--drain", "2", "--execute"]);
     assert_eq!(drained.last().expect("a summary")["copies"], 12);
-    let leaders = of_brokers(&drained, "leaders_after");
-    wait_for_shares(&cluster, &["cluster", "balance", "--drain", "2"], &[15, 0, 15, 15, 15], &leaders);
+    // Not always even: a broker cannot take over the partitions that it shares with the drained one.
+    let [replicas, leaders] = ["replicas_after", "leaders_after"].map(|field| of_brokers(&drained, field));
+    assert_eq!((replicas[1], leaders[1]), (0, 0));
+    wait_for_shares(&cluster, &["cluster", "balance", "--drain", "2"], &replicas, &leaders);
     wait_until(TIMEOUT, "no throttle to be left", || {
         throttles(&cluster, &["1", "2", "3", "4", "5"], &[TOPIC, "idle"]).is_empty().then_some(())
     });
 
-    cluster.brokers[4].kill();
+    cluster.brokers[4].stop();
     wait_until(TIMEOUT, "the broker to be fenced", || {
         let shown = run(&cluster, &["cluster", "balance", "--drain", "4"]);
         text(&shown.stdout).contains("broker 5 is offline").then_some(())
     });
     let drained = rows(&cluster, &["cluster", "balance", "--drain", "5", "--execute"]);
-    assert_eq!(drained.last().expect("a summary")["copies"], 15);
+    assert_eq!(drained.last().expect("a summary")["copies"], replicas[4]);
     assert_eq!(of_brokers(&drained, "replicas_after")[4], 0);
     history.wait_for_full_isrs();
     history.wait_for_progress();
