@@ -1,0 +1,1 @@
+//! A web console for an Ottla or Kafka cluster.
