@@ -21,6 +21,8 @@ mod disks;
 
 mod membership;
 
+mod observations;
+
 mod admission;
 
 mod shell;

@@ -332,6 +332,28 @@ pub(crate) const QUOTA_SWEEP_PERIOD: Duration = Duration::from_secs(30);
 /// A response to a consumer with a quota has what that allows in this time, or one batch. So its pauses are short, also if many share it.
 pub(crate) const FETCH_QUOTA_TURN: Duration = Duration::from_millis(250);
 
+/// Memory for what is observed of open connections. Closed ones have a part of that in addition.
+pub(crate) const OBSERVATIONS_BYTES_MAX: usize = 16 << 20;
+pub(crate) const OBSERVED_CLOSED_SHARE: usize = 4;
+/// How long refusals, positions and closed connections are remembered.
+pub(crate) const OBSERVATION_AGE_MAX: Duration = Duration::from_secs(600);
+/// How long the answer to a request for a partition's end is remembered, unless the client fetches that partition.
+pub(crate) const LISTED_END_AGE_MAX: Duration = Duration::from_secs(60);
+/// How often older observations are forgotten.
+pub(crate) const OBSERVATION_SWEEP_PERIOD: Duration = Duration::from_secs(30);
+/// Length of a remembered name.
+pub(crate) const OBSERVED_NAME_BYTES_MAX: usize = 255;
+/// Groups, refusals and positions that are remembered of one connection.
+pub(crate) const OBSERVED_GROUPS_MAX: usize = 16;
+pub(crate) const OBSERVED_REFUSALS_MAX: usize = 64;
+pub(crate) const OBSERVED_POSITIONS_MAX: usize = 8192;
+/// How often the positions of a connection's fetches are noted.
+pub(crate) const FETCH_SAMPLE_PERIOD: Duration = Duration::from_secs(1);
+/// For this long after a connection has named a new partition, the positions of all its fetches are noted.
+pub(crate) const FETCH_SAMPLES_EAGER: Duration = Duration::from_secs(2);
+/// Clients that one ExplainClients may ask about.
+pub(crate) const EXPLAINED_CLIENTS_MAX: usize = 1000;
+
 /// Memory of all share sessions.
 pub(crate) const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;
 /// Memory for the deliveries to all share groups. Without more, records that were never delivered have to wait.

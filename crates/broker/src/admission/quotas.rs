@@ -2,7 +2,7 @@
 //! until the debt of that moment is paid (KIP-219). So the connections that share a quota take turns, and together keep its rate.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::quotas::{ClientQuotas, QuotaKind};
@@ -32,6 +32,8 @@ pub(crate) struct Meter {
     connection: Arc<ConnectionInfo>,
     user: Str,
     client_id: Str,
+    /// The first quota that has muted the connection during this request.
+    muted_by: OnceLock<QuotaKind>,
 }
 
 impl Quotas {
@@ -74,7 +76,8 @@ impl Quotas {
             .resolve(kind, user, client_id)
             .or_else(|| current.resolve(QuotaKind::Request, user, client_id))?;
         let (user, client_id) = (user.into(), client_id.into());
-        Some(Arc::new(Meter { quotas: self.clone(), connection: connection.clone(), user, client_id }))
+        let (quotas, connection) = (self.clone(), connection.clone());
+        Some(Arc::new(Meter { quotas, connection, user, client_id, muted_by: OnceLock::new() }))
     }
 
     /// Forgets idle clients.
@@ -114,6 +117,7 @@ impl Meter {
         let pause = self.take(&current, kind, amount);
         if !pause.is_zero() {
             self.connection.mute(pause);
+            self.muted_by.get_or_init(|| kind);
             self.quotas.metrics.throttles.count(kind, pause);
         }
     }
@@ -121,6 +125,11 @@ impl Meter {
     /// The throttle time for a response that is sent now: what is left of the mute.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.connection.muted_for().as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+    }
+
+    /// The connection and the quota, if this request has had it muted.
+    pub(crate) fn muted(&self) -> Option<(&ConnectionInfo, QuotaKind)> {
+        self.muted_by.get().map(|kind| (&*self.connection, *kind))
     }
 
     pub(crate) fn has_quota(&self, kind: QuotaKind) -> bool {

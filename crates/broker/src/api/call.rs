@@ -67,6 +67,9 @@ impl Call {
     pub(crate) fn spliced<T: Message>(&self, response: &T, slices: Vec<LogSlice>) -> Answer {
         self.count_errors(response);
         let throttle_time_ms = self.meter.as_deref().map(Meter::throttle_time_ms);
+        if let Some((connection, kind)) = self.meter.as_deref().and_then(Meter::muted) {
+            self.state.observations.throttled(connection.id(), kind, connection.muted_for());
+        }
         let mut writer = Writer::with_capacity(256).bounded(RESPONSE_BYTES_MAX).throttled(throttle_time_ms);
         let header = ResponseHeader { correlation_id: self.correlation_id, ..Default::default() };
         header.write(&mut writer, self.key.response_header_version(self.version));
@@ -117,7 +120,14 @@ impl Call {
     /// Counts the errors that a reply carries.
     pub(crate) fn count_errors<T: Message>(&self, response: &T) {
         let api = self.state.metrics.api(self.key.code());
-        response.error_codes(&mut |code| api.error(code));
+        // After its own code, ExplainClients lists those of other requests, which have been counted.
+        let mut left = if self.key == ApiKey::ExplainClients { 1 } else { usize::MAX };
+        response.error_codes(&mut |code| {
+            if left > 0 {
+                left -= 1;
+                api.error(code);
+            }
+        });
     }
 }
 

@@ -86,6 +86,10 @@ impl Dispatch {
                 _ => Err(format!("{} version {version} is not supported", key.name())),
             };
         }
+        // The frequent ones are spared this: the fetches of consumers are noted by their handlers.
+        if !matches!(key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ReportDurable) {
+            self.state.observations.request(connection, header.client_id.as_deref(), key);
+        }
         let client_id = header.client_id.as_ref();
         let raw = RawRequest { state: &self.state, call, connection, client_id, rights: api.rights, reader };
         match meter {
@@ -108,6 +112,7 @@ impl Service for Dispatch {
         self.state.authentication.closed(connection);
         self.state.authorization.closed(connection);
         self.state.share_partitions.closed(connection);
+        self.state.observations.closed(connection.id());
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {

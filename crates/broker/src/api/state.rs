@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
+use crate::observations::Observations;
 use crate::partitions::Partitions;
 use crate::partitions::replication::leader::Followers;
 use crate::peers::Peers;
@@ -73,6 +74,8 @@ pub(crate) struct State {
     pub early_batches: EarlyBatches,
     /// Clients whose protocol is too old.
     pub old_clients: OldClients,
+    /// What was lately seen of consumers.
+    pub observations: Arc<Observations>,
     /// What clients may use, and have used.
     pub quotas: Arc<Quotas>,
     /// Queues for work that takes long.

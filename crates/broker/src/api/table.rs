@@ -161,6 +161,8 @@ const TABLE: &[Api] = &[
     row(ApiKey::StreamsGroupDescribe, &[(Group, Describe), (Topic, Describe)],
         Always, |raw| raw.via_group(groups::streams_group_describe::handle)),
     row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
+    row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
+        Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
 ];
 

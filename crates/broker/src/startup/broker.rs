@@ -29,13 +29,15 @@ use crate::config::effective::DynamicConfig;
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
 use crate::limits::{
-    DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
+    DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, OBSERVATION_SWEEP_PERIOD, OBSERVATIONS_BYTES_MAX,
+    QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
 };
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
 use crate::membership::producer_ids::ProducerIds;
 use crate::membership::reachable;
 use crate::metrics::Metrics;
+use crate::observations::Observations;
 use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::reconciler::Reconciler;
@@ -68,7 +70,6 @@ use ottla_process::shutdown::Reason;
 pub(crate) struct Broker {
     state: Arc<State>,
     server: Arc<Server>,
-    #[cfg(test)]
     addresses: Vec<std::net::SocketAddr>,
     coordinator: Option<Coordinator>,
     lifecycle: Arc<Lifecycle>,
@@ -102,7 +103,6 @@ impl Broker {
         let mut bound = BoundListeners::new(&config)?;
         let joined = join(&mut config, &files, &mut bound, &shell).await?;
         let config = Arc::new(config);
-        #[cfg(test)]
         let addresses = bound.clients.iter().map(Listener::local_address).collect();
         let image = Arc::new(joined.followed.image().clone());
         let (publish, images) = watch::channel(image.clone());
@@ -207,6 +207,12 @@ impl Broker {
             SharePartitions::sweep,
         ));
         tasks.push(maintenance::every(QUOTA_SWEEP_PERIOD, &state.quotas, &stop, Quotas::sweep));
+        tasks.push(maintenance::every(
+            OBSERVATION_SWEEP_PERIOD,
+            &state.observations,
+            &stop,
+            Observations::sweep,
+        ));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
@@ -262,7 +268,6 @@ impl Broker {
         Ok(Broker {
             state,
             server,
-            #[cfg(test)]
             addresses,
             coordinator: joined.coordinator,
             lifecycle,
@@ -274,7 +279,6 @@ impl Broker {
     }
 
     /// The addresses that it listens on, in the order of the configured listeners.
-    #[cfg(test)]
     pub(crate) fn addresses(&self) -> &[std::net::SocketAddr] {
         &self.addresses
     }
@@ -382,7 +386,9 @@ pub(crate) fn assemble(
         replication.clone(),
     );
     let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
-    let (authorization, reserved) = (Authorization::new(config), ReservedNames::new(config, listeners));
+    let observations = Observations::new(config.by_memory(OBSERVATIONS_BYTES_MAX));
+    let authorization = Authorization::new(config, observations.clone());
+    let reserved = ReservedNames::new(config, listeners);
     let slots = config.max_incremental_fetch_session_cache_slots;
     let partitions = Arc::new(Partitions {
         config: config.clone(),
@@ -421,6 +427,7 @@ pub(crate) fn assemble(
         share_partitions,
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),
+        observations,
         quotas: Quotas::new(config.quotas.clone(), partitions.image().client_quotas(), metrics.clone()),
         work_queues: WorkQueues::default(),
         producer_ids: ProducerIds::default(),

@@ -29,6 +29,7 @@ use crate::api::guard::{Guarded, Verdict};
 use crate::api::table;
 use crate::config::BrokerConfig;
 use crate::config::StaticSettings;
+use crate::observations::Observations;
 use crate::security::authorization::*;
 
 /// A connection with this principal, as the transport reports it.
@@ -54,7 +55,7 @@ fn a_certificate_without_a_subject_does_not_make_its_holder_anonymous() {
 
 /// Access control with an authorizer and these settings.
 fn authorization(more: &[&str]) -> Authorization {
-    Authorization::new(&config(more))
+    Authorization::new(&config(more), Observations::new(0))
 }
 
 fn config(more: &[&str]) -> BrokerConfig {

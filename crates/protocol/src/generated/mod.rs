@@ -46,6 +46,7 @@ pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
 pub mod envelope;
+pub mod explain_clients;
 pub mod explain_groups;
 pub mod fetch;
 pub mod fetch_metadata;
@@ -278,6 +279,8 @@ pub enum ApiKey {
     ReportDurable = 1010,
     /// Makes a broker test whether it can connect to the sender, which has registered but cannot reach its own advertised address.
     ReachBroker = 1011,
+    /// Tells what one broker has lately seen of a group's clients: refusals, missing topics, positions and throttling. Ages are in milliseconds before the response.
+    ExplainClients = 1012,
 }
 
 impl ApiKey {
@@ -371,6 +374,7 @@ impl ApiKey {
         Self::AutoCreateTopics,
         Self::ReportDurable,
         Self::ReachBroker,
+        Self::ExplainClients,
     ];
 
     /// The API with this key, if it is defined.
@@ -465,6 +469,7 @@ impl ApiKey {
             1007 => Self::AutoCreateTopics,
             1010 => Self::ReportDurable,
             1011 => Self::ReachBroker,
+            1012 => Self::ExplainClients,
             _ => return None,
         })
     }
@@ -567,6 +572,7 @@ impl ApiKey {
             Self::AutoCreateTopics => "AutoCreateTopics",
             Self::ReportDurable => "ReportDurable",
             Self::ReachBroker => "ReachBroker",
+            Self::ExplainClients => "ExplainClients",
         }
     }
 
@@ -662,6 +668,7 @@ impl ApiKey {
             Self::AutoCreateTopics => None,
             Self::ReportDurable => Some((0, 0)),
             Self::ReachBroker => Some((0, 0)),
+            Self::ExplainClients => Some((0, 0)),
         }
     }
 
@@ -757,6 +764,7 @@ impl ApiKey {
             Self::AutoCreateTopics => None,
             Self::ReportDurable => Some((0, 0)),
             Self::ReachBroker => Some((0, 0)),
+            Self::ExplainClients => Some((0, 0)),
         }
     }
 
@@ -852,6 +860,7 @@ impl ApiKey {
             Self::AutoCreateTopics => (0, 0),
             Self::ReportDurable => (0, 0),
             Self::ReachBroker => (0, 0),
+            Self::ExplainClients => (0, 0),
         }
     }
 
@@ -947,6 +956,7 @@ impl ApiKey {
             Self::AutoCreateTopics => Some(0),
             Self::ReportDurable => Some(0),
             Self::ReachBroker => Some(0),
+            Self::ExplainClients => Some(0),
         }
     }
 

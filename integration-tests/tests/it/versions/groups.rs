@@ -5,6 +5,7 @@ use ottla_integration_tests::requests::Topic;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::generated::explain_clients::{ExplainClientsRequest, ExplainClientsResponse};
 use ottla_protocol::generated::explain_groups::{ExplainGroupsRequest, ExplainGroupsResponse};
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
@@ -238,6 +239,13 @@ fn shown(fixture: &mut Fixture) {
             assert_eq!((reply.error_code, listed), (0, (0..10).map(name).collect()), "{version}");
             let state = if version >= 4 { "Stable" } else { "" };
             assert_eq!(&*reply.groups[0].group_state, state, "{version}");
+        },
+    );
+    fixture.each(
+        |_| ExplainClientsRequest { group_id: name(0), ..Default::default() },
+        |version, reply: ExplainClientsResponse| {
+            assert_eq!((reply.error_code, reply.incomplete), (0, false), "{version}");
+            assert!(reply.connections.iter().any(|connection| connection.group_age_ms >= 0), "{version}");
         },
     );
     fixture.each(

@@ -16,7 +16,11 @@ use crate::api::state::State;
 const SOFTWARE_SINCE: i16 = 3;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let request = decode(raw.reader, raw.call.version)?;
+    let request: ApiVersionsRequest = decode(raw.reader, raw.call.version)?;
+    let (name, version) = (&request.client_software_name, &request.client_software_version);
+    if is_software_text(name) && is_software_text(version) {
+        raw.state.observations.software(raw.connection.id(), name, version);
+    }
     Ok(raw.call.reply(&handle(raw.state, &request, raw.call.version)))
 }
 

@@ -30,6 +30,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
     let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.rights);
     raw.respond(|context, request: ConsumerGroupHeartbeatRequest| {
         let state = &context.state;
+        state.observations.group(context.connection.id(), &request.group_id);
         if let Err(why) = state.groups.check_type(&state.image(), "consumer") {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
         }

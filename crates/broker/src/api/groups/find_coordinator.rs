@@ -1,6 +1,7 @@
 //! FindCoordinator: names the broker that coordinates a group, a transactional id or a share partition.
 
 use std::collections::HashSet;
+use std::slice;
 
 use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::image::{MetadataImage, TopicImage};
@@ -17,6 +18,7 @@ use crate::api::request::RawRequest;
 use crate::api::request::with_internal_topic;
 use crate::api::state::{NodeEndpoint, State};
 use crate::handler_response::HandlerResponse;
+use crate::limits::OBSERVED_GROUPS_MAX;
 use crate::shards::{groups, share_state, transactions};
 
 /// First version with several keys in a request.
@@ -56,6 +58,11 @@ pub(crate) fn handle(
             return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
         }
     };
+    if request.key_type == GROUP {
+        let keys =
+            if version < BATCHED_SINCE { slice::from_ref(&request.key) } else { &request.coordinator_keys };
+        keys.iter().take(OBSERVED_GROUPS_MAX).for_each(|key| state.observations.group(connection.id(), key));
+    }
     let connection = connection.clone();
     with_internal_topic(state, placement.0, move |state| {
         let image = state.image();

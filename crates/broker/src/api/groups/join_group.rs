@@ -25,6 +25,7 @@ pub(crate) fn handle(
     request: JoinGroupRequest,
     version: i16,
 ) -> HandlerResponse<JoinGroupResponse> {
+    state.observations.group(client.connection, &request.group_id);
     // The member's id is kept while it waits, but the request's frame must not be.
     let member_id = request.member_id.detached();
     if request.group_id.is_empty() {

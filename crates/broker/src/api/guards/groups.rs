@@ -1,5 +1,6 @@
 //! Guards for requests about groups.
 
+use std::mem::replace;
 use std::sync::Arc;
 
 use ottla_cluster::acl::{Operation, ResourceType};
@@ -9,6 +10,7 @@ use ottla_protocol::generated::delete_groups::{
 use ottla_protocol::generated::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
 };
+use ottla_protocol::generated::explain_clients::{ExplainClientsRequest, ExplainClientsResponse};
 use ottla_protocol::generated::explain_groups::{
     ExplainGroupsRequest, ExplainGroupsResponse, ExplainedGroup,
 };
@@ -162,6 +164,37 @@ impl Guarded for ExplainGroupsRequest {
                 });
             }
         })
+    }
+}
+
+impl Guarded for ExplainClientsRequest {
+    type Response = ExplainClientsResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<ExplainClientsResponse> {
+        if !access.may(GROUP, &self.group_id) {
+            let (error_code, error_message) = (code(GROUP), text(GROUP));
+            return Verdict::Refused(ExplainClientsResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            });
+        }
+        let access = access.clone();
+        Verdict::PartlyAllowed(Box::new(move |response| {
+            let sees = |topic: &str| access.sees(Operation::Describe, ResourceType::Topic, Some(topic));
+            let sees_principals = access.sees_cluster(Operation::Describe);
+            for connection in &mut response.connections {
+                connection.principal.take_if(|_| !sees_principals);
+                connection.positions.retain(|position| sees(&position.topic));
+                // The caller often has the consumer's own rights. It learns that some topic was denied, but not which or how many.
+                let mut is_told = false;
+                connection.refusals.retain_mut(|refusal| {
+                    let is_hidden = refusal.topic.take_if(|topic| !sees(topic)).is_some();
+                    !is_hidden
+                        || refusal.error_code == code(ResourceType::Topic) && !replace(&mut is_told, true)
+                });
+            }
+        }))
     }
 }
 

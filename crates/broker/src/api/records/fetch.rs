@@ -19,7 +19,7 @@ use ottla_protocol::generated::fetch::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use ottla_protocol::wire::Records;
+use ottla_protocol::wire::{Records, Str};
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
@@ -35,6 +35,8 @@ use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::disks::slow::{ReadTurn, Turn};
 use crate::disks::syncs::together;
+use crate::limits::FETCH_SAMPLE_PERIOD;
+use crate::observations::FetchSample;
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
@@ -93,6 +95,9 @@ pub(crate) struct FetchWait {
     reservation: Option<Reservation>,
     leadership_check: LeadershipCheck,
     turn: ReadTurn,
+    received: Instant,
+    /// Whether its positions are to be noted in any case.
+    is_sample_due: bool,
 }
 
 /// Check that this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the offset is beyond the end of this
@@ -146,7 +151,7 @@ impl ReadRound {
 /// Handles Fetch. Only brokers may fetch as followers. A consumer's rights are checked when its partitions are looked up, since the request
 /// does not name those that its session remembers.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, call, connection, reader, rights, .. } = raw;
+    let RawRequest { state, call, connection, client_id, reader, rights } = raw;
     let mut request: FetchRequest = decode(reader, call.version)?;
     if request.replica_id >= 0 {
         // In old versions, followers sent their id here, without their broker epoch. Ottla's brokers never do.
@@ -170,7 +175,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     }
     request.max_bytes = call.fetch_bytes_max(request.max_bytes);
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
-    let wait = handle(state, connection, &request, call.version, access);
+    let wait = handle(state, connection, client_id, &request, call.version, access);
     Ok(streamed(call, wait))
 }
 
@@ -181,6 +186,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 fn handle(
     state: &Arc<State>,
     connection: &Arc<ConnectionInfo>,
+    client_id: Option<&Str>,
     request: &FetchRequest,
     version: i16,
     access: Option<Arc<Access>>,
@@ -193,7 +199,9 @@ fn handle(
     if asked.wanted.len() > state.partitions.topics.partition_count() {
         name_once(&mut asked.wanted);
     }
-    let plan = state.sessions.plan(asked, Instant::now())?;
+    let received = Instant::now();
+    let is_sample_due = state.observations.fetching(connection, client_id.map(Str::as_str), received);
+    let plan = state.sessions.plan(asked, received)?;
     let (session, wanted, full) = match plan {
         FetchPlan::Sessionless(wanted) => (None, wanted, true),
         FetchPlan::Round { session, wanted, full } => (Some(session), wanted, full),
@@ -226,6 +234,8 @@ fn handle(
         reservation: None,
         leadership_check: LeadershipCheck::NotNeeded,
         turn: ReadTurn::default(),
+        received,
+        is_sample_due,
     })
 }
 
@@ -409,6 +419,27 @@ impl FetchWait {
             }
             other => other,
         }
+    }
+
+    /// Notes the positions if that is due, or if no later fetch may show them soon: before a long wait, and when one is out of range.
+    fn sample(&mut self, round: &ReadRound) {
+        let is_out_of_range =
+            |part: &Result<Read, ErrorCode>| matches!(part, Err(ErrorCode::OffsetOutOfRange));
+        let waits_long =
+            !self.parked && round.bytes == 0 && !round.failed && self.max_wait > FETCH_SAMPLE_PERIOD;
+        let is_due = std::mem::take(&mut self.is_sample_due);
+        if !(is_due || waits_long || round.failed && round.parts.iter().any(is_out_of_range)) {
+            return;
+        }
+        let all = self.wanted.iter().zip(&self.found).zip(&round.parts);
+        let partitions = &mut all.filter_map(|((wanted, found), part)| {
+            let partition = found.as_ref().ok().filter(|_| part.is_ok() || is_out_of_range(part))?;
+            Some((partition.key(), wanted.offset, part.is_ok()))
+        });
+        let wait = if waits_long { self.max_wait } else { Duration::ZERO };
+        let isolation_level = self.limits.read_committed.into();
+        let sample = FetchSample { received: self.received, wait, isolation_level, partitions };
+        self.state.observations.sample(self.connection.id(), sample);
     }
 
     /// Reserves memory for waiting, unless that is done. Returns false if there is none for this client.
@@ -603,6 +634,7 @@ impl Future for FetchWait {
                 // There is no memory for waiting: the client has to retry.
                 round.redirect_to_leader();
             }
+            self.sample(&round);
             let has_enough =
                 round.bytes >= self.limits.min_bytes || round.has_more || !round.preferred.is_empty();
             if has_enough || round.failed || self.wanted.is_empty() || self.max_wait.is_zero() {

@@ -11,7 +11,7 @@ use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
-use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
@@ -53,8 +53,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     raw.respond(move |_, request: ListOffsetsRequest| {
         let unsettled = unsettled(&state, &request);
         let reads_records = reads_records(&request);
-        let answering = state.clone();
-        let answer = move || handle(&answering, &request, version);
+        let (answering, connection_id) = (state.clone(), connection.id());
+        let answer = move || handle(&answering, connection_id, &request, version);
         if unsettled.is_empty() && !reads_records {
             return HandlerResponse::Now(answer());
         }
@@ -98,7 +98,12 @@ pub(crate) fn reads_records(request: &ListOffsetsRequest) -> bool {
 }
 
 /// Answers ListOffsets.
-fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> ListOffsetsResponse {
+fn handle(
+    state: &State,
+    connection_id: u64,
+    request: &ListOffsetsRequest,
+    version: i16,
+) -> ListOffsetsResponse {
     let image = state.image();
     let now_ms = now_ms();
     let twice = named_twice(request);
@@ -121,7 +126,13 @@ fn handle(state: &State, request: &ListOffsetsRequest, version: i16) -> ListOffs
                 _ if twice.contains(&(&topic.name, asked.partition_index)) => {
                     failed(ErrorCode::InvalidRequest)
                 }
-                Ok(partition) => look_up(&partition, asked, reader, version, now_ms),
+                Ok(partition) => {
+                    let answer = look_up(&partition, asked, reader, version, now_ms);
+                    if asked.timestamp == LATEST && answer.error_code == 0 {
+                        state.observations.listed_end(connection_id, partition.key(), Offset(answer.offset));
+                    }
+                    answer
+                }
                 Err(code) => failed(code),
             };
             answer.partition_index = asked.partition_index;

@@ -15,7 +15,7 @@ use ottla_protocol::generated::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest, ShareFetchResponse,
     ShareFetchableTopicResponse,
 };
-use ottla_protocol::wire::Records;
+use ottla_protocol::wire::{Records, Str};
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::Reply;
 use tokio::time::{Instant, timeout_at};
@@ -54,7 +54,8 @@ type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let requester = Requester::new(&raw);
-    let RawRequest { state, call, connection, reader, .. } = raw;
+    let RawRequest { state, call, connection, client_id, reader, .. } = raw;
+    state.observations.fetching(connection, client_id.map(Str::as_str), Instant::now().into_std());
     let mut request: ShareFetchRequest = decode(reader, call.version)?;
     request.max_bytes = call.fetch_bytes_max(request.max_bytes);
     // A consumer whose login expires while it waits must not get records that arrive after that.

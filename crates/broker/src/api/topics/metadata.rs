@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC, validate_topic_name};
 use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
@@ -18,6 +18,7 @@ use crate::api::request::{Context, RawRequest};
 use crate::api::state::{NodeEndpoint, State};
 use crate::api::topics::create_topics::auto_create;
 use crate::handler_response::HandlerResponse;
+use crate::limits::OBSERVED_REFUSALS_MAX;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorized_operations;
 
@@ -83,6 +84,16 @@ fn describe(context: &Context, image: &MetadataImage, request: &MetadataRequest)
             distinct.map(|asked| look_up(state, image, asked, version)).collect()
         }
     };
+    // One more than fits, so that the overflow is noted.
+    let missing = topics.iter().filter(|topic| topic.error_code != 0 && topic.topic_id.is_zero());
+    for name in missing.filter_map(|topic| topic.name.as_ref()).take(OBSERVED_REFUSALS_MAX + 1) {
+        state.observations.refused(
+            connection.id(),
+            ApiKey::Metadata,
+            ErrorCode::UnknownTopicOrPartition,
+            name,
+        );
+    }
     if request.include_topic_authorized_operations {
         for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
             topic.topic_authorized_operations = authorized_operations::TOPIC;

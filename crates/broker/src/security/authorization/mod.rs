@@ -23,6 +23,7 @@ use ottla_transport::server::{ConnectionInfo, Listener};
 
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::limits::DECISIONS_MAX;
+use crate::observations::Observations;
 use crate::security::authorized_operations;
 use broker_identity::BrokerIdentity;
 
@@ -41,10 +42,13 @@ pub(crate) struct Authorization {
     clients: DashMap<u64, Arc<Client>>,
     /// Logs denials and changes.
     pub audit: Arc<Audit>,
+    observations: Arc<Observations>,
 }
 
 /// The client of one connection, valid until the access control entries change.
 struct Client {
+    connection_id: u64,
+    observations: Arc<Observations>,
     identity: ClientIdentity,
     is_super: bool,
     rules: Arc<Authorizer>,
@@ -69,13 +73,14 @@ pub(crate) struct Access {
 impl Authorization {
     /// Access control as configured.
     #[must_use]
-    pub(crate) fn new(config: &BrokerConfig) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, observations: Arc<Observations>) -> Self {
         Self {
             rules: config.authorizer.clone().map(Arc::new),
             broker_identity: BrokerIdentity::new(config),
             makes_topics: config.auto_create_topics_enable,
             clients: DashMap::new(),
             audit: Arc::default(),
+            observations,
         }
     }
 
@@ -101,7 +106,8 @@ impl Authorization {
         }
         let image = image();
         let client = known.filter(|client| Arc::ptr_eq(&client.acls, image.acls())).unwrap_or_else(|| {
-            let client = Arc::new(Client::new(rules, connection, image.acls().clone()));
+            let client =
+                Arc::new(Client::new(rules, connection, image.acls().clone(), self.observations.clone()));
             self.clients.insert(connection.id(), client.clone());
             // Large requests are handled on other threads. If the connection has ended meanwhile, nothing else removes this entry.
             if connection.is_over() {
@@ -258,9 +264,16 @@ fn broker_decision(rules: &Authorizer, acls: &Acls, principal: &Principal) -> Op
 }
 
 impl Client {
-    fn new(rules: &Arc<Authorizer>, connection: &ConnectionInfo, acls: Arc<Acls>) -> Self {
+    fn new(
+        rules: &Arc<Authorizer>,
+        connection: &ConnectionInfo,
+        acls: Arc<Acls>,
+        observations: Arc<Observations>,
+    ) -> Self {
         let identity = ClientIdentity::of(connection);
         Self {
+            connection_id: connection.id(),
+            observations,
             is_super: rules.super_users.contains(&identity.principal),
             identity,
             rules: rules.clone(),
@@ -304,12 +317,20 @@ impl Access {
     /// The same client's rights according to `image`; `None` if they have not changed.
     #[must_use]
     pub(crate) fn renewed(&self, image: &Arc<MetadataImage>) -> Option<Arc<Self>> {
-        let Client { identity, is_super, rules, acls, .. } = &*self.client;
+        let Client { connection_id, observations, identity, is_super, rules, acls, .. } = &*self.client;
         if Arc::ptr_eq(acls, image.acls()) {
             return None;
         }
         let (identity, rules, acls) = (identity.clone(), rules.clone(), image.acls().clone());
-        let client = Client { identity, is_super: *is_super, rules, acls, allowed: Mutex::default() };
+        let client = Client {
+            connection_id: *connection_id,
+            observations: observations.clone(),
+            identity,
+            is_super: *is_super,
+            rules,
+            acls,
+            allowed: Mutex::default(),
+        };
         Some(Arc::new(Self {
             client: Arc::new(client),
             image: image.clone(),
@@ -345,6 +366,9 @@ impl Access {
 
     fn noted(&self, may: bool, operation: Operation, kind: ResourceType, name: &str) -> bool {
         if !may {
+            if let Some(code) = refusal_of_consumer(self.api, operation, kind) {
+                self.client.observations.refused(self.client.connection_id, self.api, code, name);
+            }
             let mut all = self.denied.lock().expect("no code panics while it holds what was denied");
             match all.iter_mut().find(|denied| (denied.operation, denied.kind) == (operation, kind)) {
                 Some(denied) => denied.add(name),
@@ -460,6 +484,35 @@ impl Drop for Access {
         for denied in self.denied.get_mut().expect("no code panics while it holds what was denied") {
             self.audit.denied(&self.client.identity, self.api, denied);
         }
+    }
+}
+
+/// What a missing right means for a consumer; `None` if consumers do not need it.
+fn refusal_of_consumer(api: ApiKey, operation: Operation, kind: ResourceType) -> Option<ErrorCode> {
+    let is_of_consumers = matches!(
+        api,
+        ApiKey::Metadata
+            | ApiKey::FindCoordinator
+            | ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::ShareGroupHeartbeat
+            | ApiKey::StreamsGroupHeartbeat
+            | ApiKey::OffsetFetch
+            | ApiKey::OffsetCommit
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::ListOffsets
+            | ApiKey::Fetch
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
+    );
+    match kind {
+        _ if !is_of_consumers => None,
+        // A consumer needs that right only for a topic that does not exist.
+        ResourceType::Topic if operation == Operation::Create => Some(ErrorCode::UnknownTopicOrPartition),
+        ResourceType::Topic | ResourceType::Group => Some(refusal(kind).0),
+        _ => None,
     }
 }
 

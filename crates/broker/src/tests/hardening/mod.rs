@@ -17,6 +17,7 @@ mod group_requests;
 mod groups;
 mod journal;
 mod logins;
+mod observations;
 mod rights;
 mod rights_matrix;
 mod share_fetch;

@@ -53,6 +53,8 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::ConsumerGroupDescribe, (Topic, Describe)),
     (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
     (ApiKey::DescribeTransactions, (Topic, Describe)),
+    (ApiKey::ExplainClients, (Topic, Describe)),
+    (ApiKey::ExplainClients, (Cluster, Describe)),
     (ApiKey::ExplainGroups, (Topic, Describe)),
     (ApiKey::Fetch, (Cluster, ClusterAction)),
     (ApiKey::FindCoordinator, (TransactionalId, Describe)),
@@ -208,6 +210,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     let there = Target { name: THERE.into(), id: broker.topic_id(THERE).await };
     let (tried, missed) = (BTreeSet::new(), BTreeMap::new());
     let mut matrix = Matrix { broker, client, allowed, there, tried, missed };
+    requests::ask_about_clients(&mut matrix).await;
     share_groups::ask(&mut matrix).await;
     requests::ask(&mut matrix).await;
     matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);

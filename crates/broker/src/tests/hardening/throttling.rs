@@ -46,7 +46,12 @@ async fn started() -> TestBroker {
 }
 
 /// Sets a quota, or removes it. A name of `None` is the default.
-async fn set(broker: &TestBroker, (entity_type, name): (&str, Option<&str>), key: &str, value: Option<f64>) {
+pub async fn set(
+    broker: &TestBroker,
+    (entity_type, name): (&str, Option<&str>),
+    key: &str,
+    value: Option<f64>,
+) {
     let entity = RequestEntityData {
         entity_type: entity_type.into(),
         entity_name: name.map(Into::into),
@@ -64,7 +69,7 @@ async fn set(broker: &TestBroker, (entity_type, name): (&str, Option<&str>), key
     assert_eq!(response.entries[0].error_code, NONE, "{:?}", response.entries[0].error_message);
 }
 
-async fn connect(broker: &TestBroker, client_id: &str) -> Client {
+pub async fn connect(broker: &TestBroker, client_id: &str) -> Client {
     let options = ClientOptions { client_id: Some(client_id.to_owned()), ..ClientOptions::default() };
     Client::connect_with(broker.broker.addresses()[0], options).await.unwrap()
 }

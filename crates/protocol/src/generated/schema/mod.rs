@@ -45,6 +45,7 @@ mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
 mod envelope;
+mod explain_clients;
 mod explain_groups;
 mod fetch;
 mod fetch_metadata;
@@ -188,6 +189,8 @@ pub static ALL: &[&Schema] = &[
     &end_txn::END_TXN_RESPONSE,
     &envelope::ENVELOPE_REQUEST,
     &envelope::ENVELOPE_RESPONSE,
+    &explain_clients::EXPLAIN_CLIENTS_REQUEST,
+    &explain_clients::EXPLAIN_CLIENTS_RESPONSE,
     &explain_groups::EXPLAIN_GROUPS_REQUEST,
     &explain_groups::EXPLAIN_GROUPS_RESPONSE,
     &fetch::FETCH_REQUEST,

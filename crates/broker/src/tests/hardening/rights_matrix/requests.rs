@@ -14,6 +14,16 @@ const fn always(_version: i16) -> bool {
     true
 }
 
+/// Comes before all other requests, since its answer would list their refusals.
+pub(super) async fn ask_about_clients(matrix: &mut Matrix<'_>) {
+    matrix
+        .each(never, |_, target| explain_clients::ExplainClientsRequest {
+            group_id: target.name.clone(),
+            ..Default::default()
+        })
+        .await;
+}
+
 /// Asks all of it. What deletes the target comes last.
 pub(super) async fn ask(matrix: &mut Matrix<'_>) {
     records(matrix).await;
