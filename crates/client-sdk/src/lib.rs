@@ -46,6 +46,7 @@ mod metadata;
 mod oauth;
 mod offsets;
 mod partitioner;
+mod probe;
 mod producer;
 mod properties;
 mod record;
@@ -55,11 +56,11 @@ mod throttle;
 mod tls;
 
 pub use admin::{
-    Acl, AclFilter, ActiveProducer, Admin, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
-    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, FutureReplica,
-    GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory, NewPartitions,
-    NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity, QuotaKey,
-    QuotaName, Reassignment, Resource, ShareOffset, User,
+    Acl, AclFilter, ActiveProducer, Admin, Cause, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
+    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, Finding,
+    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory,
+    NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity,
+    QuotaKey, QuotaName, Reassignment, Resource, ShareOffset, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;
@@ -77,6 +78,7 @@ pub use ottla_protocol::sasl::{SaslLogin, SaslMechanism, ScramMechanism};
 pub use ottla_protocol::wire::Str;
 pub use ottla_transport::client::ClientError;
 pub use partitioner::partition_of_key;
+pub use probe::Probe;
 pub use producer::{
     Acks, Delivery, Producer, ProducerOptions, Receipt, Spread, Transaction, TransactionalOptions,
     TransactionalProducer,

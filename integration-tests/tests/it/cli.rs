@@ -2,7 +2,10 @@
 
 mod cluster;
 mod consume;
+mod doctor;
+mod findings;
 mod group_types;
+mod habits;
 mod moves;
 mod quotas;
 mod security;

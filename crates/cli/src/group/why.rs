@@ -1,4 +1,4 @@
-//! `ottla group why`: shows recent events of a group, and why each partition is assigned to its member or makes no
+//! `ottla group why`: shows the findings and recent events of a group, and why each partition is assigned to its member or makes no
 //! progress. Uses the broker's own explanations, or, if there are none, what every broker reports.
 
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use jiff::Timestamp;
 use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, GroupEvent, GroupExplanation, GroupType, PartitionExplanation,
+    Admin, DescribedGroup, Error, Finding, GroupEvent, GroupExplanation, GroupType, PartitionExplanation,
 };
 use serde::Serialize;
 use tokio::time::Instant;
@@ -19,6 +19,19 @@ use crate::session::Session;
 const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
 /// How often committed offsets are checked meanwhile.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// A finding.
+#[derive(Serialize)]
+struct FindingRow<'a> {
+    kind: &'static str,
+    group: &'a str,
+    cause: &'static str,
+    hint: bool,
+    topic: Option<&'a str>,
+    text: &'a str,
+    evidence: &'a [String],
+    remedy: &'a str,
+}
 
 /// An event.
 #[derive(Serialize)]
@@ -57,6 +70,8 @@ struct PartitionRow<'a> {
 /// A group that does not exist; errors that keep brokers from answering.
 pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
+    // They come first also because a group that does not exist may have some.
+    findings(id, &admin.diagnose_group(id).await?, session)?;
     let explanation = match admin.explain_group(id).await {
         Ok(explanation) => Some(explanation),
         Err(Error::Unsupported { .. }) => None,
@@ -75,6 +90,30 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
         session.out.line("")?;
     }
     show(&group, &partitions, session)
+}
+
+fn findings(id: &str, findings: &[Finding], session: &mut Session) -> Result<()> {
+    for finding in findings {
+        let Finding { cause, text, evidence, remedy, .. } = finding;
+        let row = FindingRow {
+            kind: "finding",
+            group: id,
+            cause: cause.name(),
+            hint: finding.is_hint,
+            topic: finding.topic.as_deref(),
+            text,
+            evidence,
+            remedy,
+        };
+        let weight = if finding.is_hint { "hint" } else { "problem" };
+        session.out.done(&row, &format!("{weight} ({cause}): {text}"))?;
+        for line in evidence {
+            session.out.line(&format!("  - {line}"))?;
+        }
+        session.out.line(&format!("  {remedy}"))?;
+        session.out.line("")?;
+    }
+    Ok(session.out.flush()?)
 }
 
 /// What is known of a partition.
@@ -256,6 +295,13 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition<'_>) -
     if consumed.end.is_none() {
         return ("stuck", "the topic was deleted, or the partition has no leader".to_owned());
     }
+    // Behind an open transaction the log goes on, and a reader of uncommitted records with it.
+    if let Some((offset, end)) = consumed.committed.zip(consumed.end)
+        && offset > end
+        && !consumed.is_held_back
+    {
+        return ("stuck", format!("its offset {offset} is beyond the end of the log, {end}"));
+    }
     if partition.is_done() && consumed.is_held_back {
         let list = format!("`ottla transaction list --topic {}`", consumed.place.topic);
         return (
@@ -350,6 +396,7 @@ mod tests {
         let cases = [
             ("Stable", partition(Some(5), None, true), "stuck: the topic was deleted"),
             ("Stable", partition(Some(5), Some(5), true), "done: all that is there"),
+            ("Stable", partition(Some(6), Some(5), true), "stuck: its offset 6 is beyond the end"),
             ("Stable", partition(None, Some(0), true), "done: all that is there"),
             ("Empty", partition(Some(5), Some(9), false), "stuck: the group has no members"),
             ("Stable", partition(Some(5), Some(9), false), "stuck: no member reads"),

@@ -38,6 +38,7 @@ impl Admin {
             GroupMember {
                 instance_id: member.instance_id.as_ref().map(ToString::to_string),
                 partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
+                topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
                 ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
             }
         });
@@ -60,6 +61,7 @@ impl Admin {
             let topics = member.assignment.topic_partitions.iter();
             GroupMember {
                 partitions: topics.flat_map(|topic| places(&topic.topic_name, &topic.partitions)).collect(),
+                topics: member.subscribed_topic_names.iter().map(Str::detached).collect(),
                 ..member_with(&member.member_id, member.member_epoch, &member.client_id, &member.client_host)
             }
         });
@@ -89,6 +91,7 @@ impl Admin {
             GroupMember {
                 instance_id: member.instance_id.as_ref().map(ToString::to_string),
                 partitions: inputs(&tasks.active_tasks, &subtopologies, &cluster),
+                topics: subtopologies.iter().flat_map(|it| &it.source_topics).map(Str::detached).collect(),
                 active_tasks: task_names(&tasks.active_tasks).collect(),
                 standby_tasks: task_names(&tasks.standby_tasks)
                     .chain(task_names(&tasks.warmup_tasks))

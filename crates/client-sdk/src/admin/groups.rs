@@ -133,6 +133,8 @@ pub struct GroupMember {
     pub active_tasks: Vec<String>,
     /// In a streams group, the tasks whose state it keeps a copy of, including warm-up tasks.
     pub standby_tasks: Vec<String>,
+    /// The topics that it subscribes to by name; in a streams group the source topics. A classic group tells them only while it is stable.
+    pub topics: Vec<Str>,
 }
 
 impl Admin {
@@ -198,6 +200,10 @@ impl Admin {
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
             partitions: membership::read_assignment(&member.member_assignment).unwrap_or_default(),
+            topics: match membership::read_subscription(&member.member_metadata) {
+                Ok(subscription) if said.protocol_type == "consumer" => subscription.topics,
+                _ => Vec::new(),
+            },
             ..GroupMember::default()
         });
         Ok(DescribedGroup {

@@ -1,0 +1,173 @@
+//! What the cluster has told about a group. Whatever it has not told is `None` or empty.
+//!
+//! Only Join and FindCoordinator name a group. Fetches come over other connections, which can be tied to it only by client id and host,
+//! and unrelated programs share those: librdkafka's default id is `rdkafka`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition};
+use ottla_protocol::wire::Str;
+
+use crate::admin::{
+    DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
+};
+use crate::metadata::{Partition, Topic};
+use crate::offsets::TopicPartition;
+
+/// Something that happened longer ago than this may be mended already.
+pub(super) const RECENT_MS: i64 = 60_000;
+/// Transactions of healthy programs are open all the time, each for a moment.
+pub(super) const TRANSACTION_MS_MIN: i64 = 2_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    pub id: String,
+    pub now_ms: i64,
+    pub group: Option<DescribedGroup>,
+    /// The partition that stores the group, if it has no leader.
+    pub leaderless_coordinator: Option<Partition>,
+    pub events: Vec<GroupEvent>,
+    /// The topics that the members read. In a group without members, those that they have read.
+    pub topics: BTreeMap<Str, Topic>,
+    /// Topics that members subscribe to, and that do not exist.
+    pub missing_topics: BTreeSet<Str>,
+    /// All topics, if one is missing.
+    pub topic_names: Vec<Str>,
+    /// The partitions of `topics` whose leaders have answered.
+    pub logs: BTreeMap<TopicPartition, Log>,
+    /// Whether the group's offsets are known, so that a partition without one has none.
+    pub has_offsets: bool,
+    /// The open transactions that coordinators know.
+    pub transactions: Vec<DescribedTransaction>,
+    /// The transactions that are open in `logs`.
+    pub open_transactions: Option<Vec<OpenTransaction>>,
+    /// The transactions that may contain offsets of the group, if its coordinator withholds offsets because of one.
+    pub committing_transactions: Vec<DescribedTransaction>,
+    /// Settings of a share group.
+    pub share_settings: BTreeMap<String, String>,
+    pub connections: Vec<ExplainedConnection>,
+    /// For how long `connections` has everything, so that what it lacks did not happen.
+    pub complete_ms: i64,
+}
+
+/// A partition's log, and the group's place in it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Log {
+    pub start: i64,
+    /// The high watermark.
+    pub end: i64,
+    /// The last stable offset.
+    pub stable: i64,
+    /// The records before this offset are older than [`Evidence::patience_ms`].
+    pub aged: Option<i64>,
+    /// The highest timestamp; only for share groups.
+    pub newest_ms: Option<i64>,
+    /// In a share group the start offset.
+    pub committed: Option<i64>,
+    pub commit_ms: Option<i64>,
+    pub share_lag: Option<i64>,
+}
+
+/// Where a connection reads.
+pub(super) type Reader<'a> = (&'a ExplainedConnection, &'a ExplainedPosition);
+pub(super) type Readers<'a> = BTreeMap<(&'a str, i32), Vec<Reader<'a>>>;
+
+impl Evidence {
+    pub fn members(&self) -> &[GroupMember] {
+        self.group.as_ref().map_or(&[], |group| &group.members)
+    }
+
+    pub fn is_share(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| group.group_type == GroupType::Share)
+    }
+
+    pub fn share_setting(&self, key: &str) -> Option<&str> {
+        self.share_settings.get(key).map(String::as_str)
+    }
+
+    /// How long a healthy member may go without a commit. By default consumers commit every 5 s, Kafka Streams every 30 s, and Kafka
+    /// Connect every 60 s.
+    pub fn patience_ms(&self) -> i64 {
+        let is_streams =
+            |group: &DescribedGroup| group.group_type == GroupType::Streams || group.assignor == "stream";
+        if self.id.starts_with("connect-") || self.group.as_ref().is_some_and(is_streams) {
+            90_000
+        } else {
+            12_000
+        }
+    }
+
+    pub fn age_ms(&self, timestamp_ms: i64) -> i64 {
+        self.now_ms.saturating_sub(timestamp_ms)
+    }
+
+    /// Whether a member with this client id has joined in the last `ms`.
+    pub fn has_joined_within(&self, client_id: &str, ms: i64) -> bool {
+        self.events.iter().any(|event| {
+            matches!(event.kind.as_str(), "joined" | "replaced")
+                && event.client_id.as_deref() == Some(client_id)
+                && self.age_ms(event.timestamp_ms) <= ms
+        })
+    }
+
+    /// When the first member joined, if the events go back to that and the group has had members ever since.
+    pub fn first_joined_ms(&self) -> Option<i64> {
+        let first = self.events.first().filter(|event| event.kind == "joined" && event.generation <= 2)?;
+        let is_interrupted =
+            self.events.iter().any(|event| matches!(event.kind.as_str(), "empty" | "loaded"));
+        (!is_interrupted).then_some(first.timestamp_ms)
+    }
+
+    pub fn is_members(&self, connection: &ExplainedConnection) -> bool {
+        self.members().iter().any(|member| is_of(member, connection))
+    }
+
+    /// The connections that may be those of members.
+    pub fn members_connections(&self) -> impl Iterator<Item = &ExplainedConnection> {
+        self.connections.iter().filter(|connection| !is_foreign(connection) && self.is_members(connection))
+    }
+
+    /// The positions of the members' connections, by partition.
+    pub fn readers(&self) -> Readers<'_> {
+        let mut readers = Readers::new();
+        for connection in self.members_connections() {
+            for position in &connection.positions {
+                let place = (position.topic.as_str(), position.partition_index);
+                readers.entry(place).or_default().push((connection, position));
+            }
+        }
+        readers
+    }
+}
+
+pub(super) fn readers_of<'a, 'b>(readers: &'b Readers<'a>, place: &'a TopicPartition) -> &'b [Reader<'a>] {
+    readers.get(&(place.topic.as_str(), place.partition)).map_or(&[], Vec::as_slice)
+}
+
+/// Whether a connection has the client id and the host of a member.
+pub(super) fn is_of(member: &GroupMember, connection: &ExplainedConnection) -> bool {
+    connection.client_id == member.client_id && connection.client_host == member.host
+}
+
+pub(super) fn is_same_client(one: &ExplainedConnection, other: &ExplainedConnection) -> bool {
+    one.client_id == other.client_id && one.client_host == other.client_host
+}
+
+/// Whether a connection is known to belong to a producer or to another group.
+pub(super) fn is_foreign(connection: &ExplainedConnection) -> bool {
+    connection.group_age_ms < 0 && (connection.other_group || connection.produces)
+}
+
+pub(super) fn is_open(connection: &ExplainedConnection) -> bool {
+    connection.closed_age_ms < 0
+}
+
+/// Whether a connection may be that of `ottla` or the console, which look for groups and topics without wanting to read them.
+pub(super) fn may_be_observer(connection: &ExplainedConnection) -> bool {
+    connection.software_name == "ottla-client-sdk"
+}
+
+/// Whether something happened in the last `ms`. Brokers report an age of -1 for never.
+pub(super) fn is_within(age_ms: i64, ms: i64) -> bool {
+    (0..=ms).contains(&age_ms)
+}

@@ -1,0 +1,291 @@
+//! Asks the cluster for evidence. Only the description of the group is needed; any other question may remain unanswered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::{join_all, join3};
+use ottla_protocol::generated::explain_clients::{
+    ExplainClientsRequest, ExplainClientsResponse, WantedClient,
+};
+use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::generated::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
+};
+use ottla_protocol::wire::Str;
+
+use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN};
+use crate::ErrorCode;
+use crate::admin::{Admin, DescribedTransaction, Resource};
+use crate::consumer::Isolation;
+use crate::error::{Error, code_of};
+use crate::metadata::Topic;
+use crate::offsets::{self, FoundOffset, Position, TopicPartition};
+
+const EXPLAIN_CLIENTS_VERSIONS: (i16, i16) = (0, 0);
+/// The version that has `require_stable` and only one group.
+const OFFSET_FETCH_VERSIONS: (i16, i16) = (7, 7);
+/// How long one question may take. A broker that has just died is still listed as online.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+impl Admin {
+    pub(super) async fn gather(&self, id: &str) -> Result<Evidence, Error> {
+        let mut evidence = Evidence { id: id.to_owned(), ..Evidence::default() };
+        let offsets_topic = optional(self.describe_topic(OFFSETS_TOPIC)).await;
+        let home =
+            offsets_topic.and_then(|topic| topic.partition(home_of(id, topic.partitions_count())?).cloned());
+        if home.as_ref().is_some_and(|home| home.leader.is_none()) {
+            return Ok(Evidence { leaderless_coordinator: home, ..evidence });
+        }
+        evidence.group = match self.describe_group(id).await {
+            Ok(group) => Some(group),
+            // Newer types of groups are described only to those who may describe all their topics.
+            Err(error) => match error.code() {
+                Some(ErrorCode::GroupIdNotFound | ErrorCode::TopicAuthorizationFailed) => None,
+                _ => return Err(error),
+            },
+        };
+        // Positions and offsets come before the ends of the logs, or they could be beyond them.
+        self.gather_connections(&mut evidence).await;
+        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        evidence.now_ms = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX);
+        if evidence.group.is_some() {
+            let progress = self.gather_progress(&mut evidence).await;
+            self.gather_topics(&mut evidence, &progress).await;
+            self.gather_logs(&mut evidence, &progress).await;
+            self.gather_transactions(&mut evidence, home.map(|home| home.index)).await;
+        }
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        let misses_topic =
+            evidence.connections.iter().any(|it| it.refusals.iter().any(|it| it.error_code == unknown));
+        if misses_topic || !evidence.missing_topics.is_empty() {
+            let topics = optional(self.list_topics()).await.unwrap_or_default();
+            evidence.topic_names = topics.into_iter().map(|topic| topic.name).collect();
+        }
+        Ok(evidence)
+    }
+
+    /// A client that is no member is found by one broker, at which it has looked for the group. Then all are asked about it.
+    async fn gather_connections(&self, evidence: &mut Evidence) {
+        let mut brokers: Vec<i32> = self.client.cluster().brokers.keys().copied().collect();
+        brokers.sort_unstable();
+        let brokers_count = brokers.len();
+        let mut clients: BTreeSet<(Str, Str)> = evidence
+            .members()
+            .iter()
+            .map(|member| (Str::from(&member.client_id), Str::from(&member.host)))
+            .collect();
+        let mut answers = self.explain_clients(&evidence.id, &clients, &brokers).await;
+        let clients_count = clients.len();
+        for connection in answers.values().flat_map(|answer| &answer.connections) {
+            clients.insert((connection.client_id.clone(), connection.client_host.clone()));
+        }
+        if clients.len() > clients_count {
+            let brokers: Vec<i32> = answers.keys().copied().collect();
+            answers.extend(self.explain_clients(&evidence.id, &clients, &brokers).await);
+        }
+        if answers.len() == brokers_count && answers.values().all(|answer| !answer.incomplete) {
+            evidence.complete_ms = answers.values().map(|answer| answer.memory_ms).min().unwrap_or(0);
+        }
+        evidence.connections = answers.into_values().flat_map(|answer| answer.connections).collect();
+    }
+
+    async fn explain_clients(
+        &self,
+        group: &str,
+        clients: &BTreeSet<(Str, Str)>,
+        brokers: &[i32],
+    ) -> BTreeMap<i32, ExplainClientsResponse> {
+        let mut request = ExplainClientsRequest { group_id: Str::from(group), ..Default::default() };
+        for (client_id, client_host) in clients.iter().cloned() {
+            request.clients.push(WantedClient { client_id, client_host, ..Default::default() });
+        }
+        let mut asked = Vec::new();
+        for broker in brokers {
+            let call = self.client.call_broker::<_, ExplainClientsResponse>(
+                *broker,
+                &request,
+                EXPLAIN_CLIENTS_VERSIONS,
+            );
+            asked.push(optional(call));
+        }
+        let answers = join_all(asked).await;
+        let answers = brokers.iter().zip(answers).filter_map(|(broker, answer)| Some((*broker, answer?.0)));
+        answers.filter(|(_, answer)| answer.error_code == 0).collect()
+    }
+
+    /// Gathers the events. Returns the group's part of each [`Log`].
+    async fn gather_progress(&self, evidence: &mut Evidence) -> BTreeMap<TopicPartition, Log> {
+        let mut progress: BTreeMap<TopicPartition, Log> = BTreeMap::new();
+        if evidence.is_share() {
+            let offsets = optional(self.share_offsets(&evidence.id)).await;
+            evidence.has_offsets = offsets.is_some();
+            for (place, offset) in offsets.unwrap_or_default() {
+                progress.insert(
+                    place,
+                    Log { committed: offset.start_offset, share_lag: offset.lag, ..Log::default() },
+                );
+            }
+            let settings = optional(self.describe_configs(&Resource::Group(evidence.id.clone()))).await;
+            evidence.share_settings =
+                settings.into_iter().flatten().filter_map(|it| Some((it.key, it.value?))).collect();
+        } else {
+            let offsets = optional(self.describe_committed_offsets(&evidence.id)).await;
+            evidence.has_offsets = offsets.is_some();
+            for (place, committed) in offsets.unwrap_or_default() {
+                progress.insert(place, Log { committed: Some(committed.offset), ..Log::default() });
+            }
+        }
+        let explanation = optional(self.explain_group(&evidence.id)).await.unwrap_or_default();
+        for partition in explanation.partitions {
+            progress.entry(partition.place).or_default().commit_ms = partition.commit_timestamp_ms;
+        }
+        evidence.events = explanation.events;
+        progress
+    }
+
+    async fn gather_topics(&self, evidence: &mut Evidence, progress: &BTreeMap<TopicPartition, Log>) {
+        let mut names = BTreeSet::new();
+        for member in evidence.members() {
+            names.extend(member.topics.iter().cloned());
+            names.extend(member.partitions.iter().map(|place| place.topic.clone()));
+        }
+        let are_subscribed = !names.is_empty();
+        if !are_subscribed {
+            names.extend(progress.keys().map(|place| place.topic.clone()));
+        }
+        let topics =
+            names.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+        let request = MetadataRequest {
+            topics: Some(topics.collect()),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let response =
+            optional(self.client.request_metadata(request, self.retries::<MetadataRequest>())).await;
+        for said in response.iter().flat_map(|response| &response.topics) {
+            let topic = Topic::from_wire(said);
+            match code_of(said.error_code) {
+                ErrorCode::None => {
+                    evidence.topics.insert(topic.name.clone(), topic);
+                }
+                ErrorCode::UnknownTopicOrPartition if are_subscribed => {
+                    evidence.missing_topics.insert(topic.name);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    async fn gather_logs(&self, evidence: &mut Evidence, progress: &BTreeMap<TopicPartition, Log>) {
+        let mut places = Vec::new();
+        for topic in evidence.topics.values() {
+            let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+            places.extend(
+                led.map(|partition| TopicPartition { topic: topic.name.clone(), partition: partition.index }),
+            );
+        }
+        // In this order, records that are written in between do not look like a transaction.
+        let ends = self.find_once(&places, Position::End, Isolation::Uncommitted).await;
+        let places: Vec<TopicPartition> = ends.keys().cloned().collect();
+        let by_time = match evidence.is_share() {
+            true => Position::MaxTimestamp,
+            false => Position::Timestamp(evidence.now_ms - evidence.patience_ms()),
+        };
+        let (starts, stables, timed) = join3(
+            self.find_once(&places, Position::Beginning, Isolation::Uncommitted),
+            self.find_once(&places, Position::End, Isolation::Committed),
+            self.find_once(&places, by_time, Isolation::Uncommitted),
+        )
+        .await;
+        for (place, end) in ends {
+            let (Some(start), Some(stable)) = (starts.get(&place), stables.get(&place)) else { continue };
+            let mut log = progress.get(&place).copied().unwrap_or_default();
+            (log.start, log.stable, log.end) = (start.offset, stable.offset, end.offset.max(stable.offset));
+            match by_time {
+                Position::MaxTimestamp => {
+                    log.newest_ms = timed.get(&place).and_then(|found| found.timestamp_ms)
+                }
+                _ => log.aged = timed.get(&place).map(|found| found.offset),
+            }
+            evidence.logs.insert(place, log);
+        }
+    }
+
+    async fn find_once(
+        &self,
+        places: &[TopicPartition],
+        position: Position,
+        isolation: Isolation,
+    ) -> BTreeMap<TopicPartition, FoundOffset> {
+        let wanted: Vec<_> = places.iter().map(|place| (place.clone(), position)).collect();
+        let found = offsets::find_once(&self.client, &wanted, isolation, ANSWER_MAX).await;
+        found.into_iter().filter_map(|(place, found)| Some((place, found.ok()?))).collect()
+    }
+
+    /// `home` is the partition that stores the group.
+    async fn gather_transactions(&self, evidence: &mut Evidence, home: Option<i32>) {
+        let states = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+        evidence.transactions = optional(self.list_transactions(&states)).await.unwrap_or_default();
+        let held_back: Vec<TopicPartition> = evidence
+            .logs
+            .iter()
+            .filter(|(_, log)| log.stable < log.end)
+            .map(|(place, _)| place.clone())
+            .collect();
+        if !held_back.is_empty() {
+            evidence.open_transactions = optional(self.open_transactions(&held_back)).await;
+        }
+        let committing = committing_transactions(evidence, home);
+        if !committing.is_empty() && self.withholds_offsets(evidence).await {
+            evidence.committing_transactions = committing;
+        }
+    }
+
+    /// Whether a member that asks for its offsets is told to wait for a transaction (KIP-447).
+    async fn withholds_offsets(&self, evidence: &Evidence) -> bool {
+        let Some(group) = &evidence.group else { return false };
+        let mut topics = Vec::new();
+        for topic in evidence.topics.values() {
+            let partition_indexes = (0..topic.partitions_count()).collect();
+            topics.push(OffsetFetchRequestTopic {
+                name: topic.name.clone(),
+                partition_indexes,
+                ..Default::default()
+            });
+        }
+        let request = OffsetFetchRequest {
+            group_id: Str::from(&group.id),
+            topics: Some(topics),
+            require_stable: true,
+            ..Default::default()
+        };
+        let call = self.client.call_broker::<_, OffsetFetchResponse>(
+            group.coordinator,
+            &request,
+            OFFSET_FETCH_VERSIONS,
+        );
+        let Some((response, _)) = optional(call).await else { return false };
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.any(|partition| code_of(partition.error_code) == ErrorCode::UnstableOffsetCommit)
+    }
+}
+
+fn committing_transactions(evidence: &Evidence, home: Option<i32>) -> Vec<DescribedTransaction> {
+    let is_home = |place: &TopicPartition| place.topic == OFFSETS_TOPIC && Some(place.partition) == home;
+    let is_old = |start_ms| evidence.age_ms(start_ms) >= TRANSACTION_MS_MIN;
+    let old = evidence.transactions.iter().filter(|it| it.start_timestamp_ms.is_some_and(is_old));
+    old.filter(|it| it.partitions.iter().any(is_home)).cloned().collect()
+}
+
+/// The answer, if there is one in time.
+async fn optional<T>(question: impl Future<Output = Result<T, Error>>) -> Option<T> {
+    let answer = tokio::time::timeout(ANSWER_MAX, question).await.ok()?;
+    answer.inspect_err(|error| tracing::debug!(%error, "diagnosing a group without this answer")).ok()
+}
+
+/// The partition of `__consumer_offsets` that stores a group, by Java's hash of its id.
+pub(super) fn home_of(id: &str, partitions_count: i32) -> Option<i32> {
+    let hash = id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    hash.checked_abs().unwrap_or(0).checked_rem(partitions_count)
+}

@@ -1,0 +1,311 @@
+//! The rules, each with a healthy group that is changed in one way.
+
+use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition, ExplainedRefusal};
+use ottla_protocol::wire::Str;
+
+use super::evidence::{Evidence, Log};
+use super::gather::home_of;
+use super::judge;
+use super::wording::{allow_read, command, quoted};
+use crate::ErrorCode;
+use crate::admin::{DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType};
+use crate::metadata::{Partition, Topic};
+use crate::offsets::TopicPartition;
+
+const NOW_MS: i64 = 10_000_000;
+
+fn place() -> TopicPartition {
+    TopicPartition::new("orders", 0)
+}
+
+fn event(kind: &str, generation: i32, age_ms: i64) -> GroupEvent {
+    let (kind, client_id) = (kind.to_owned(), Some("app".to_owned()));
+    GroupEvent { timestamp_ms: NOW_MS - age_ms, generation, kind, client_id, ..GroupEvent::default() }
+}
+
+fn connection(group_age_ms: i64) -> ExplainedConnection {
+    let (client_id, client_host) = ("app".into(), "/h".into());
+    ExplainedConnection { client_id, client_host, opened_age_ms: 101_000, group_age_ms, ..Default::default() }
+}
+
+fn refusal(code: ErrorCode, topic: Option<&str>, api_key: i16) -> ExplainedRefusal {
+    let (topic, error_code) = (topic.map(Str::from), code.code());
+    ExplainedRefusal { topic, api_key, error_code, first_age_ms: 900, age_ms: 900, ..Default::default() }
+}
+
+/// One member joined 100 s ago, and has read and committed all ten records. Its second connection fetches.
+fn healthy() -> Evidence {
+    let member = GroupMember {
+        client_id: "app".to_owned(),
+        host: "/h".to_owned(),
+        partitions: vec![place()],
+        topics: vec!["orders".into()],
+        ..GroupMember::default()
+    };
+    let partitions = vec![Partition { leader: Some(1), ..Partition::default() }];
+    let log = Log {
+        end: 10,
+        stable: 10,
+        aged: Some(10),
+        committed: Some(10),
+        commit_ms: Some(NOW_MS - 90_000),
+        ..Log::default()
+    };
+    let position = ExplainedPosition {
+        topic: "orders".into(),
+        isolation_level: 1,
+        first_offset: 0,
+        first_age_ms: 99_000,
+        offset: 10,
+        age_ms: 100,
+        ..Default::default()
+    };
+    Evidence {
+        id: "g".to_owned(),
+        now_ms: NOW_MS,
+        group: Some(DescribedGroup {
+            state: "Stable".to_owned(),
+            members: vec![member],
+            ..Default::default()
+        }),
+        events: vec![event("joined", 0, 100_000), event("stable", 1, 100_000)],
+        topics: [("orders".into(), Topic { name: "orders".into(), partitions, ..Topic::default() })].into(),
+        topic_names: vec!["borders".into(), "orders".into()],
+        logs: [(place(), log)].into(),
+        has_offsets: true,
+        connections: vec![
+            connection(100_000),
+            ExplainedConnection { positions: vec![position], ..connection(-1) },
+        ],
+        complete_ms: 600_000,
+        ..Evidence::default()
+    }
+}
+
+fn log(evidence: &mut Evidence) -> &mut Log {
+    evidence.logs.get_mut(&place()).expect("it is there")
+}
+
+fn position(evidence: &mut Evidence) -> &mut ExplainedPosition {
+    &mut evidence.connections[1].positions[0]
+}
+
+fn group(evidence: &mut Evidence) -> &mut DescribedGroup {
+    evidence.group.as_mut().expect("it exists")
+}
+
+/// Compares the causes, with a question mark for a hint. Returns all their words.
+#[track_caller]
+fn check(evidence: &Evidence, expected: &str) -> String {
+    let findings = judge(evidence);
+    let causes: Vec<String> =
+        findings.iter().map(|it| format!("{}{}", it.cause, if it.is_hint { "?" } else { "" })).collect();
+    assert_eq!(causes.join(" "), expected, "{findings:#?}");
+    findings.iter().map(|it| format!("{} {} {}", it.text, it.evidence.join(" "), it.remedy)).collect()
+}
+
+#[test]
+fn a_healthy_group_has_no_findings_whatever_is_unknown() {
+    let mut evidence = healthy();
+    check(&evidence, "");
+    (evidence.connections, evidence.events, evidence.complete_ms) = (Vec::new(), Vec::new(), 0);
+    log(&mut evidence).committed = None;
+    check(&evidence, "");
+    check(&Evidence::default(), "");
+}
+
+#[test]
+fn what_other_programs_with_the_same_client_id_are_refused_is_no_finding() {
+    let mut evidence = healthy();
+    let refusals = vec![
+        refusal(ErrorCode::UnknownTopicOrPartition, Some("ordres"), 3),
+        refusal(ErrorCode::TopicAuthorizationFailed, Some("secrets"), 1),
+        refusal(ErrorCode::TopicAuthorizationFailed, Some("orders"), 0),
+    ];
+    let quota = "consumer_byte_rate".into();
+    evidence.connections.push(ExplainedConnection { refusals, quota, throttle_age_ms: 5, ..connection(-1) });
+    check(&evidence, "");
+    group(&mut evidence).members.clear();
+    check(&evidence, "");
+}
+
+#[test]
+fn a_missing_topic_is_found_by_subscription_or_by_client_id() {
+    let mut evidence = healthy();
+    evidence.missing_topics.insert("ordres".into());
+    group(&mut evidence).members[0].topics.push("ordres".into());
+    assert!(check(&evidence, "topic-missing").contains("Did you mean orders?"));
+
+    let refusals = vec![refusal(ErrorCode::UnknownTopicOrPartition, Some("invoices"), 3)];
+    let connections = vec![connection(500), ExplainedConnection { refusals, ..connection(-1) }];
+    let mut evidence = Evidence { connections, topic_names: evidence.topic_names, ..Evidence::default() };
+    let said = check(&evidence, "topic-missing?");
+    assert!(said.contains("only by its client id") && !said.contains("Did you mean"), "{said}");
+    evidence.connections[0].software_name = "ottla-client-sdk".into();
+    check(&evidence, "");
+}
+
+#[test]
+fn a_refusal_counts_until_the_client_has_got_through() {
+    let mut evidence = healthy();
+    evidence.connections[1].principal = Some("User:al ice".into());
+    evidence.connections[1].refusals.push(refusal(ErrorCode::TopicAuthorizationFailed, Some("orders"), 1));
+    check(&evidence, "");
+    position(&mut evidence).age_ms = 50_000;
+    log(&mut evidence).stable = 20;
+    log(&mut evidence).end = 20;
+    assert!(
+        check(&evidence, "topic-denied").contains("`ottla acl add 'al ice' --allow read --topic orders`")
+    );
+
+    let mut evidence = healthy();
+    evidence.connections[0].refusals.push(refusal(ErrorCode::GroupAuthorizationFailed, None, 11));
+    check(&evidence, "group-denied");
+    evidence.events.push(event("joined", 1, 100));
+    check(&evidence, "");
+}
+
+#[test]
+fn a_start_at_the_end_counts_until_a_record_arrives() {
+    let mut evidence = healthy();
+    position(&mut evidence).listed_end_offset = 10;
+    check(&evidence, "");
+    position(&mut evidence).first_offset = 10;
+    check(&evidence, "started-at-end");
+    evidence.events.insert(0, event("loaded", 7, 200_000));
+    check(&evidence, "");
+    log(&mut evidence).committed = None;
+    assert!(
+        check(&evidence, "started-at-end").contains("`ottla group reset g --topic orders --to beginning`")
+    );
+    (log(&mut evidence).end, log(&mut evidence).stable, position(&mut evidence).offset) = (11, 11, 11);
+    check(&evidence, "");
+}
+
+#[test]
+fn a_share_group_is_judged_by_its_settings() {
+    let mut evidence = healthy();
+    group(&mut evidence).group_type = GroupType::Share;
+    group(&mut evidence).members.push(GroupMember::default());
+    evidence.share_settings.insert("share.auto.offset.reset".to_owned(), "latest".to_owned());
+    log(&mut evidence).newest_ms = Some(NOW_MS - 50_000);
+    check(&evidence, "");
+    log(&mut evidence).newest_ms = Some(NOW_MS - 500_000);
+    check(&evidence, "started-at-end?");
+    evidence.share_settings.insert("share.auto.offset.reset".to_owned(), "earliest".to_owned());
+    check(&evidence, "");
+}
+
+#[test]
+fn an_offset_outside_of_the_log_is_found() {
+    let mut evidence = healthy();
+    log(&mut evidence).committed = Some(11);
+    assert!(check(&evidence, "offset-out-of-range").contains("beyond the end"));
+    (log(&mut evidence).committed, log(&mut evidence).start) = (Some(3), 5);
+    assert!(check(&evidence, "offset-out-of-range").contains("were deleted"));
+    (log(&mut evidence).committed, log(&mut evidence).start) = (Some(9), 10);
+    check(&evidence, "");
+}
+
+#[test]
+fn a_transaction_counts_if_it_is_old_and_a_reader_waits_for_it() {
+    let mut evidence = healthy();
+    log(&mut evidence).end = 15;
+    evidence.transactions.push(DescribedTransaction {
+        id: "billing".to_owned(),
+        state: "Ongoing".to_owned(),
+        start_timestamp_ms: Some(NOW_MS - 100),
+        partitions: vec![place()],
+        ..Default::default()
+    });
+    check(&evidence, "");
+    evidence.transactions[0].start_timestamp_ms = Some(NOW_MS - 40_000);
+    assert!(check(&evidence, "open-transaction").contains("billing has been open for 40 s"));
+    position(&mut evidence).isolation_level = 0;
+    check(&evidence, "");
+    evidence.connections.clear();
+    check(&evidence, "open-transaction?");
+}
+
+#[test]
+fn silence_counts_if_records_wait_and_all_brokers_confirm_it() {
+    let mut evidence = healthy();
+    position(&mut evidence).age_ms = 20_000;
+    check(&evidence, "");
+    (log(&mut evidence).end, log(&mut evidence).stable) = (15, 15);
+    check(&evidence, "not-fetching?");
+    log(&mut evidence).commit_ms = Some(NOW_MS - 1_000);
+    check(&evidence, "");
+    log(&mut evidence).commit_ms = Some(NOW_MS - 90_000);
+    evidence.complete_ms = 0;
+    check(&evidence, "");
+}
+
+#[test]
+fn a_commit_is_missed_only_when_it_is_due() {
+    let mut evidence = healthy();
+    (log(&mut evidence).committed, log(&mut evidence).commit_ms) = (None, None);
+    check(&evidence, "not-committing?");
+    log(&mut evidence).aged = Some(0);
+    check(&evidence, "");
+    log(&mut evidence).aged = Some(10);
+    evidence.events.push(event("stable", 2, 3_000));
+    check(&evidence, "");
+}
+
+#[test]
+fn spare_members_leaders_and_quotas() {
+    let mut evidence = healthy();
+    group(&mut evidence).members.push(GroupMember::default());
+    check(&evidence, "more-members-than-partitions");
+    group(&mut evidence).members[1].standby_tasks.push("0_0".to_owned());
+    check(&evidence, "");
+    evidence.topics.get_mut("orders").expect("it is there").partitions[0].leader = None;
+    (evidence.connections[1].quota, evidence.connections[1].throttle_age_ms) =
+        ("consumer_byte_rate".into(), 50);
+    check(&evidence, "no-leader throttled");
+}
+
+#[test]
+fn rebalances_are_endless_if_one_client_causes_them_again_and_again() {
+    let cycles = |kind: &str, count: i32, last_age_ms: i64| {
+        let mut evidence = healthy();
+        for cycle in 0..count {
+            let age_ms = last_age_ms + i64::from(count - 1 - cycle) * 5_000;
+            evidence
+                .events
+                .extend([event(kind, 2 * cycle + 1, age_ms), event("joined", 2 * cycle + 2, age_ms)]);
+        }
+        evidence
+    };
+    assert!(check(&cycles("timed-out", 3, 0), "endless-rebalances").contains("Client app"));
+    check(&cycles("timed-out", 2, 0), "");
+    check(&cycles("timed-out", 3, 80_000), "");
+    let mut restarts = cycles("left", 5, 0);
+    check(&restarts, "endless-rebalances?");
+    let member = group(&mut restarts).members[0].clone();
+    group(&mut restarts).members.resize(5, member);
+    check(&restarts, "");
+}
+
+#[test]
+fn names_stay_one_argument() {
+    assert_eq!(quoted("it's $(x)"), r"'it'\''s $(x)'");
+    assert_eq!(quoted("a\n`b"), r"$'a\012\140b'");
+    assert_eq!(command("group reset", "-g", "--to end"), "`ottla group reset --to end -- -g`");
+    assert!(allow_read(Some("*"), "group", Some("*")).contains("add USER --allow read --group NAME`"));
+}
+
+#[test]
+fn a_group_is_stored_where_java_puts_it() {
+    assert_eq!(
+        (home_of("test", 50), home_of("polygenelubricants", 50), home_of("g", 0)),
+        (Some(48), Some(0), None)
+    );
+}
+
+#[test]
+fn a_diagnosis_can_run_on_any_thread() {
+    fn is_send(_future: impl Send) {}
+    is_send(crate::Client::options("127.0.0.1:1").unconnected().admin().diagnose_group("g"));
+}
