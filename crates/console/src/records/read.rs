@@ -1,0 +1,170 @@
+//! Reads records for one request, within limits of time and bytes. Joins no group and creates no topic.
+
+use std::time::Duration;
+
+use ottla_client_sdk::{
+    Client, Consumer, ConsumerRecord, Error, Isolation, Position, StartAt, TopicPartition,
+};
+use tokio::time::{Instant, timeout};
+
+use super::payload;
+use super::scan::{Direction, Ranges, Row, Scan};
+
+const READ_TIME_MAX: Duration = Duration::from_secs(5);
+const READ_BYTES_MAX: usize = 128 << 20;
+/// What is fetched ahead, for all partitions together.
+const FETCH_BYTES_MAX: usize = 4 << 20;
+/// What a record counts for besides its contents, so that empty ones are not free.
+const RECORD_OVERHEAD_BYTES: usize = 32;
+/// Markers and gaps move a position without a record. After this long without one, the positions are looked at.
+const QUIET: Duration = Duration::from_millis(10);
+
+/// What has been read for a page.
+#[derive(Default)]
+pub(super) struct Reading {
+    pub rows: Vec<Row>,
+    /// The offsets for further pages.
+    pub left: Ranges,
+    pub records_count: usize,
+    pub bytes: usize,
+    /// Whether a limit was reached before the page was complete.
+    pub is_cut_short: bool,
+    pub error: Option<Error>,
+}
+
+pub(super) struct Reader<'a> {
+    pub client: &'a Client,
+    pub topic: &'a str,
+    pub isolation: Isolation,
+}
+
+impl Reader<'_> {
+    /// The offsets from `start` to the end of each partition.
+    pub async fn ranges(&self, partitions: &[i32], start: Position) -> Result<Ranges, Error> {
+        let at =
+            |position| -> Vec<_> { partitions.iter().map(|index| (self.place(*index), position)).collect() };
+        let admin = self.client.admin();
+        let starts = admin.find_offsets(&at(start), self.isolation).await?;
+        let ends = admin.find_offsets(&at(Position::End), self.isolation).await?;
+        let both = starts.iter().zip(ends.values());
+        Ok(both.map(|((place, start), end)| (place.partition, start.offset..end.offset)).collect())
+    }
+
+    /// One page of the records in `ranges` whose key or value contains `search`.
+    pub async fn page(&self, ranges: Ranges, direction: Direction, search: &str) -> Reading {
+        let mut reading = Reading::default();
+        let partitions_count = ranges.len();
+        let mut scan = Scan::new(ranges, direction);
+        let search = search.to_ascii_lowercase();
+        reading.error = self.fill(&mut scan, partitions_count, &search, &mut reading).await.err();
+        (reading.rows, reading.left) = scan.finish();
+        reading
+    }
+
+    /// The record at this offset of the log; `None` if it was compacted, or is the marker of a transaction.
+    pub async fn one(&self, partition: i32, offset: i64) -> Result<Option<ConsumerRecord>, Error> {
+        let (mut consumer, place) = (self.consumer(1)?, self.place(partition));
+        consumer.assign([(place.clone(), Position::Offset(offset))]);
+        // The consumer reports a leader that does not answer, and the request has a time limit.
+        while consumer.position(&place).is_none_or(|position| position <= offset) {
+            if let Ok(record) = timeout(QUIET, consumer.recv()).await {
+                return Ok(Some(record?).filter(|record| record.offset() == offset));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn fill(
+        &self,
+        scan: &mut Scan,
+        partitions_count: usize,
+        search: &str,
+        reading: &mut Reading,
+    ) -> Result<(), Error> {
+        let deadline = Instant::now() + READ_TIME_MAX;
+        let mut consumer = self.consumer(partitions_count)?;
+        // The limit of bytes waits for the first complete window, or the next page would begin where this one did.
+        let mut has_advanced = false;
+        let mut open = Ranges::new();
+        loop {
+            if open.is_empty() {
+                open = scan.next_windows();
+                if open.is_empty() {
+                    return Ok(());
+                }
+                // Partitions that stayed assigned would stay paused.
+                consumer.assign([]);
+                consumer
+                    .assign(open.iter().map(|(index, at)| (self.place(*index), Position::Offset(at.start))));
+            }
+            if Instant::now() >= deadline || (has_advanced && reading.bytes >= READ_BYTES_MAX) {
+                reading.is_cut_short = true;
+                return Ok(());
+            }
+            let mut complete = Vec::new();
+            if let Ok(record) = timeout(QUIET, consumer.recv()).await {
+                let record = record?;
+                let Some(window) = open.get(&record.partition()) else { continue };
+                if window.contains(&record.offset()) {
+                    let bytes = size_bytes(&record);
+                    reading.records_count += 1;
+                    reading.bytes += bytes + RECORD_OVERHEAD_BYTES;
+                    scan.add(record.partition(), bytes + RECORD_OVERHEAD_BYTES, row(&record, search));
+                }
+                if record.offset() >= window.end - 1 {
+                    complete.push(record.partition());
+                }
+            } else {
+                for (index, window) in &open {
+                    if consumer.position(&self.place(*index)).is_some_and(|at| at >= window.end) {
+                        complete.push(*index);
+                    }
+                }
+            }
+            for index in complete {
+                open.remove(&index);
+                scan.close_window(index);
+                consumer.pause(&self.place(index))?;
+                has_advanced = true;
+            }
+        }
+    }
+
+    fn consumer(&self, partitions_count: usize) -> Result<Consumer, Error> {
+        self.client
+            .consumer()
+            .isolation(self.isolation)
+            .start_at(StartAt::Beginning)
+            .wait_max(QUIET)
+            .fetch_bytes(FETCH_BYTES_MAX)
+            .prefetch_bytes(FETCH_BYTES_MAX)
+            .partition_bytes((FETCH_BYTES_MAX / partitions_count.max(4)).max(16 << 10))
+            .start()
+    }
+
+    fn place(&self, partition: i32) -> TopicPartition {
+        TopicPartition::new(self.topic, partition)
+    }
+}
+
+/// Of key, value and headers.
+pub(super) fn size_bytes(record: &ConsumerRecord) -> usize {
+    let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers: usize = record.headers().map(|(name, value)| name.len() + size(value)).sum();
+    size(record.key()) + size(record.value()) + headers
+}
+
+/// `None` if the record does not match.
+fn row(record: &ConsumerRecord, search: &str) -> Option<Row> {
+    let find = |bytes: Option<&[u8]>| payload::find(bytes.filter(|_| !search.is_empty())?, search);
+    let (in_key, in_value) = (find(record.key()), find(record.value()));
+    (search.is_empty() || in_key.is_some() || in_value.is_some()).then(|| Row {
+        partition: record.partition(),
+        offset: record.offset(),
+        timestamp_ms: record.timestamp_ms(),
+        key: payload::preview(record.key(), in_key),
+        value: payload::preview(record.value(), in_value),
+        headers_count: record.headers().len(),
+        size_bytes: size_bytes(record),
+    })
+}
