@@ -5,7 +5,9 @@ mod arguments;
 mod bench;
 mod cluster;
 mod config;
+mod console;
 mod consume;
+mod doctor;
 mod dump;
 mod ends;
 mod failure;
@@ -16,8 +18,10 @@ mod moves;
 mod oauth;
 mod options;
 mod output;
+mod patterns;
 mod platform;
 mod produce;
+mod profile;
 mod progress;
 mod quota;
 mod record_json;
@@ -41,6 +45,9 @@ use crate::output::OutputWriter;
 use crate::session::Session;
 use crate::settings::{Environment, Settings};
 
+/// As much as the main thread has: unoptimized, the console's pages need more than a thread's default.
+const STACK_BYTES: usize = 8 << 20;
+
 fn main() -> ExitCode {
     let options = Options::parse();
     log_to_stderr(options.global.color);
@@ -60,6 +67,9 @@ fn run(options: Options) -> Result<ExitCode> {
         // These need no settings, and work even if the settings are invalid.
         Command::Completions { shell } => return manual::completions(shell),
         Command::Man { directory } => return manual::pages(directory.as_deref()),
+        Command::Profile { command: Some(command) } => {
+            return profile::run(command, &options.global, &environment).map(|()| ExitCode::SUCCESS);
+        }
         _ => {}
     }
     settings::remark_on_misspelled_variables();
@@ -68,15 +78,20 @@ fn run(options: Options) -> Result<ExitCode> {
     let mut out = OutputWriter::new(settings.output, options.global.color);
     match options.command {
         Command::Dump(args) => return dump::run(args.command, &settings, options.global.color),
-        Command::Profile => {
+        Command::Profile { .. } => {
             settings::show_profiles(&environment, &mut out)?;
             out.flush()?;
             return Ok(ExitCode::SUCCESS);
         }
         _ => {}
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
     let code = runtime.block_on(async {
+        // It has to work where no session can start.
+        if let Command::Doctor(args) = options.command {
+            return doctor::run(args, &settings, &mut out).await;
+        }
         let mut session = Session::start(&settings, out).await?;
         let code = against_cluster(options.command, &mut session).await;
         session.out.flush()?;
@@ -101,8 +116,10 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Quota(args) => quota::run(args.command, session).await,
         Command::Security(args) => security::run(args.command, session).await,
         Command::Bench(args) => bench::run(args.command, session).await,
+        Command::Console(args) => console::run(args, session).await,
         Command::Health => cluster::in_one_line(session).await,
-        Command::Dump(_) | Command::Profile | Command::Completions { .. } | Command::Man { .. } => {
+        Command::Doctor(_) => unreachable!("done without a session"),
+        Command::Dump(_) | Command::Profile { .. } | Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("done without a cluster")
         }
     }

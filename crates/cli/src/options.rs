@@ -10,11 +10,14 @@ use crate::arguments;
 use crate::bench::BenchArgs;
 use crate::cluster::ClusterArgs;
 use crate::config::ConfigArgs;
+use crate::console::ConsoleArgs;
 use crate::consume::ConsumeArgs;
+use crate::doctor::DoctorArgs;
 use crate::dump::options::DumpArgs;
 use crate::group::GroupArgs;
 use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
+use crate::profile::ProfileCommand;
 use crate::quota::QuotaArgs;
 use crate::security::CheckArgs;
 use crate::topic::TopicArgs;
@@ -23,7 +26,7 @@ use crate::user::UserArgs;
 
 const EXIT_CODES: &str = "Exit codes:
   0  done
-  1  done, but a problem was found (health, security check, dump, transaction hanging),
+  1  done, but a problem was found (health, doctor, security check, dump, transaction hanging),
      or records were refused, or it is unknown whether they were written,
      or a move was cancelled while the command waited for it
   2  the command or its input is wrong
@@ -61,9 +64,9 @@ pub struct GlobalArgs {
     #[arg(long, global = true, value_name = "NAME")]
     pub profile: Option<String>,
     /// Output format: text for people, or json with one object per line [default: text]
-    #[arg(long, global = true, value_enum, hide_possible_values = true)]
+    #[arg(short, long, global = true, value_enum, hide_possible_values = true)]
     pub output: Option<OutputFormat>,
-    /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s]
+    /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = arguments::duration)]
     pub timeout: Option<Duration>,
     /// Colours: auto (on a terminal), always or never
@@ -125,12 +128,20 @@ pub enum Command {
     Security(CheckArgs),
     /// Measures throughput and latency
     Bench(BenchArgs),
+    /// Serves a web page for the cluster, and prints its address
+    Console(ConsoleArgs),
     /// Shows in one line whether the cluster is healthy; exit code 0 if it is
     Health,
+    /// Checks a connection step by step: name, port, TLS, login, advertised addresses, rights, clock
+    Doctor(DoctorArgs),
     /// Decodes network traffic and data files
     Dump(DumpArgs),
-    /// Shows the profiles of the configuration file
-    Profile,
+    /// Shows the profiles of the configuration file, creates one, or makes one the default
+    Profile {
+        /// What to do; by default the profiles are shown.
+        #[command(subcommand)]
+        command: Option<ProfileCommand>,
+    },
     /// Writes a completion script for a shell
     #[command(after_help = "Examples:
   ottla completions bash > /etc/bash_completion.d/ottla

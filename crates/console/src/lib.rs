@@ -1,1 +1,94 @@
-//! A web console for an Ottla or Kafka cluster.
+//! A web console for an Ottla or Kafka cluster, as `ottla console` and the broker serve it. This crate has no stable interface.
+//!
+//! Everything goes over the wire, through a client of the visitor's own, so that the cluster decides what they may see and do. Pages are
+//! rendered here; one script adds live updates, the theme and keys. Every request passes `gate` before it reaches a page.
+
+mod access;
+mod chart;
+mod format;
+mod gate;
+mod groups;
+mod guard;
+mod history;
+mod icons;
+mod layout;
+mod leaders;
+mod listing;
+mod login;
+mod overview;
+mod page;
+mod records;
+mod sessions;
+mod topics;
+mod transactions;
+mod visit;
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use ottla_client_sdk::SaslMechanism;
+use tokio::net::TcpListener;
+
+pub use ottla_client_sdk::{Client, ClientOptions, Tls};
+pub use sessions::random_token;
+
+/// Who is let in, and as whom.
+#[derive(Clone)]
+pub enum Admission {
+    /// Whoever reaches the console.
+    Open,
+    /// Whoever has opened an address with `?token=` and this text.
+    Token(String),
+    /// Whoever logs in at the cluster.
+    Login {
+        /// The mechanisms for passwords that the listener offers.
+        passwords: Vec<SaslMechanism>,
+        /// Whether it offers OAUTHBEARER.
+        takes_bearer: bool,
+    },
+}
+
+/// A console that is not served yet.
+pub struct Console {
+    /// How to reach the cluster. A login in here is that of every visitor, unless they log in themselves.
+    pub client: ClientOptions,
+    /// Who is let in.
+    pub admission: Admission,
+    /// The path below which it is served, such as `/console`; empty for the root.
+    pub base: &'static str,
+    /// Host names by which browsers may reach it, besides `localhost` and IP addresses.
+    pub hosts: Vec<String>,
+    /// Whether every change is refused.
+    pub read_only: bool,
+}
+
+impl Console {
+    /// The routes, for a server that gives them whole paths, and the peer as `ConnectInfo<SocketAddr>`.
+    pub fn routes(self) -> Router {
+        let pages = Router::new()
+            .merge(overview::routes())
+            .merge(topics::routes())
+            .merge(records::routes())
+            .merge(groups::routes())
+            .merge(transactions::routes())
+            .merge(access::routes());
+        self.around(pages)
+    }
+
+    fn around(self, pages: Router) -> Router {
+        Router::new().fallback(gate::answer).with_state(Arc::new(gate::Gate::new(self, pages)))
+    }
+
+    /// Serves until the future is dropped.
+    ///
+    /// # Errors
+    /// The listener has failed.
+    pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
+        axum::serve(listener, self.routes().into_make_service_with_connect_info::<SocketAddr>()).await
+    }
+}

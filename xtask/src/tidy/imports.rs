@@ -81,6 +81,7 @@ const TABLE: &[Row] = &[
             "ottla-process",
             "ottla-transport",
             "ottla-coordinator",
+            "ottla-console",
         ],
         never: &[],
         words: &[],
@@ -88,9 +89,15 @@ const TABLE: &[Row] = &[
     Row { package: "ottla-dump", imports: &["ottla-protocol", "ottla-transport"], never: &[], words: &[] },
     Row {
         package: "ottla",
-        imports: &["ottla-client-sdk", "ottla-dump", "ottla-protocol"],
+        imports: &["ottla-client-sdk", "ottla-console", "ottla-dump", "ottla-protocol"],
         never: &[],
         words: &[],
+    },
+    Row {
+        package: "ottla-console",
+        imports: &["ottla-client-sdk"],
+        never: &["rustix", "socket2"],
+        words: &["std::fs::"],
     },
     Row {
         package: "ottla-client-sdk",

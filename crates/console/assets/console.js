@@ -1,0 +1,171 @@
+// What the console's pages need beyond links and forms: the theme, keys, refreshing, and the live tail.
+"use strict";
+
+const THEME_KEY = "ottla-theme";
+const TAIL_PAUSE_MS = 250;
+const RETRY_PAUSE_MS = 3000;
+
+/** @param {number} ms */
+function pause(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+/** @param {unknown} error */
+function textOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * Fetches HTML of the console. It is parsed into an inert document, in which nothing runs or loads.
+ * @param {string} address
+ * @returns {Promise<Document>}
+ */
+async function load(address) {
+  const response = await fetch(address, { headers: { "X-Requested-With": "fetch" } }).catch(() => {
+    throw new Error("The console does not answer.");
+  });
+  if (response.redirected) throw new Error("The session has ended: load the page again.");
+  const loaded = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (!response.ok) throw new Error(loaded.querySelector(".failure")?.textContent ?? response.statusText);
+  return loaded;
+}
+
+/**
+ * Whether replacing the element would take the focus or a selection from the visitor.
+ * @param {Element} element
+ */
+function isInUse(element) {
+  const selection = getSelection();
+  const isSelected = selection !== null && !selection.isCollapsed && selection.containsNode(element, true);
+  return isSelected || element.contains(document.activeElement);
+}
+
+/**
+ * Keeps the elements with `data-live` current.
+ * @param {number} seconds
+ */
+async function refresh(seconds) {
+  const status = document.querySelector("[data-refresh-status]");
+  for (;;) {
+    await pause(seconds * 1000);
+    if (document.hidden) continue;
+    let problem = "";
+    try {
+      const loaded = await load(location.href);
+      for (const old of document.querySelectorAll("[data-live][id]")) {
+        const current = loaded.getElementById(old.id);
+        if (current && !isInUse(old) && !current.isEqualNode(old)) old.replaceWith(current);
+      }
+    } catch (error) {
+      problem = `This page is out of date. ${textOf(error)}`;
+    }
+    if (status && status.textContent !== problem) {
+      status.textContent = problem;
+      status.toggleAttribute("hidden", problem === "");
+    }
+  }
+}
+
+/**
+ * Puts new records on top of the list. Each answer is a template with rows and the address of the next.
+ * @param {HTMLElement} list
+ */
+async function tail(list) {
+  const rowsMax = Number(list.dataset["tailMax"] ?? 200);
+  const status = document.querySelector("[data-tail-status]");
+  const toggle = document.querySelector("[data-tail-toggle]");
+  let address = list.dataset["tail"] ?? "";
+  let isPaused = false;
+  /** @param {string} text */
+  const tell = (text) => {
+    if (status && status.textContent !== text) status.textContent = text;
+    status?.classList.toggle("live", text === "Live");
+  };
+  toggle?.addEventListener("click", () => {
+    isPaused = !isPaused;
+    toggle.textContent = isPaused ? "Resume" : "Pause";
+    tell(isPaused ? "Paused" : "Live");
+  });
+  tell("Live");
+  for (; ; await pause(TAIL_PAUSE_MS)) {
+    if (isPaused || document.hidden) continue;
+    try {
+      const answer = (await load(address)).querySelector("template");
+      // After a pause the same records are fetched again.
+      if (isPaused || !answer) continue;
+      address = answer.dataset["next"] ?? address;
+      list.prepend(answer.content);
+      while (list.childElementCount > rowsMax) list.lastElementChild?.remove();
+      for (const hint of document.querySelectorAll("[data-tail-empty]")) {
+        hint.toggleAttribute("hidden", list.childElementCount > 0);
+      }
+      tell("Live");
+    } catch (error) {
+      tell(textOf(error));
+      await pause(RETRY_PAUSE_MS);
+    }
+  }
+}
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const theme = (dataset["theme"] ?? preferred) === "dark" ? "light" : "dark";
+  dataset["theme"] = theme;
+  // Back at the system's theme, the console follows the system again.
+  if (theme === preferred) localStorage.removeItem(THEME_KEY);
+  else localStorage.setItem(THEME_KEY, theme);
+}
+
+/** @param {Element} button */
+async function copy(button) {
+  const source = document.getElementById(button.getAttribute("data-copy") ?? "");
+  if (!source) return;
+  try {
+    await navigator.clipboard.writeText(source.textContent ?? "");
+    button.classList.add("copied");
+    await pause(1500);
+    button.classList.remove("copied");
+  } catch {
+    // Over plain HTTP only localhost has a clipboard.
+    getSelection()?.selectAllChildren(source);
+  }
+}
+
+document.addEventListener("click", ({ target }) => {
+  const button = target instanceof Element ? target.closest("button") : null;
+  if (button?.matches("[data-theme-toggle]")) switchTheme();
+  if (button?.matches("[data-back]")) history.back();
+  if (button?.matches("[data-copy]")) void copy(button);
+});
+
+document.addEventListener("change", ({ target }) => {
+  if (target instanceof Element && target.matches("[data-submit]")) target.closest("form")?.requestSubmit();
+});
+
+document.addEventListener("submit", (event) => {
+  const question = event.target instanceof Element ? event.target.getAttribute("data-confirm") : null;
+  if (question !== null && !confirm(question)) event.preventDefault();
+});
+
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+  if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey) return;
+  const search = document.querySelector("[data-search]");
+  if (search instanceof HTMLInputElement) {
+    event.preventDefault();
+    search.focus();
+    search.select();
+  }
+});
+
+document.addEventListener("DOMContentLoaded", () => {
+  const seconds = document.querySelector("[data-refresh]")?.getAttribute("data-refresh");
+  if (seconds) void refresh(Number(seconds));
+  const list = document.querySelector("[data-tail]");
+  if (list instanceof HTMLElement) void tail(list);
+});
+
+// Last, since it throws where storage is forbidden.
+const savedTheme = localStorage.getItem(THEME_KEY);
+if (savedTheme) document.documentElement.dataset["theme"] = savedTheme;

@@ -1,0 +1,224 @@
+//! The one way of every request: where it comes from, whose it is, whether it may change something, its limits; then the page, and the
+//! layout around it. Pages check none of this.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tower_service::Service as _;
+
+use crate::guard::{self, Route};
+use crate::layout::{self, Frame};
+use crate::page::{Failure, Page};
+use crate::sessions::{Session, Sessions, is_same_secret, lock};
+use crate::visit::{Fields, Visit};
+use crate::{Admission, Console, login};
+
+/// Room for a record of 1 MiB of which every byte is escaped.
+pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
+const LOGIN_BYTES_MAX: usize = 128 << 10;
+/// Most fields of a form, each of which takes more memory than its text.
+const FIELDS_MAX: usize = 10_000;
+/// Below the time after which a broker closes a silent HTTP connection.
+const REQUEST_MAX: Duration = Duration::from_secs(25);
+const CALL_MAX: Duration = Duration::from_secs(10);
+const UNKNOWN_TOPIC_MAX: Duration = Duration::from_secs(1);
+/// Most requests for pages that are worked on at a time. Others wait.
+pub(crate) const WORKING_MAX: usize = 8;
+/// The same for logins, apart, so that strangers cannot keep those waiting who have logged in.
+const LOGINS_MAX: usize = 2;
+
+pub(crate) struct Gate {
+    console: Console,
+    pages: Router,
+    sessions: Sessions,
+    working: Semaphore,
+    logins: Semaphore,
+}
+
+impl Gate {
+    pub(crate) fn new(mut console: Console, pages: Router) -> Gate {
+        console.client =
+            console.client.client_id("ottla-console").call_max(CALL_MAX).unknown_topic_max(UNKNOWN_TOPIC_MAX);
+        let pages = pages
+            .fallback(async || Failure::not_found("There is no such page."))
+            .method_not_allowed_fallback(async || {
+                Failure::new(StatusCode::METHOD_NOT_ALLOWED, "Not a page", "Go back, and use the form.")
+            });
+        let (working, logins) = (Semaphore::new(WORKING_MAX), Semaphore::new(LOGINS_MAX));
+        Gate { console, pages, sessions: Sessions::default(), working, logins }
+    }
+}
+
+/// What is known about a request so far. It outlives a failure, whose page needs it.
+#[derive(Default)]
+struct Progress {
+    session: Option<Arc<Session>>,
+    cookie: Option<String>,
+}
+
+pub(crate) async fn answer(
+    State(gate): State<Arc<Gate>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+) -> Response {
+    let is_of_script = request.headers().contains_key("x-requested-with");
+    let mut progress = Progress::default();
+    let answered = timeout(REQUEST_MAX, gate.admit(peer, request, &mut progress)).await;
+    let answered = answered.unwrap_or_else(|_elapsed| {
+        let text = "The cluster or the console is too busy. A change may have been made nevertheless.";
+        Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "No answer in time", text))
+    });
+    let mut response = answered.into_response();
+    if let Some(page) = response.extensions_mut().remove::<Page>() {
+        let session = progress.session.as_deref();
+        let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
+        let frame = Frame { console: &gate.console, session, message };
+        response = (response.status(), layout::around(&page, &frame)).into_response();
+    }
+    if let Some(cookie) = progress.cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()) {
+        response.headers_mut().insert(header::SET_COOKIE, cookie);
+    }
+    guard::restrict(response.headers_mut());
+    response
+}
+
+impl Gate {
+    async fn admit(
+        &self,
+        peer: SocketAddr,
+        request: Request,
+        progress: &mut Progress,
+    ) -> Result<Response, Failure> {
+        let Console { base, admission, hosts, read_only, client } = &self.console;
+        let (head, body) = request.into_parts();
+        let changes = !matches!(head.method, Method::GET | Method::HEAD);
+        let route = guard::check(&head.headers, peer.ip(), changes, hosts)?;
+        let go_to = |path: &str| Ok(Redirect::to(&format!("{base}{path}")).into_response());
+        let Some(path) = head.uri.path().strip_prefix(base).filter(|path| path.starts_with('/')) else {
+            return go_to("/");
+        };
+        if let Some(asset) = layout::asset(path).filter(|_| !changes) {
+            return Ok(asset);
+        }
+        let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
+
+        let known = cookies(&head.headers, route).find_map(|id| self.sessions.find(id));
+        let session = match (admission, known) {
+            (Admission::Token(token), known) if !changes && query.get("token").is_some() => {
+                if !is_same_secret(token, query.text("token")) {
+                    return Err(login::needs_token());
+                }
+                if known.is_none() {
+                    self.begin(Session::new(client.clone(), None), route, progress);
+                }
+                // So that the token does not stay in the address bar.
+                return go_to("/");
+            }
+            (_, Some(_)) if path == "/login" => return go_to("/"),
+            (_, Some(session)) => session,
+            (Admission::Token(_), None) => return Err(login::needs_token()),
+            (Admission::Open, None) if changes => return Err(stale_form()),
+            (Admission::Open, None) => self.begin(Session::new(client.clone(), None), route, progress),
+            (Admission::Login { .. }, None) if path != "/login" => return go_to("/login"),
+            (Admission::Login { .. }, None) if !route.is_private => return Err(login::not_private()),
+            (Admission::Login { passwords, takes_bearer }, None) => {
+                let login = login::Form { base, passwords, takes_bearer: *takes_bearer };
+                if !changes {
+                    return Ok(login.page(&Fields::default(), None).into_response());
+                }
+                let form = read_form(body, LOGIN_BYTES_MAX).await?;
+                let _turn = self.logins.acquire().await.expect("it is never closed");
+                return match login.log_in(client.clone(), &form).await {
+                    Ok(session) => {
+                        self.begin(session, route, progress);
+                        go_to("/")
+                    }
+                    Err(failure) => Ok(login.page(&form, Some(&failure)).into_response()),
+                };
+            }
+        };
+        progress.session = Some(session.clone());
+
+        let logs_out = changes && path == "/logout";
+        if changes && *read_only && !logs_out {
+            return Err(Failure::forbidden("This console is read-only."));
+        }
+        let _turn = self.working.acquire().await.expect("it is never closed");
+        let form = if changes { read_form(body, BODY_BYTES_MAX).await? } else { Fields::default() };
+        if changes && !is_same_secret(&session.form_token, form.text("csrf")) {
+            return Err(stale_form());
+        }
+        if form.get("password").is_some() && !route.is_private {
+            return Err(login::not_private());
+        }
+        if logs_out {
+            self.sessions.remove(&session);
+            progress.cookie = Some(self.cookie(route, "") + "; Max-Age=0");
+            return go_to("/");
+        }
+
+        let visit = Visit {
+            client: session.client().await?,
+            query,
+            form,
+            read_only: *read_only,
+            is_private: route.is_private,
+            base,
+            path: path.to_owned(),
+            session,
+        };
+        let inner = Request::builder().method(head.method).uri(path).extension(visit).body(Body::empty());
+        let inner = inner.map_err(|error| Failure::bad_request(error.to_string()))?;
+        // A router is always ready.
+        let Ok(response) = self.pages.clone().call(inner).await;
+        Ok(response)
+    }
+
+    fn begin(&self, session: Session, route: Route, progress: &mut Progress) -> Arc<Session> {
+        progress.cookie = Some(self.cookie(route, &session.id));
+        self.sessions.add(session)
+    }
+
+    /// `Lax`, so that a link from elsewhere leads to the page: requests for pages change nothing.
+    fn cookie(&self, route: Route, id: &str) -> String {
+        let path = if self.console.base.is_empty() { "/" } else { self.console.base };
+        let secure = if route.is_https { "; Secure" } else { "" };
+        format!("{}{id}; Path={path}; HttpOnly; SameSite=Lax{secure}", cookie_prefix(route))
+    }
+}
+
+/// All ports of a host share their cookies, so each console has a name of its own.
+fn cookie_prefix(route: Route) -> String {
+    format!("ottla-console-{}=", route.port)
+}
+
+fn cookies(headers: &HeaderMap, route: Route) -> impl Iterator<Item = &str> {
+    let prefix = cookie_prefix(route);
+    // As bytes, since the cookies of other programs on this host may be any text.
+    let all =
+        headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    all.filter_map(move |cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix))
+}
+
+async fn read_form(body: Body, bytes_max: usize) -> Result<Fields, Failure> {
+    let bytes = to_bytes(body, bytes_max).await.ok();
+    match bytes.filter(|bytes| bytes.split(|byte| *byte == b'&').count() <= FIELDS_MAX) {
+        Some(bytes) => Ok(Fields::parse(&bytes)),
+        None => {
+            let text = format!("A form may have {} KiB and {FIELDS_MAX} fields.", bytes_max >> 10);
+            Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "Too large", text))
+        }
+    }
+}
+
+fn stale_form() -> Failure {
+    Failure::forbidden("The form is not of this session. Nothing was changed: load its page again.")
+}

@@ -1,0 +1,126 @@
+//! What is around every page: the head, the navigation, the title; and the files that it loads.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::LazyLock;
+
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use maud::{DOCTYPE, Markup, html};
+
+use crate::icons::Icon;
+use crate::page::{self, Page, Section, Tone};
+use crate::sessions::Session;
+use crate::{Admission, Console};
+
+/// Path, type and text.
+const ASSETS: [(&str, &str, &str); 3] = [
+    ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
+    ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
+];
+
+/// Part of the assets' addresses, so that browsers may keep them.
+static ASSETS_HASH: LazyLock<u64> = LazyLock::new(|| {
+    let mut hasher = DefaultHasher::new();
+    ASSETS.hash(&mut hasher);
+    hasher.finish()
+});
+
+const NAVIGATION: [(Section, &str, &str, Icon); 7] = [
+    (Section::Overview, "Overview", "/", Icon::Overview),
+    (Section::Topics, "Topics", "/topics", Icon::Topics),
+    (Section::Groups, "Groups", "/groups", Icon::Groups),
+    (Section::Transactions, "Transactions", "/transactions", Icon::Transactions),
+    (Section::Users, "Users", "/users", Icon::User),
+    (Section::Rights, "Rights", "/rights", Icon::Rights),
+    (Section::Quotas, "Quotas", "/quotas", Icon::Quotas),
+];
+
+pub(crate) fn asset(path: &str) -> Option<Response> {
+    let (_, kind, text) = ASSETS.into_iter().find(|asset| asset.0 == path)?;
+    Some(([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "max-age=86400")], text).into_response())
+}
+
+pub(crate) struct Frame<'a> {
+    pub console: &'a Console,
+    /// Without one there is no navigation.
+    pub session: Option<&'a Session>,
+    pub message: Option<String>,
+}
+
+pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
+    let base = frame.console.base;
+    let asset = |name: &str| format!("{base}/assets/{name}?{:x}", *ASSETS_HASH);
+    let brand = html! { a.brand href={ (base) "/" } { img src=(asset("logo.svg")) alt=""; "Ottla" span { "Console" } } };
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (page.title) " · Ottla" }
+                link rel="icon" href=(asset("logo.svg"));
+                link rel="stylesheet" href=(asset("console.css"));
+                // Not deferred: it sets the theme before anything is painted.
+                script src=(asset("console.js")) {}
+            }
+            body.outside[frame.session.is_none()] {
+                @if let Some(session) = frame.session {
+                    a.skip href="#main" { "Skip to content" }
+                    aside.side { (brand) (navigation(page, frame.console, session)) }
+                } @else {
+                    (brand)
+                }
+                main #main tabindex="-1" data-refresh=[page.refresh_seconds] {
+                    (heading(page))
+                    @if let Some(message) = &frame.message {
+                        div role="status" { (page::notice(Tone::Ok, html! { (message) })) }
+                    }
+                    @if page.refresh_seconds.is_some() { div.notice.warn role="status" data-refresh-status hidden {} }
+                    (page.body)
+                }
+            }
+        }
+    }
+}
+
+fn navigation(page: &Page, console: &Console, session: &Session) -> Markup {
+    html! {
+        nav aria-label="Main" {
+            @for (section, label, path, icon) in NAVIGATION {
+                @if section == Section::Users { span.heading { "Access" } }
+                a href={ (console.base) (path) } aria-current=[(page.section == Some(section)).then_some("page")] {
+                    (icon) (label)
+                }
+            }
+        }
+        footer {
+            @if console.read_only { (page::badge(Tone::Info, "Read-only")) }
+            @if let Some(user) = &session.user { span.user { (Icon::User) span.clip { (user) } } }
+            button type="button" data-theme-toggle { (Icon::Theme) span { "Switch theme" } }
+            @if !matches!(console.admission, Admission::Open) {
+                form method="post" action={ (console.base) "/logout" } {
+                    input type="hidden" name="csrf" value=(session.form_token);
+                    button { (Icon::Leave) span { "Log out" } }
+                }
+            }
+        }
+    }
+}
+
+fn heading(page: &Page) -> Markup {
+    html! {
+        header.title {
+            div {
+                @if !page.parents.is_empty() {
+                    nav.parents aria-label="Breadcrumb" {
+                        @for (label, link) in &page.parents { a href=(link) { (label) } span aria-hidden="true" { "/" } }
+                    }
+                }
+                h1 { (page.title) }
+                @if let Some(subtitle) = &page.subtitle { div.subtitle { (subtitle) } }
+            }
+            @if let Some(actions) = &page.actions { div.row { (actions) } }
+        }
+    }
+}

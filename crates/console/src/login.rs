@@ -1,0 +1,80 @@
+//! The login form. The cluster checks what is entered; the console only keeps it for the visitor's connections.
+
+use axum::http::StatusCode;
+use maud::html;
+use ottla_client_sdk::{ClientOptions, OAuthLogin, SaslLogin, SaslMechanism};
+
+use crate::page::{self, Failure, Page};
+use crate::sessions::Session;
+use crate::visit::Fields;
+
+pub(crate) struct Form<'a> {
+    pub base: &'a str,
+    pub passwords: &'a [SaslMechanism],
+    pub takes_bearer: bool,
+}
+
+impl Form<'_> {
+    /// Shows again what was `entered`, except secrets.
+    pub(crate) fn page(&self, entered: &Fields, failure: Option<&Failure>) -> Page {
+        let body = html! {
+            @if let Some(failure) = failure { (failure.notice()) }
+            form.form method="post" action={ (self.base) "/login" } {
+                @if !self.passwords.is_empty() {
+                    (page::field("User", "", html! {
+                        input name="user" value=(entered.text("user")) autocomplete="username" autocapitalize="none" autofocus;
+                    }))
+                    (page::field("Password", "", html! { input name="password" type="password" autocomplete="current-password"; }))
+                }
+                @if self.passwords.len() > 1 {
+                    (page::field("Mechanism", "", html! {
+                        select name="mechanism" {
+                            @for mechanism in self.passwords {
+                                option selected[mechanism.name() == entered.text("mechanism")] { (mechanism.name()) }
+                            }
+                        }
+                    }))
+                }
+                @if self.takes_bearer {
+                    @let hint = if self.passwords.is_empty() { "" } else { "Instead of user and password." };
+                    (page::field("Token of your identity provider", hint, html! { input name="bearer" type="password" autocomplete="off"; }))
+                }
+                button.primary { "Log in" }
+            }
+        };
+        let subtitle = html! { "With your user of the cluster. You see what its rights allow." };
+        Page::outside("Log in", body)
+            .subtitle(subtitle)
+            .status(failure.map_or(StatusCode::OK, Failure::status))
+    }
+
+    /// A session that has connected with what was entered.
+    pub(crate) async fn log_in(&self, options: ClientOptions, form: &Fields) -> Result<Session, Failure> {
+        let session = match form.get("bearer").filter(|_| self.takes_bearer) {
+            Some(token) => Session::new(options.oauth(OAuthLogin::token(token.trim())), None),
+            None => {
+                let wanted = form.get("mechanism");
+                let found =
+                    self.passwords.iter().find(|known| wanted.is_none_or(|name| name == known.name()));
+                let mechanism =
+                    *found.ok_or_else(|| Failure::bad_request("The listener takes no such login."))?;
+                let (user, password) = (form.required("user")?, form.required("password")?);
+                let login = SaslLogin { mechanism, user: user.to_owned(), password: password.to_owned() };
+                Session::new(options.login(login), Some(user.to_owned()))
+            }
+        };
+        session.client().await?;
+        Ok(session)
+    }
+}
+
+pub(crate) fn needs_token() -> Failure {
+    let text = "Open the whole address that \"ottla console\" has printed, with its token.";
+    Failure::new(StatusCode::UNAUTHORIZED, "Token needed", text)
+}
+
+pub(crate) fn not_private() -> Failure {
+    Failure::forbidden(
+        "The console takes no password over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS on the console's machine, or \"ottla console\" on your own.",
+    )
+}

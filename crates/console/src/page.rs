@@ -1,0 +1,291 @@
+//! What a handler returns, and the parts that pages are made of.
+
+use std::fmt;
+
+use axum::Extension;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+use ottla_client_sdk::{Error, ErrorCode};
+
+use crate::format;
+use crate::icons::Icon;
+use crate::visit::Visit;
+
+const ROWS_PER_PAGE: usize = 50;
+
+/// An entry of the navigation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Section {
+    Overview,
+    Topics,
+    Groups,
+    Transactions,
+    Users,
+    Rights,
+    Quotas,
+}
+
+/// A page without its layout, which the gate adds.
+#[derive(Clone)]
+pub(crate) struct Page {
+    pub section: Option<Section>,
+    pub title: String,
+    pub body: Markup,
+    pub subtitle: Option<Markup>,
+    pub actions: Option<Markup>,
+    pub parents: Vec<(String, String)>,
+    pub refresh_seconds: Option<u32>,
+    status: StatusCode,
+}
+
+impl Page {
+    pub(crate) fn new(section: Section, title: impl Into<String>, body: Markup) -> Page {
+        Page { section: Some(section), title: title.into(), ..Page::outside("", body) }
+    }
+
+    /// A page of no section.
+    pub(crate) fn outside(title: &str, body: Markup) -> Page {
+        Page {
+            section: None,
+            title: title.to_owned(),
+            body,
+            subtitle: None,
+            actions: None,
+            parents: Vec::new(),
+            refresh_seconds: None,
+            status: StatusCode::OK,
+        }
+    }
+
+    pub(crate) fn subtitle(self, subtitle: Markup) -> Page {
+        Page { subtitle: Some(subtitle), ..self }
+    }
+
+    /// Buttons beside the title.
+    pub(crate) fn actions(self, actions: Markup) -> Page {
+        Page { actions: Some(actions), ..self }
+    }
+
+    /// Adds a link above the title.
+    pub(crate) fn parent(mut self, label: &str, link: String) -> Page {
+        self.parents.push((label.to_owned(), link));
+        self
+    }
+
+    /// Makes the browser fetch the page again and again, and replace the elements that have `data-live` and an `id`.
+    pub(crate) fn refresh(self, seconds: u32) -> Page {
+        Page { refresh_seconds: Some(seconds), ..self }
+    }
+
+    pub(crate) fn status(self, status: StatusCode) -> Page {
+        Page { status, ..self }
+    }
+}
+
+impl IntoResponse for Page {
+    fn into_response(self) -> Response {
+        (self.status, Extension(self)).into_response()
+    }
+}
+
+/// Why a page, or a part of one, cannot be shown.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    status: StatusCode,
+    title: &'static str,
+    text: String,
+}
+
+impl Failure {
+    pub(crate) fn new(status: StatusCode, title: &'static str, text: impl Into<String>) -> Failure {
+        Failure { status, title, text: text.into() }
+    }
+
+    pub(crate) fn bad_request(text: impl Into<String>) -> Failure {
+        Failure::new(StatusCode::BAD_REQUEST, "That did not work", text)
+    }
+
+    pub(crate) fn not_found(text: impl Into<String>) -> Failure {
+        Failure::new(StatusCode::NOT_FOUND, "Not found", text)
+    }
+
+    pub(crate) fn forbidden(text: impl Into<String>) -> Failure {
+        Failure::new(StatusCode::FORBIDDEN, "Not allowed", text)
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    /// For a page whose other parts work.
+    pub(crate) fn notice(&self) -> Markup {
+        let tone = if self.status == StatusCode::FORBIDDEN { Tone::Warn } else { Tone::Bad };
+        notice(tone, html! { strong { (self.title) ". " } (self.text) })
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let text = error.to_string();
+        match (&error, error.code()) {
+            (Error::Login { .. } | Error::Token { .. }, _) => {
+                Failure::new(StatusCode::UNAUTHORIZED, "Login failed", text)
+            }
+            (_, Some(code)) if code.name().ends_with("_AUTHORIZATION_FAILED") => Failure::forbidden(text),
+            (_, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound)) => {
+                Failure::not_found(text)
+            }
+            (Error::Bootstrap { .. } | Error::Connection { .. } | Error::TimedOut { .. }, _) => {
+                Failure::new(StatusCode::BAD_GATEWAY, "The cluster does not answer", text)
+            }
+            _ => Failure::bad_request(text),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let body = html! {
+            div.failure role="alert" { (Icon::Alert) p { (self.text) } }
+            p { button type="button" data-back { "Back" } }
+        };
+        Page::outside(self.title, body).status(self.status).into_response()
+    }
+}
+
+pub(crate) fn error(error: &Error) -> Markup {
+    Failure::from(error.clone()).notice()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Neutral,
+    Ok,
+    Warn,
+    Bad,
+    Info,
+}
+
+impl Tone {
+    fn look(self) -> (&'static str, Icon) {
+        match self {
+            Tone::Neutral => ("neutral", Icon::Info),
+            Tone::Ok => ("ok", Icon::Check),
+            Tone::Warn => ("warn", Icon::Alert),
+            Tone::Bad => ("bad", Icon::Alert),
+            Tone::Info => ("info", Icon::Info),
+        }
+    }
+}
+
+pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span class={ "badge " (tone.look().0) } { (text) } }
+}
+
+pub(crate) fn notice(tone: Tone, content: Markup) -> Markup {
+    let (class, icon) = tone.look();
+    html! { div class={ "notice " (class) } { (icon) div { (content) } } }
+}
+
+/// What stands in the place of a list without entries.
+pub(crate) fn empty(title: &str, hint: &str) -> Markup {
+    html! { div.empty { (Icon::Empty) strong { (title) } @if !hint.is_empty() { p { (hint) } } } }
+}
+
+pub(crate) fn card(title: &str, body: Markup) -> Markup {
+    html! { section.card { @if !title.is_empty() { h2 { (title) } } div.card-body { (body) } } }
+}
+
+pub(crate) fn stat(label: &str, value: &str) -> Markup {
+    html! { div.stat { span { (label) } strong { (value) } } }
+}
+
+/// A header that begins with `#` is that of a column of numbers.
+pub(crate) fn table(headers: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.table {
+            table {
+                thead { tr {
+                    @for header in headers {
+                        th.num[header.starts_with('#')] scope="col" { (header.trim_start_matches('#')) }
+                    }
+                } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+pub(crate) fn field(label: &str, hint: &str, control: Markup) -> Markup {
+    html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
+}
+
+/// Each with its label, its link, and whether it is this page.
+pub(crate) fn tabs(tabs: &[(&str, String, bool)]) -> Markup {
+    html! {
+        nav.tabs aria-label="Tabs" {
+            @for (label, link, is_current) in tabs {
+                a href=(link) aria-current=[is_current.then_some("page")] { (label) }
+            }
+        }
+    }
+}
+
+/// A form for the parameter `q` of this page.
+pub(crate) fn search(visit: &Visit, placeholder: &str) -> Markup {
+    html! {
+        form.search role="search" action=(visit.link(&visit.path, &[])) {
+            @for (name, value) in visit.query.pairs().filter(|(name, _)| !matches!(*name, "q" | "page")) {
+                input type="hidden" name=(name) value=(value);
+            }
+            (Icon::Search)
+            input type="search" name="q" value=(visit.query.text("q")) placeholder=(placeholder) aria-label=(placeholder) data-search;
+            kbd aria-hidden="true" { "/" }
+        }
+    }
+}
+
+/// The rows of a long list that the parameter `page` selects.
+pub(crate) struct Paging {
+    /// From 1.
+    number: usize,
+    total: usize,
+}
+
+impl Paging {
+    pub(crate) fn new(visit: &Visit, total: usize) -> Paging {
+        let last = total.div_ceil(ROWS_PER_PAGE).max(1);
+        Paging { number: visit.query.text("page").parse().unwrap_or(1).clamp(1, last), total }
+    }
+
+    fn bounds(&self, total: usize) -> (usize, usize) {
+        (((self.number - 1) * ROWS_PER_PAGE).min(total), (self.number * ROWS_PER_PAGE).min(total))
+    }
+
+    pub(crate) fn of<'a, T>(&self, items: &'a [T]) -> &'a [T] {
+        let (start, end) = self.bounds(items.len());
+        &items[start..end]
+    }
+
+    pub(crate) fn links(&self, visit: &Visit) -> Markup {
+        let (start, end) = self.bounds(self.total);
+        let to = |number: usize| visit.link_with(&[("page", &number.to_string())]);
+        let count = |count: usize| format::count(count as i64);
+        html! {
+            @if self.total > ROWS_PER_PAGE {
+                nav.paging aria-label="Pages" {
+                    span.muted { (count(start + 1)) "–" (count(end)) " of " (count(self.total)) }
+                    @if start > 0 { a.button.small rel="prev" href=(to(self.number - 1)) { "Previous" } }
+                    @if end < self.total { a.button.small rel="next" href=(to(self.number + 1)) { "Next" } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Visitors' sessions: each has a client of its own, and is known to the browser by a cookie.
+
+use std::any::Any;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_client_sdk::{Client, ClientOptions, Error};
+use subtle::ConstantTimeEq as _;
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub(crate) const SESSIONS_MAX: usize = 64;
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+/// How long an expired session may keep its connections and its password.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// 192 random bits as text that fits into an address and a cookie.
+#[must_use]
+pub fn random_token() -> String {
+    let mut bytes = [0; 24];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system has random numbers");
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// Compares in a time that does not tell how much of a guess is right.
+pub(crate) fn is_same_secret(secret: &str, guess: &str) -> bool {
+    secret.as_bytes().ct_eq(guess.as_bytes()).into()
+}
+
+/// A poisoned lock would end a broker, which nothing that a page keeps is worth.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) struct Session {
+    /// The value of the cookie.
+    pub id: String,
+    /// What forms have to send back.
+    pub form_token: String,
+    /// Who has logged in with a password.
+    pub user: Option<String>,
+    /// What the next page says about the last change.
+    pub message: Mutex<Option<String>>,
+    /// What pages keep between requests, one value of each type.
+    pub memory: Mutex<Vec<Box<dyn Any + Send>>>,
+    options: ClientOptions,
+    client: OnceCell<Client>,
+}
+
+impl Session {
+    pub(crate) fn new(options: ClientOptions, user: Option<String>) -> Session {
+        let (id, form_token) = (random_token(), random_token());
+        let (message, memory) = Default::default();
+        Session { id, form_token, user, message, memory, options, client: OnceCell::new() }
+    }
+
+    /// Connects if that has not succeeded yet.
+    pub(crate) async fn client(&self) -> Result<Client, Error> {
+        self.client.get_or_try_init(|| self.options.clone().connect()).await.cloned()
+    }
+}
+
+/// The sessions with the time of their last request, least recently used first.
+type Table = Vec<(Arc<Session>, Instant)>;
+
+#[derive(Default)]
+pub(crate) struct Sessions {
+    table: Arc<Mutex<Table>>,
+    /// One task from the first session on.
+    sweeper: Mutex<JoinSet<()>>,
+}
+
+impl Sessions {
+    /// The session with this id, which counts as used now.
+    pub(crate) fn find(&self, id: &str) -> Option<Arc<Session>> {
+        let mut table = lock(&self.table);
+        expire(&mut table);
+        let index = table.iter().position(|(session, _)| is_same_secret(&session.id, id))?;
+        let (session, _) = table.remove(index);
+        table.push((session.clone(), Instant::now()));
+        Some(session)
+    }
+
+    /// If there are too many, the user with the most sessions loses one: nobody can log all others out.
+    pub(crate) fn add(&self, session: Session) -> Arc<Session> {
+        let mut sweeper = lock(&self.sweeper);
+        if sweeper.is_empty() {
+            sweeper.spawn(sweep(Arc::downgrade(&self.table)));
+        }
+        drop(sweeper);
+        let session = Arc::new(session);
+        let mut table = lock(&self.table);
+        table.push((session.clone(), Instant::now()));
+        if table.len() > SESSIONS_MAX {
+            let count =
+                |index: usize| table.iter().filter(|other| other.0.user == table[index].0.user).count();
+            let oldest = (0..table.len()).rev().max_by_key(|index| count(*index)).unwrap_or(0);
+            table.remove(oldest);
+        }
+        session
+    }
+
+    pub(crate) fn remove(&self, session: &Arc<Session>) {
+        lock(&self.table).retain(|(other, _)| !Arc::ptr_eq(other, session));
+    }
+}
+
+fn expire(table: &mut Table) {
+    table.retain(|(_, used)| used.elapsed() < IDLE_MAX);
+}
+
+async fn sweep(table: Weak<Mutex<Table>>) {
+    loop {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        let Some(table) = table.upgrade() else { return };
+        expire(&mut lock(&table));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(user: &str) -> Session {
+        Session::new(Client::options(""), Some(user.to_owned()))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_session_ends_without_a_further_request() {
+        let sessions = Sessions::default();
+        let (idle, busy) = (Arc::downgrade(&sessions.add(of("a"))), sessions.add(of("b")));
+        tokio::time::advance(IDLE_MAX / 2).await;
+        assert!(sessions.find(&busy.id).is_some());
+        tokio::time::sleep(IDLE_MAX / 2 + SWEEP_INTERVAL * 2).await;
+        assert!(idle.upgrade().is_none());
+        assert!(sessions.find(&busy.id).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_user_with_too_many_sessions_loses_only_their_own() {
+        let sessions = Sessions::default();
+        let other = sessions.add(of("alice"));
+        let many: Vec<_> = (0..2 * SESSIONS_MAX).map(|_| sessions.add(of("bob"))).collect();
+        assert_eq!(lock(&sessions.table).len(), SESSIONS_MAX);
+        assert!(sessions.find(&other.id).is_some());
+        assert!(sessions.find(&many[0].id).is_none());
+        assert!(sessions.find(&many[many.len() - 1].id).is_some());
+    }
+}

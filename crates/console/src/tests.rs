@@ -1,0 +1,248 @@
+//! The protections, through the gate. The cluster is a script that answers the two requests of a connection.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{ConnectInfo, Request};
+use axum::http::HeaderMap;
+use axum::routing::{get, post};
+use maud::html;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::task::JoinSet;
+use tower_service::Service as _;
+
+use super::*;
+use crate::gate::{BODY_BYTES_MAX, WORKING_MAX};
+use crate::page::{Page, Section};
+use crate::visit::Visit;
+
+/// Serves ApiVersions, and Metadata in version 1 without brokers and topics.
+async fn cluster(listener: TcpListener) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut stream, _)) = listener.accept().await {
+        connections.spawn(async move {
+            while let Ok(size) = stream.read_u32().await {
+                let mut request = vec![0; size as usize];
+                stream.read_exact(&mut request).await.unwrap();
+                let body: &[u8] = match request[1] {
+                    18 => &[0, 0, 2, 0, 3, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0],
+                    _ => &[0; 12],
+                };
+                let size = (4 + body.len() as u32).to_be_bytes();
+                stream.write_all(&[&size, &request[4..8], body].concat()).await.unwrap();
+            }
+        });
+    }
+}
+
+#[derive(Clone)]
+struct Browser {
+    routes: Router,
+    peer: [u8; 4],
+    cookie: String,
+    /// How often the handlers of `/change` and `/hang` were entered.
+    entered: Arc<AtomicUsize>,
+}
+
+struct Answer {
+    status: u16,
+    headers: HeaderMap,
+    body: String,
+}
+
+impl Browser {
+    async fn of(admission: Admission, read_only: bool) -> Browser {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::options(&listener.local_addr().unwrap().to_string());
+        tokio::spawn(cluster(listener));
+        let entered = Arc::new(AtomicUsize::new(0));
+        let (changes, hangs) = (entered.clone(), entered.clone());
+        let show = async |visit: Visit| {
+            let form = visit.post("/change", html! { button { "Change" } });
+            Page::new(Section::Topics, visit.query.text("name"), form)
+        };
+        let change = move |visit: Visit| async move {
+            changes.fetch_add(1, Ordering::Relaxed);
+            visit.done("<i>changed", &visit.link("/", &[]))
+        };
+        let hang = move || async move {
+            hangs.fetch_add(1, Ordering::Relaxed);
+            std::future::pending::<()>().await;
+        };
+        let pages =
+            Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
+        let hosts = vec!["kafka.example".to_owned()];
+        let routes = Console { client, admission, base: "/console", hosts, read_only }.around(pages);
+        Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered }
+    }
+
+    async fn send(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        let peer = ConnectInfo(SocketAddr::from((self.peer, 1)));
+        let mut request = Request::builder().method(method).uri(format!("/console{path}")).extension(peer);
+        // Of two headers with one name the first counts.
+        for (name, value) in headers.iter().chain(&[("host", "localhost:9095"), ("cookie", &self.cookie)]) {
+            request = request.header(*name, *value);
+        }
+        let response = self.routes.call(request.body(Body::from(body.to_owned())).unwrap()).await.unwrap();
+        let (head, body) = response.into_parts();
+        if let Some(cookie) = head.headers.get("set-cookie") {
+            self.cookie = cookie.to_str().unwrap().split(';').next().unwrap().to_owned();
+        }
+        let body = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().to_vec()).unwrap();
+        Answer { status: head.status.as_u16(), headers: head.headers, body }
+    }
+
+    async fn get(&mut self, path: &str) -> Answer {
+        self.send("GET", path, &[], "").await
+    }
+
+    /// The body of a form of this session.
+    async fn form(&mut self) -> String {
+        let page = self.get("/").await.body;
+        let (_, rest) = page.split_once("name=\"csrf\" value=\"").expect(&page);
+        format!("csrf={}", rest.split('"').next().unwrap())
+    }
+
+    fn entered(&self) -> usize {
+        self.entered.load(Ordering::Relaxed)
+    }
+}
+
+fn token() -> Admission {
+    Admission::Token("secret".to_owned())
+}
+
+#[tokio::test]
+async fn the_token_is_exchanged_for_a_cookie_that_logging_out_ends() {
+    let mut browser = Browser::of(token(), false).await;
+    for path in ["/", "/?token=", "/?token=secre", "/?token=secrets", "/login", "/hang"] {
+        assert_eq!(browser.get(path).await.status, 401, "{path}");
+    }
+    let answer = browser.get("/?token=secret").await;
+    assert_eq!(answer.headers["location"], "/console/");
+    let cookie = answer.headers["set-cookie"].to_str().unwrap();
+    assert!(cookie.starts_with("ottla-console-9095=") && !cookie.contains("secret"), "{cookie}");
+    assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Lax"), "{cookie}");
+    let (form, mut copy) = (browser.form().await, browser.clone());
+    assert_eq!(browser.send("POST", "/logout", &[], &form).await.status, 303);
+    assert_eq!(copy.get("/").await.status, 401);
+}
+
+#[tokio::test]
+async fn only_a_form_of_this_session_and_this_origin_changes_something() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    let (mut stranger, mut other) = (browser.clone(), browser.clone());
+    let form = browser.form().await;
+    for body in ["", "csrf=", &other.form().await] {
+        assert_eq!(browser.send("POST", "/change", &[], body).await.status, 403);
+    }
+    assert_eq!(stranger.send("POST", "/change", &[], &form).await.status, 403);
+    for header in [
+        ("origin", "http://other.example"),
+        ("origin", "http://localhost:3000"),
+        ("origin", "null"),
+        ("sec-fetch-site", "cross-site"),
+        ("sec-fetch-site", "same-site"),
+    ] {
+        let answer = browser.send("POST", "/change", &[header, ("sec-fetch-dest", "document")], &form).await;
+        assert_eq!(answer.status, 403, "{header:?}");
+    }
+    assert_eq!(browser.get(&format!("/change?{form}")).await.status, 405);
+    assert_eq!(browser.entered(), 0);
+
+    let own = [("origin", "http://localhost:9095"), ("sec-fetch-site", "same-origin")];
+    assert_eq!(browser.send("POST", "/change", &own, &form).await.status, 303);
+    assert_eq!(browser.entered(), 1);
+    assert!(browser.get("/").await.body.contains("&lt;i&gt;changed"));
+    assert!(!browser.get("/").await.body.contains("changed"));
+}
+
+#[tokio::test]
+async fn another_site_may_link_to_a_page_but_not_load_frame_or_rebind_it() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    for (place, status) in [("document", 200), ("iframe", 403), ("image", 403), ("empty", 403)] {
+        let headers = [("sec-fetch-site", "cross-site"), ("sec-fetch-dest", place)];
+        let answer = browser.send("GET", "/?name=%3Cscript%3E", &headers, "").await;
+        assert_eq!(answer.status, status, "{place}");
+        assert!(!answer.body.contains("<script>"));
+        let policy = answer.headers["content-security-policy"].to_str().unwrap();
+        assert!(policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"));
+        assert_eq!(answer.headers["cache-control"], "no-store");
+    }
+    for (host, status) in [
+        ("[::1]:9095", 200),
+        ("192.0.2.1", 200),
+        ("Kafka.Example:443", 200),
+        ("other.example:9095", 403),
+        ("localhost.other.example", 403),
+        ("127.0.0.1.other.example", 403),
+        ("other.example@localhost", 400),
+    ] {
+        assert_eq!(browser.send("GET", "/", &[("host", host)], "").await.status, status, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn a_read_only_console_refuses_all_but_logging_out() {
+    let mut browser = Browser::of(token(), true).await;
+    browser.get("/?token=secret").await;
+    assert!(!browser.get("/").await.body.contains("/console/change"));
+    let form = browser.form().await;
+    for method in ["POST", "PUT", "DELETE", "PATCH"] {
+        let answer = browser.send(method, "/change", &[], &form).await;
+        assert!(answer.status == 403 && answer.body.contains("is read-only"), "{method}");
+    }
+    assert_eq!(browser.entered(), 0);
+    assert_eq!(browser.send("POST", "/logout", &[], &form).await.status, 303);
+}
+
+#[tokio::test]
+async fn no_password_is_asked_for_or_taken_where_the_network_can_read_it() {
+    let login = Admission::Login { passwords: vec![SaslMechanism::Plain], takes_bearer: false };
+    let mut browser = Browser::of(login, false).await;
+    assert_eq!(browser.get("/hang").await.headers["location"], "/console/login");
+    let (near, far) = ([127, 0, 0, 1], [192, 0, 2, 1]);
+    let (named, https) = (("host", "kafka.example"), ("x-forwarded-proto", "https"));
+    for (peer, headers, is_private) in [
+        (near, &[][..], true),
+        (near, &[named, https], true),
+        (near, &[named], false),
+        (near, &[("x-forwarded-for", "192.0.2.1")], false),
+        (far, &[], false),
+        (far, &[named, https], false),
+    ] {
+        browser.peer = peer;
+        let page = browser.send("GET", "/login", headers, "").await.body;
+        assert_eq!(page.contains("name=\"password\""), is_private, "{peer:?} {headers:?}");
+        // This cluster lets nobody log in.
+        let answer = browser.send("POST", "/login", headers, "user=a&password=hunter2").await;
+        assert_eq!(answer.status == 403, !is_private, "{}", answer.body);
+        assert!(browser.cookie.is_empty() && !answer.body.contains("hunter2"));
+    }
+
+    let mut browser = Browser { peer: far, ..Browser::of(Admission::Open, false).await };
+    let form = browser.form().await;
+    assert_eq!(browser.send("POST", "/change", &[], &format!("{form}&password=x")).await.status, 403);
+    assert_eq!(browser.send("POST", "/change", &[], &form).await.status, 303);
+}
+
+#[tokio::test]
+async fn requests_are_limited_in_size_number_and_time() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    let form = browser.form().await;
+    for filler in ["x".repeat(BODY_BYTES_MAX), "x&".repeat(20_000)] {
+        assert_eq!(browser.send("POST", "/change", &[], &format!("{form}&{filler}")).await.status, 413);
+    }
+    tokio::time::pause();
+    let mut requests = JoinSet::new();
+    for mut browser in vec![browser.clone(); 2 * WORKING_MAX] {
+        requests.spawn(async move { browser.get("/hang").await.status });
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(browser.entered(), WORKING_MAX);
+    let statuses = tokio::time::timeout(Duration::from_secs(60), requests.join_all()).await.unwrap();
+    assert_eq!(statuses, [504; 2 * WORKING_MAX]);
+    assert_eq!(browser.get("/").await.status, 200);
+}

@@ -1,0 +1,130 @@
+//! What a page gets of a request that was let in, and the links and forms that depend on it.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+use ottla_client_sdk::{Admin, Client};
+
+use crate::page::Failure;
+use crate::sessions::{Session, lock};
+
+/// The parameters of an address, or the fields of a form.
+#[derive(Clone, Default)]
+pub(crate) struct Fields(Vec<(String, String)>);
+
+impl Fields {
+    pub(crate) fn parse(encoded: &[u8]) -> Fields {
+        // Any bytes are pairs of text.
+        Fields(serde_urlencoded::from_bytes(encoded).unwrap_or_default())
+    }
+
+    /// `None` if it is absent or empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|value| !value.is_empty())
+    }
+
+    /// Empty if it is absent.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.pairs().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    }
+
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Failure> {
+        self.get(name).ok_or_else(|| Failure::bad_request(format!("The field \"{name}\" is missing.")))
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Failure> {
+        let text = Some(self.text(name).trim()).filter(|text| !text.is_empty());
+        let number = text.map(str::parse).transpose();
+        number.map_err(|_| Failure::bad_request(format!("The field \"{name}\" takes a whole number.")))
+    }
+
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Visit {
+    /// With the visitor's own login.
+    pub client: Client,
+    pub query: Fields,
+    pub form: Fields,
+    pub read_only: bool,
+    /// Whether a form may ask for a password.
+    pub is_private: bool,
+    pub base: &'static str,
+    /// Without the base.
+    pub path: String,
+    pub session: Arc<Session>,
+}
+
+impl FromRequestParts<()> for Visit {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Visit, Self::Rejection> {
+        Ok(parts.extensions.remove().expect("pages are reached only through the gate"))
+    }
+}
+
+impl Visit {
+    pub(crate) fn admin(&self) -> Admin {
+        self.client.admin()
+    }
+
+    pub(crate) fn link(&self, path: &str, query: &[(&str, &str)]) -> String {
+        let query = serde_urlencoded::to_string(query).expect("pairs of text can be encoded");
+        format!("{}{path}{}{query}", self.base, if query.is_empty() { "" } else { "?" })
+    }
+
+    /// The address of this page with these parameters replaced. An empty value removes one.
+    pub(crate) fn link_with(&self, changes: &[(&str, &str)]) -> String {
+        let kept = self.query.pairs().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
+        let query: Vec<_> =
+            kept.chain(changes.iter().copied().filter(|(_, value)| !value.is_empty())).collect();
+        self.link(&self.path, &query)
+    }
+
+    pub(crate) fn topic_link(&self, name: &str) -> Markup {
+        html! { a href=(self.link("/topic", &[("name", name)])) { (name) } }
+    }
+
+    pub(crate) fn group_link(&self, id: &str) -> Markup {
+        html! { a href=(self.link("/group", &[("name", id)])) { (id) } }
+    }
+
+    /// A form that changes something; nothing in a read-only console.
+    pub(crate) fn post(&self, path: &str, content: Markup) -> Markup {
+        self.post_confirmed(path, "", content)
+    }
+
+    /// The browser asks the `question` first, unless it is empty.
+    pub(crate) fn post_confirmed(&self, path: &str, question: &str, content: Markup) -> Markup {
+        let question = Some(question).filter(|question| !question.is_empty());
+        html! {
+            @if !self.read_only {
+                form.form method="post" action=(self.link(path, &[])) data-confirm=[question] {
+                    input type="hidden" name="csrf" value=(self.session.form_token);
+                    (content)
+                }
+            }
+        }
+    }
+
+    /// Ends a change: goes to `link`, whose page shows the message.
+    pub(crate) fn done(&self, message: &str, link: &str) -> Response {
+        *lock(&self.session.message) = Some(message.to_owned());
+        Redirect::to(link).into_response()
+    }
+
+    /// Works on the session's one value of this type, whose size the caller bounds.
+    pub(crate) fn remember<T: Default + Send + 'static, R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
+        let mut memory = lock(&self.session.memory);
+        if !memory.iter().any(|value| value.is::<T>()) {
+            memory.push(Box::new(T::default()));
+        }
+        work(memory.iter_mut().find_map(|value| value.downcast_mut()).expect("it was just added"))
+    }
+}
