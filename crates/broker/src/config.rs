@@ -1,6 +1,7 @@
 //! The broker's configuration: `server.properties`, `KAFKA_*` environment variables and `--override`, merged under Kafka's names and
 //! converted to typed values. Types, defaults and validators are those of the registry in `ottla_cluster::config`.
 
+pub(crate) mod console;
 pub(crate) mod create_topics;
 pub(crate) mod effective;
 pub(crate) mod first_users;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use console::ConsoleConfig;
 use first_users::FirstUser;
 use groups::GroupsConfig;
 use ottla_cluster::acl::Authorizer;
@@ -117,6 +119,7 @@ pub(crate) struct BrokerConfig {
     pub share_state_load_buffer_bytes: usize,
     /// `ottla.http.listener`.
     pub http_listener: HttpListener,
+    pub console: ConsoleConfig,
     /// `ottla.log.format`.
     pub log_format: LogFormat,
     /// All settings that were given, by key, with their sources; without defaults.
@@ -171,6 +174,8 @@ impl BrokerConfig {
         let log_dirs = log_dirs(&r)?;
         let socket = socket(&r);
         check_default_replication_factor(&r)?;
+        let sasl = sasl::read(&r, &listeners.clients, &listeners.inter_broker)?;
+        let tls = tls::read(&r, &listeners)?;
         Ok(BrokerConfig {
             node_id,
             roles,
@@ -179,8 +184,9 @@ impl BrokerConfig {
             authorizer: authorizer::read(&r)?,
             first_users: first_users::read(&r)?,
             create_topics: create_topics::read(&r)?,
-            sasl: sasl::read(&r, &listeners.clients, &listeners.inter_broker)?,
-            tls: tls::read(&r, &listeners)?,
+            sasl,
+            console: console::read(&r, &listeners.clients, &tls)?,
+            tls,
             nodes: nodes::read(&r, &listeners)?,
             listeners: listeners.clients,
             advertised_listeners: listeners.advertised,

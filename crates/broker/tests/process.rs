@@ -73,7 +73,7 @@ impl BrokerProcess {
     fn get(&self, path: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
@@ -121,6 +121,9 @@ fn it_serves_http_and_stops_on_either_signal() {
             "{metrics}"
         );
         assert_eq!(running.get("/nonsense").0, 404);
+        assert!(running.seen.contains(&format!("the console is at http://{}/console/", running.http)));
+        let (status, page) = running.get("/console/topics");
+        assert!(status == 200 && page.contains("<h1>Topics</h1>"), "{page}");
         for asked in
             [&["health", "--address", &running.http][..], &["health", "--live", "--address", &running.http]]
         {

@@ -2,10 +2,11 @@
 //! `/metrics`. Runs on the control runtime, so that it responds while disks hang.
 
 mod limits;
+mod mount;
 mod scrapes;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -13,7 +14,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{any, get};
+use axum::serve::ListenerExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -23,6 +25,7 @@ use tokio_util::io::ReaderStream;
 use crate::config::HttpListener;
 use crate::health::{Health, SLOW_AFTER, STUCK_AFTER};
 use crate::metrics::Format;
+use mount::Mount;
 use scrapes::ScrapeResponses;
 
 /// How long a scrape waits for the previous one: less than Prometheus waits for a response.
@@ -33,6 +36,7 @@ const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(5);
 pub struct HttpServer {
     address: SocketAddr,
     task: JoinHandle<()>,
+    mount: Arc<OnceLock<Mount>>,
 }
 
 /// The listener's address cannot be bound.
@@ -87,19 +91,32 @@ pub async fn start(listener: HttpListener, content: Content) -> Result<Option<Ht
     };
     let address = bound.local_addr().map_err(|error| BindError { address, error })?;
     let shared = Shared { content, scraping: Arc::default() };
+    let mount = Arc::new(OnceLock::new());
+    let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mount.clone()));
     let task = tokio::spawn(async move {
-        let served = axum::serve(limits::LimitedListener::new(bound), routes(shared)).await;
+        // axum tells the peer's address only for its own listeners, which includes a tapped one.
+        let listener = limits::LimitedListener::new(bound).tap_io(|_| {});
+        let served = axum::serve(listener, routes.into_make_service_with_connect_info::<SocketAddr>()).await;
         if let Err(error) = served {
             tracing::error!(%error, "the HTTP listener has failed");
         }
     });
-    Ok(Some(HttpServer { address, task }))
+    Ok(Some(HttpServer { address, task, mount }))
 }
 
 impl HttpServer {
     /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// From now on `routes` answer for `path` and everything below it, on a thread of their own. They see whole paths, and the peer as
+    /// `ConnectInfo<SocketAddr>`.
+    ///
+    /// # Panics
+    /// When it is called again.
+    pub fn mount(&self, path: &'static str, routes: Router) {
+        assert!(self.mount.set(Mount::new(path, routes)).is_ok(), "routes are mounted once");
     }
 
     /// Closes the listener and its connections.
@@ -235,6 +252,30 @@ mod tests {
             assert!(head.starts_with("http/1.1 200"), "{head}");
             assert_eq!(body, text);
         }
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    async fn mounted_routes_that_block_do_not_delay_probes() {
+        let server = start(anywhere(true), content(String::new)).await.unwrap().unwrap();
+        assert!(get(&server, "/more").await.0.starts_with("http/1.1 404"));
+        let (release, held) = std::sync::mpsc::channel::<()>();
+        let (held, entered) = (Arc::new(std::sync::Mutex::new(held)), Arc::new(tokio::sync::Notify::new()));
+        let inside = entered.clone();
+        let blocks = move |peer: axum::extract::ConnectInfo<SocketAddr>| async move {
+            entered.notify_one();
+            held.lock().unwrap().recv_timeout(Duration::from_secs(60)).unwrap();
+            peer.ip().to_string()
+        };
+        server.mount("/more", Router::new().fallback(blocks));
+        let probe = async {
+            timeout(Duration::from_secs(60), inside.notified()).await.unwrap();
+            assert!(get(&server, "/healthz").await.0.starts_with("http/1.1 200"));
+            assert!(get(&server, "/moreover").await.0.starts_with("http/1.1 404"));
+            release.send(()).unwrap();
+        };
+        let ((_, body), ()) = tokio::join!(get(&server, "/more/x"), probe);
+        assert_eq!(body, "127.0.0.1");
         server.stop().await;
     }
 

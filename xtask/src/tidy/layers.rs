@@ -20,6 +20,9 @@ pub(super) fn check(sources: &[Source]) -> Vec<String> {
         let code = source.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (index, line) in code.lines().enumerate() {
             let line = line.split("//").next().unwrap_or_default();
+            if line.contains("ottla_console") && layers[own] != "startup" {
+                breaches.push(format!("{}:{}: only `startup` imports the console", source.path, index + 1));
+            }
             for rest in line.split("crate::").skip(1).chain(line.split(&to_root).skip(1)) {
                 let (at, used) = (index + 1, first_word(rest));
                 if rest.starts_with('{') {
@@ -56,6 +59,7 @@ mod tests {
         assert_eq!(breaches("disks/logs.rs", "use super::super::api::State;").len(), 1);
         assert_eq!(breaches("disks/mod.rs", "use super::api::State;").len(), 1);
         assert_eq!(breaches("clock.rs", "use crate::{api, disks};").len(), 1);
+        assert_eq!(breaches("api/table.rs", "use ottla_console::Console;").len(), 1);
         assert!(breaches("api/table.rs", "use crate::disks::Logs;\nuse crate::api::State;").is_empty());
         assert!(breaches("clock.rs", "#[cfg(test)]\nmod tests {\n    use crate::api::State;").is_empty());
     }

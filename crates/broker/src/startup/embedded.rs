@@ -42,7 +42,7 @@ impl Embedded {
             let shell = Shell::new(control.handle().clone());
             created.send(shell.clone()).context("nobody waits for this broker")?;
             // The receiver is gone if the broker is being stopped already.
-            let done = control.block_on(run_broker(config, &main, &shell, move || _ = serves.send(())));
+            let done = control.block_on(run_broker(config, &main, &shell, move |_| _ = serves.send(())));
             main.shutdown_timeout(RUNTIME_STOP_MAX);
             control.shutdown_timeout(RUNTIME_STOP_MAX);
             done

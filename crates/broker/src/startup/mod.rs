@@ -1,6 +1,7 @@
 //! Puts the parts together, starts and stops them; the subcommands.
 
 pub(crate) mod broker;
+pub(crate) mod console;
 pub(crate) mod embedded;
 pub(crate) mod first_users;
 pub(crate) mod joining;

@@ -1,9 +1,10 @@
 //! Runs the broker process: parses the command line, starts the broker and stops it in order.
 //!
 //! Threads: the main thread drives the control runtime (signals, HTTP, control traffic of the broker), one worker per core serves clients,
-//! and one thread writes the log output. Threads for blocking work are started on demand.
+//! and one thread writes the log output. Threads for blocking work, and one for the console, are started on demand.
 
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use crate::limits::FATAL_STOP_MAX;
 use crate::metrics::exposition;
 use crate::shell::Shell;
 use crate::startup::broker::Broker;
-use crate::startup::mending;
 use crate::startup::options::{Command, Options};
+use crate::startup::{console, mending};
 use ottla_process::health;
 use ottla_process::health::State;
 use ottla_process::shutdown::{Reason, listen_for_signals};
@@ -120,6 +121,7 @@ pub(super) fn main_runtime(workers: usize) -> anyhow::Result<Runtime> {
 }
 
 async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::Result<()> {
+    console::check(&config)?;
     let shell = Shell::new(tokio::runtime::Handle::current());
     let signals = listen_for_signals(shell.shutdown.clone()).context("installing the signal handlers")?;
     shell.health.set_workers(main.handle().clone());
@@ -133,8 +135,11 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     if let Some(http) = &http {
         tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
     }
-    let ready = || tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
-    let done = run_broker(config, main, &shell, ready).await;
+    let ready = |bound: &[SocketAddr]| {
+        console::mount(&config, http.as_ref(), bound);
+        tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
+    };
+    let done = run_broker(config.clone(), main, &shell, ready).await;
     shell.health.set(State::Stopping);
     if let Some(http) = http {
         http.stop().await;
@@ -143,12 +148,12 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     done
 }
 
-/// Starts the broker on the main runtime, calls `ready`, waits for a stop request, and stops it.
+/// Starts the broker on the main runtime, calls `ready` with the addresses of its listeners, waits for a stop request, and stops it.
 pub(super) async fn run_broker(
     config: BrokerConfig,
     main: &Runtime,
     shell: &Shell,
-    ready: impl FnOnce(),
+    ready: impl FnOnce(&[SocketAddr]),
 ) -> anyhow::Result<()> {
     let mut starting = main.spawn(Broker::start(config, shell.clone()));
     // Both branches are cancel-safe: the task continues until it is aborted.
@@ -161,7 +166,7 @@ pub(super) async fn run_broker(
         }
     };
     shell.health.set_started();
-    ready();
+    ready(broker.addresses());
     let reason = shell.shutdown.requested().await;
     shell.health.set(State::Stopping);
     let stopped = match &reason {

@@ -35,8 +35,8 @@ fn every_key_of_kafka_is_there_once() {
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
-/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and eleven of Ottla's own.
-const BROKER_COUNT: usize = 373;
+/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and sixteen of Ottla's own.
+const BROKER_COUNT: usize = 378;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {

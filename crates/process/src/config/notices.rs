@@ -189,10 +189,12 @@ const PROTECTION: [&str; 6] = [
 ];
 
 /// Keys without which a node runs, but lets in more than it should. Without the other keys of security it lets in less, or does not start.
-const RESTRICTIONS: [&str; 8] = [
+const RESTRICTIONS: [&str; 10] = [
     "authorizer.class.name",
     "connections.max.reauth.ms",
     "listener.security.protocol.map",
+    "ottla.console.enable",
+    "ottla.console.read.only",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",

@@ -3,7 +3,7 @@
 use super::super::Check::{Any, AtLeast, HostCounts, OneOf};
 use super::super::Scope::{AllBrokers, ClusterOrListener, ClusterWide, PerBroker, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
-use super::super::Type::{Class, Int, List, Long, Password, Text};
+use super::super::Type::{Boolean, Class, Int, List, Long, Password, Text};
 use super::NONE;
 use super::reasons::{JAVA, METRICS, NO_PURGATORY, NO_QUEUE, NO_THREADS};
 use crate::config::Key;
@@ -118,6 +118,11 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS).accepted(),
     Key::new("ottla.cluster.id", Text, NONE, ReadOnly, Any, Honoured("The id that a new cluster gets; if unset, a random one. A cluster keeps its id. A new broker does not join a cluster with another one.")),
     Key::new("ottla.connection.creation.rate.per.ip.max", Int, Some("2147483647"), ClusterWide, AtLeast(0), Honoured("Maximum number of new connections per second from one address. Further ones are closed. If the configuration file has another listener for clients (controller listeners do not count), the inter-broker listener is exempt.")),
+    Key::new("ottla.console.enable", Boolean, Some("true"), ReadOnly, Any, Honoured("Whether the broker may serve the web console under /console of its HTTP listener. See ottla.console.listener for when it does.")),
+    Key::new("ottla.console.hosts", List, Some(""), ReadOnly, Any, Honoured("Host names under which browsers may reach the console, besides localhost and IP addresses. Others are refused, which prevents DNS rebinding.")),
+    Key::new("ottla.console.listener", Text, NONE, ReadOnly, Any, Honoured("Name of the listener for clients through which the console works, with each visitor's own login. Rules by host see the broker's address. If unset, the console is on only if the HTTP listener and all listeners for clients are on loopback, without TLS, logins and authorizer.")),
+    Key::new("ottla.console.read.only", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether the console refuses every change.")),
+    Key::new("ottla.console.ssl.truststore.location", Text, NONE, ReadOnly, Any, Honoured("PEM file with the certificate authorities that the console trusts if its listener has TLS. If unset, those of the system.")),
     Key::new("ottla.create.topics", Text, NONE, ReadOnly, Any, Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A topic with more replicas than there are brokers is created when enough have joined.")),
     Key::new(
         "ottla.durability",

@@ -1,0 +1,60 @@
+//! The settings of the web console.
+
+use std::path::PathBuf;
+
+use ottla_transport::tls::ClientAuth;
+
+use super::{ConfigError, Listener, Reader, TlsConfig};
+
+const LISTENER: &str = "ottla.console.listener";
+
+/// `ottla.console.*`.
+#[derive(Clone, Debug)]
+pub(crate) struct ConsoleConfig {
+    pub enable: bool,
+    /// The named listener's place among those for clients.
+    pub listener_index: Option<usize>,
+    pub hosts: Vec<String>,
+    pub read_only: bool,
+    pub authorities: Option<PathBuf>,
+}
+
+pub(super) fn read(
+    r: &Reader<'_>,
+    listeners: &[Listener],
+    tls: &TlsConfig,
+) -> Result<ConsoleConfig, ConfigError> {
+    let given = |key| r.text(key).filter(|text| !text.is_empty());
+    let enable = r.boolean("ottla.console.enable");
+    let name = given(LISTENER).filter(|_| enable);
+    let hosts = r.list("ottla.console.hosts");
+    if hosts.iter().any(|host| host.contains([':', '/', '*'])) {
+        let advice = "give each name in full, without scheme and port";
+        return Err(r.bad("ottla.console.hosts", "it is not a list of host names", advice));
+    }
+    Ok(ConsoleConfig {
+        enable,
+        listener_index: name
+            .map(|name| listener_index(r, &name.to_uppercase(), listeners, tls))
+            .transpose()?,
+        hosts,
+        read_only: r.boolean("ottla.console.read.only"),
+        authorities: given("ottla.console.ssl.truststore.location").map(PathBuf::from),
+    })
+}
+
+fn listener_index(
+    r: &Reader<'_>,
+    name: &str,
+    listeners: &[Listener],
+    tls: &TlsConfig,
+) -> Result<usize, ConfigError> {
+    if tls.listeners.get(name).is_some_and(|tls| tls.options.client_auth == ClientAuth::Required) {
+        let reason = "that listener requires a certificate, and the console has none of its visitors'";
+        return Err(r.bad(LISTENER, reason, "name a listener with logins, or use \"ottla console\""));
+    }
+    listeners.iter().position(|listener| listener.name == name).ok_or_else(|| {
+        let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+        r.bad(LISTENER, "no listener for clients has this name", format!("name one of {}", names.join(", ")))
+    })
+}

@@ -1,0 +1,69 @@
+//! Routes that a process adds to the HTTP listener while it runs. They work on a thread of their own, which starts with their first
+//! request: whatever they compute delays neither probes and heartbeats nor clients.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use tokio::runtime::{Builder, Runtime};
+use tokio_util::task::AbortOnDropHandle;
+use tower_service::Service as _;
+
+/// An overflow would end the process, and unoptimized handlers have large frames. Only what is used takes memory.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Routes for a path and everything below it.
+#[derive(Debug)]
+pub(super) struct Mount {
+    path: &'static str,
+    routes: Router,
+    runtime: OnceLock<Runtime>,
+}
+
+impl Mount {
+    pub(super) fn new(path: &'static str, routes: Router) -> Mount {
+        Mount { path, routes, runtime: OnceLock::new() }
+    }
+
+    fn covers(&self, path: &str) -> bool {
+        path.strip_prefix(self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Only the control runtime's one thread calls this, so that no second runtime is built.
+    fn runtime(&self) -> std::io::Result<&Runtime> {
+        if let Some(runtime) = self.runtime.get() {
+            return Ok(runtime);
+        }
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(1).max_blocking_threads(4).thread_name("ottla-http").enable_all();
+        let runtime = builder.thread_stack_size(STACK_BYTES).build()?;
+        Ok(self.runtime.get_or_init(|| runtime))
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Answers a request that none of the listener's own routes is for.
+pub(super) async fn answer(State(mount): State<Arc<OnceLock<Mount>>>, request: Request) -> Response {
+    let Some(mount) = mount.get().filter(|mount| mount.covers(request.uri().path())) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let Ok(runtime) = mount.runtime() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "no thread could be started\n").into_response();
+    };
+    let mut routes = mount.routes.clone();
+    // A router is always ready.
+    let work = AbortOnDropHandle::new(runtime.spawn(async move { routes.call(request).await }));
+    match work.await {
+        Ok(Ok(response)) => response,
+        Err(_) => (StatusCode::INTERNAL_SERVER_ERROR, "the request has failed\n").into_response(),
+    }
+}
