@@ -8,13 +8,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use futures_util::future::try_join_all;
-use ottla_client_sdk::{Admin, Error, ErrorCode, LogDirectory, Quorum, QuorumNode, Topic, Uuid};
+use futures_util::future::{select_ok, try_join_all};
+use futures_util::{StreamExt, stream};
+use ottla_client_sdk::{
+    Admin, Broker, ClusterInfo, Error, ErrorCode, LogDirectory, Quorum, QuorumNode, Topic, Uuid,
+};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::failure::{NotFound, UNHEALTHY, is_unreachable};
+use crate::failure::{DOCTOR_HINT, NotFound, UNHEALTHY, is_unreachable, without_advice};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 use crate::topic;
@@ -26,6 +29,8 @@ const OTTLA_FEATURE: &str = "ottla.version";
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
 const VOTER_SILENT_MS_MAX: i64 = 5_000;
+/// Most brokers whose advertised addresses are tried at once.
+pub const PROBES_MAX: usize = 64;
 
 /// Arguments of `cluster`.
 #[derive(Debug, Args)]
@@ -45,7 +50,8 @@ pub enum ClusterCommand {
     /// Shows the metadata quorum: its leader, its voters, and how far they are behind; exit code 1 if there is no
     /// leader
     Quorum,
-    /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any
+    /// Shows partitions without a leader, and those with replicas that are not in sync; exit code 1 if there are any,
+    /// or if a broker cannot be reached at its advertised address
     Health,
     /// Shows a plan that evens out replicas, leaders and bytes, or that empties brokers; carries it out with --execute
     #[command(after_help = "Examples:
@@ -407,8 +413,57 @@ async fn topics_as_meant(admin: &Admin) -> Result<Vec<Topic>> {
     Ok(topics)
 }
 
+/// A broker that does not answer at its advertised address.
+#[derive(Serialize)]
+struct UnreachableBroker {
+    broker: i32,
+    address: String,
+    reason: String,
+}
+
+/// The cluster, as far as it can be reached from here.
+struct Reach {
+    cluster: ClusterInfo,
+    unreachable: Vec<UnreachableBroker>,
+    /// Stays with a bootstrap address if any broker is unreachable, so that the rest can still be found out.
+    admin: Admin,
+}
+
+impl Reach {
+    async fn of(session: &Session) -> Result<Reach> {
+        let options = &session.options;
+        let probes = options.addresses()?.iter().map(|address| {
+            Box::pin(async move {
+                let admin = options.probe(address).await?.admin();
+                Ok::<_, Error>((admin.describe_cluster().await?, admin))
+            })
+        });
+        let ((cluster, direct), _slower) = select_ok(probes).await?;
+        let anonymous = &options.clone().without_login();
+        let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
+            let address = broker.address();
+            let error = anonymous.probe(&address).await.err()?;
+            Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
+        });
+        let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
+        let unreachable: Vec<_> = tried.into_iter().flatten().collect();
+        let admin = if unreachable.is_empty() { session.admin() } else { direct };
+        Ok(Reach { cluster, unreachable, admin })
+    }
+}
+
+fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
+    for UnreachableBroker { broker, address, reason } in brokers {
+        remark(&format!("broker {broker} cannot be reached at its advertised address {address}: {reason}"));
+    }
+    if !brokers.is_empty() {
+        remark(DOCTOR_HINT);
+    }
+}
+
 async fn health(session: &mut Session) -> Result<ExitCode> {
-    let topics = topics_as_meant(&session.admin()).await?;
+    let Reach { unreachable, admin, .. } = Reach::of(session).await?;
+    let topics = topics_as_meant(&admin).await?;
     let rows = unhealthy_partitions(&topics);
     let columns = [
         Column::new("topic", "TOPIC"),
@@ -420,8 +475,13 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         Column::new("in_sync_replicas", "IN SYNC"),
     ];
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-    session.out.rows(&columns, &rows, &format!("all {partitions} partitions are healthy"))?;
+    let but = if unreachable.is_empty() { "" } else { ", but not every broker can be reached" };
+    session.out.rows(&columns, &rows, &format!("all {partitions} partitions are healthy{but}"))?;
     session.out.flush()?;
+    if !unreachable.is_empty() {
+        remark_on_unreachable(&unreachable);
+        return Ok(code(false));
+    }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
     let directories = timeout(DIRECTORIES_MAX, session.admin().describe_log_directories()).await;
     let offline = remark_on_offline(&directories.ok().and_then(Result::ok).unwrap_or_default());
@@ -445,15 +505,14 @@ pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
 /// # Errors
 /// Errors that keep the cluster from answering.
 pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
-    let admin = session.admin();
-    let cluster = admin.describe_cluster().await?;
+    let Reach { cluster, unreachable, admin } = Reach::of(session).await?;
     let topics = topics_as_meant(&admin).await?;
     let controller = controller(&admin, cluster.controller).await;
     let sum = |of: fn((usize, usize)) -> usize| -> usize {
         topics.iter().map(|t| of(topic::count_unhealthy(t))).sum()
     };
     let (under_replicated, offline) = (sum(|troubles| troubles.0), sum(|troubles| troubles.1));
-    let is_healthy = under_replicated == 0 && offline == 0 && controller.is_some();
+    let is_healthy = under_replicated == 0 && offline == 0 && controller.is_some() && unreachable.is_empty();
     let word = if is_healthy { "healthy" } else { "unhealthy" };
     let brokers = cluster.brokers.len();
     let row = json!({
@@ -463,15 +522,23 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "topics": topics.len(),
         "offline": offline,
         "under_replicated": under_replicated,
+        "unreachable": unreachable,
     });
+    let away: Vec<String> = unreachable
+        .iter()
+        .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
+        .collect();
     session.out.done(
         &row,
         &format!(
-            "{word}: brokers {brokers}, controller {}, topics {}, partitions offline {offline}, under-replicated {under_replicated}",
+            "{word}: brokers {brokers}, controller {}, topics {}, partitions offline {offline}, under-replicated {under_replicated}{}",
             name_of(controller),
-            topics.len()
+            topics.len(),
+            away.concat()
         ),
     )?;
+    session.out.flush()?;
+    remark_on_unreachable(&unreachable);
     Ok(code(is_healthy))
 }
 

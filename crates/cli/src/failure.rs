@@ -18,6 +18,10 @@ pub const UNREACHABLE: u8 = 4;
 /// The cluster refused the request.
 pub const REFUSED: u8 = 5;
 
+/// Follows whatever is said about a connection that fails.
+pub const DOCTOR_HINT: &str =
+    "  hint: `ottla doctor` with the same options checks the connection step by step";
+
 /// Something that was named does not exist, according to this command instead of the cluster.
 #[derive(Debug)]
 pub struct NotFound(pub String);
@@ -30,10 +34,50 @@ impl fmt::Display for NotFound {
 
 impl std::error::Error for NotFound {}
 
+/// The user lacks a right, which the cluster's own error does not name.
+#[derive(Debug)]
+pub struct Denied(pub String);
+
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Denied {}
+
+/// How `user` gets the `operations` on a topic or a group, which is the `kind`.
+pub fn grant(user: Option<&str>, operations: &str, kind: &str, name: &str) -> String {
+    let (user, name) = (user.map_or("USER".to_owned(), shell_word), shell_word(name));
+    format!(
+        "an administrator allows it with `ottla acl add {user} --allow {operations} --{kind} {name}`, unless \
+         `ottla acl list --{kind} {name}` shows an entry that denies it"
+    )
+}
+
+/// A name as one word of a command that people copy into a shell.
+pub fn shell_word(name: &str) -> String {
+    let is_plain =
+        !name.is_empty() && name.chars().all(|sign| sign.is_alphanumeric() || "._-@:/".contains(sign));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
+/// The text of a connection's error without the client's general advice, for callers that have better.
+pub fn without_advice(error: &Error) -> String {
+    match error {
+        Error::Connection { source, .. } => source.to_string(),
+        Error::TimedOut { last, .. } | Error::Bootstrap { last, .. } => without_advice(last),
+        other => other.to_string(),
+    }
+}
+
 /// The exit code of an error.
 pub fn exit_code(error: &anyhow::Error) -> u8 {
     if error.is::<NotFound>() {
         return NOT_FOUND;
+    }
+    if error.is::<Denied>() {
+        return REFUSED;
     }
     error.chain().find_map(|cause| cause.downcast_ref::<Error>()).map_or(MISUSED, of_cluster)
 }
@@ -47,7 +91,8 @@ pub fn is_unreachable(error: &Error) -> bool {
     }
 }
 
-fn of_cluster(error: &Error) -> u8 {
+/// The exit code of an error of the client.
+pub fn of_cluster(error: &Error) -> u8 {
     match error {
         Error::Options(_) | Error::RecordTooLarge { .. } | Error::Encode { .. } => MISUSED,
         Error::NoSuchPartition { .. } => NOT_FOUND,
@@ -76,6 +121,12 @@ pub fn tell(error: &anyhow::Error) {
     remark(&format!("ottla: {}", with_causes(error)));
     if let Some(hint) = hint(error) {
         remark(&format!("  hint: {hint}"));
+    }
+    let of_client = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
+    if of_client.is_some_and(|error| {
+        is_unreachable(error) || matches!(error, Error::Login { .. } | Error::Token { .. })
+    }) {
+        remark(DOCTOR_HINT);
     }
 }
 
@@ -177,10 +228,15 @@ fn of_error(error: &Error) -> Option<&'static str> {
     }
     match error.code()? {
         ErrorCode::UnknownTopicOrPartition => Some("`ottla topic list` shows the topics there are"),
+        ErrorCode::TopicAuthorizationFailed => Some("`ottla doctor --topic TOPIC` shows the rights you have"),
+        ErrorCode::GroupAuthorizationFailed => Some("`ottla doctor --group GROUP` shows the rights you have"),
         ErrorCode::GroupIdNotFound => Some("`ottla group list` shows the groups there are"),
         ErrorCode::TransactionalIdNotFound => Some("`ottla transaction list` shows the ids there are"),
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             Some("`ottla group describe GROUP` shows the group's members")
+        }
+        ErrorCode::GroupSubscribedToTopic => {
+            Some("the group still reads this topic: stop the members that `ottla group describe GROUP` shows")
         }
         ErrorCode::LeaderNotAvailable
         | ErrorCode::NotEnoughReplicas
@@ -232,6 +288,14 @@ mod tests {
         }
         assert_eq!(exit_code(&anyhow::anyhow!("own")), MISUSED);
         assert_eq!(exit_code(&NotFound("none".to_owned()).into()), NOT_FOUND);
+    }
+
+    #[test]
+    fn names_in_commands_stay_one_word() {
+        assert_eq!(
+            ["orders-1", "a b; c", "it's", ""].map(shell_word),
+            ["orders-1", "'a b; c'", r"'it'\''s'", "''"]
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
-use ottla_client_sdk::{Acks, Compression, Delivery, Error, Receipt, Record};
+use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Receipt, Record};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -161,6 +161,8 @@ struct Deliveries {
     unknown: u64,
     /// The reasons that were printed.
     reasons: Vec<String>,
+    /// The reason to print if a leader refuses the user.
+    denied: String,
     pending: VecDeque<Delivery>,
     /// Whether the first record that fails ends the work.
     is_all_or_none: bool,
@@ -194,9 +196,9 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     if args.transaction {
         return Ok(transaction::run(&args, options, session).await);
     }
-    let producer = options.start().await?;
+    let producer = session.start_producer(options, &args.topic).await?;
     let send_record = async |record: Record<'_>| producer.send(record).await;
-    let mut deliveries = Deliveries::default();
+    let mut deliveries = Deliveries { denied: session.lacks_write(&args.topic), ..Deliveries::default() };
     let mut stop = pin!(stopped());
     // Cancel-safe: a record is either sent or not, and sent ones are counted. A signal takes precedence, since it may
     // have ended the input, too.
@@ -466,7 +468,10 @@ impl Deliveries {
         if self.is_all_or_none {
             self.fatal.get_or_insert_with(|| error.clone());
         } else if self.reasons.len() < REASONS_TOLD_MAX {
-            let reason = error.to_string();
+            let reason = match error {
+                Error::Partition { code: ErrorCode::TopicAuthorizationFailed, .. } => self.denied.clone(),
+                _ => error.to_string(),
+            };
             if !self.reasons.contains(&reason) {
                 remark(&format!("ottla: {reason}"));
                 self.reasons.push(reason);

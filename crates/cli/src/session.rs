@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client_sdk::{Acks, Admin, Client, ProducerOptions};
+use ottla_client_sdk::{Acks, Admin, Client, ClientOptions, ErrorCode, Producer, ProducerOptions};
 use ottla_protocol::text::printable;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::failure::Failures;
+use crate::failure::{Denied, Failures, grant};
 use crate::output::{OutputWriter, remark};
 use crate::platform;
 use crate::settings::Settings;
@@ -20,6 +20,8 @@ use crate::settings::Settings;
 pub struct Session {
     /// The client.
     pub client: Client,
+    /// What it was made with.
+    pub options: ClientOptions,
     /// Standard output.
     pub out: OutputWriter,
     /// How long the cluster may take, if that was set.
@@ -32,7 +34,8 @@ impl Session {
     /// # Errors
     /// When no broker answers in time, or the login fails.
     pub async fn start(settings: &Settings, out: OutputWriter) -> Result<Session> {
-        let mut connecting = pin!(settings.client()?.connect());
+        let options = settings.client()?;
+        let mut connecting = pin!(options.clone().connect());
         let client = match timeout(SLOW_AFTER, &mut connecting).await {
             Ok(client) => client?,
             Err(_late) => {
@@ -40,7 +43,7 @@ impl Session {
                 connecting.await?
             }
         };
-        Ok(Session { client, out, timeout: settings.own_timeout })
+        Ok(Session { client, options, out, timeout: settings.own_timeout })
     }
 
     /// Administration of the cluster.
@@ -58,20 +61,37 @@ impl Session {
         }
     }
 
+    /// Starts a producer for a topic.
+    ///
+    /// # Errors
+    /// [`Denied`] where the cluster gives no producer id: it does so to everybody who may write to any topic.
+    pub async fn start_producer(&self, options: ProducerOptions, topic: &str) -> Result<Producer> {
+        options.start().await.map_err(|error| match error.code() {
+            Some(ErrorCode::ClusterAuthorizationFailed) => Denied(self.lacks_write(topic)).into(),
+            _ => error.into(),
+        })
+    }
+
+    /// Says that the user may not write to a topic, and what mends that.
+    pub fn lacks_write(&self, topic: &str) -> String {
+        let user = self.options.user();
+        let who = user.unwrap_or("this user");
+        format!("{who} lacks the right Write on topic {topic}: {}", grant(user, "write", "topic", topic))
+    }
+
     /// Asks for confirmation before something is lost, if there is a terminal. Scripts are not asked.
     ///
     /// # Errors
     /// When the answer is not yes.
     pub fn confirm(&mut self, what: &str, is_agreed: bool) -> Result<()> {
-        let stdin = std::io::stdin();
-        if is_agreed || !stdin.is_terminal() || !std::io::stderr().is_terminal() {
+        if is_agreed || !can_ask() {
             return Ok(());
         }
         let mut stderr = std::io::stderr();
         write!(stderr, "{} [y/N] ", what.split('\n').map(printable).collect::<Vec<_>>().join("\n"))?;
         stderr.flush()?;
         let mut answer = String::new();
-        stdin.read_line(&mut answer)?;
+        std::io::stdin().read_line(&mut answer)?;
         match answer.trim() {
             "y" | "Y" | "yes" => Ok(()),
             _ => bail!("nothing was done: answer y, or say --yes"),
@@ -100,6 +120,11 @@ impl Session {
         }
         failures.end()
     }
+}
+
+/// Whether somebody at a terminal can answer a question.
+pub fn can_ask() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// After this time without an answer, the user is told that the command is waiting.

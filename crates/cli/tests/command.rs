@@ -201,6 +201,7 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
         "security",
         "bench",
         "health",
+        "doctor",
         "dump",
         "profile",
         "transaction",
@@ -275,6 +276,16 @@ fn a_cluster_is_well_only_while_most_voters_follow_a_leader() {
     assert_eq!(quorum.status.code(), Some(1));
     let said = text(&quorum.stdout);
     assert!(said.contains("nobody leads") && !said.contains("leader"), "{said}");
+}
+
+#[test]
+fn doctor_finds_a_wrong_clock_and_brokers_that_share_an_address() {
+    let cluster = mock_cluster::start([1_000_000_000_000; 3]);
+    let output = run(&["doctor", "-b", &cluster, "--timeout", "20s"], "");
+    let said = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(4), "{said}");
+    assert!(said.contains("where clients also look for broker 2"), "{said}");
+    assert!(said.contains("behind this machine's") && said.contains("there it is 2001-09-09"), "{said}");
 }
 
 #[test]

@@ -33,6 +33,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 #[must_use]
 pub struct ClientOptions {
     bootstrap: Vec<String>,
+    /// Takes the place of every broker's address, in a [`Probe`](crate::Probe).
+    pub(crate) only_address: Option<String>,
     pub(crate) connection: ConnectionOptions,
     pub(crate) tls: Option<Tls>,
     call_max: Duration,
@@ -131,16 +133,25 @@ impl ClientOptions {
     /// [`Error::Token`] when an [`OAuthLogin`] gets no token;
     /// [`Error::Options`] for an empty list, an address without a port, and for files of [`Tls`] that cannot be used.
     pub async fn connect(mut self) -> Result<Client, Error> {
+        self.addresses()?;
+        self.connection.tls = self.tls.as_ref().map(Tls::ready).transpose()?;
+        let client = self.unconnected();
+        client.refresh(&[], false, client.shared.options.call_max).await?;
+        Ok(client)
+    }
+
+    /// The bootstrap addresses.
+    ///
+    /// # Errors
+    /// [`Error::Options`] for an empty list, and for an address without a port.
+    pub fn addresses(&self) -> Result<&[String], Error> {
         if self.bootstrap.is_empty() {
             return Err(Error::Options("the bootstrap list is empty: give host:port".to_owned()));
         }
         if let Some(address) = self.bootstrap.iter().find(|address| !is_address(address)) {
             return Err(Error::Options(format!("{address:?} is not an address: give host:port")));
         }
-        self.connection.tls = self.tls.as_ref().map(Tls::ready).transpose()?;
-        let client = self.unconnected();
-        client.refresh(&[], false, client.shared.options.call_max).await?;
-        Ok(client)
+        Ok(&self.bootstrap)
     }
 }
 
@@ -215,6 +226,7 @@ impl Client {
     pub fn options(bootstrap: &str) -> ClientOptions {
         let options = ClientOptions {
             bootstrap: Vec::new(),
+            only_address: None,
             connection: ConnectionOptions {
                 client_id: "ottla".to_owned(),
                 connect_max: Duration::from_secs(10),
@@ -435,8 +447,10 @@ impl Client {
     /// # Errors
     /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login; `Token`.
     pub(crate) async fn any_connection(&self) -> Result<Arc<Connection>, Error> {
-        let mut addresses: Vec<String> =
-            self.cluster().brokers.values().map(crate::metadata::Broker::address).collect();
+        let mut addresses: Vec<String> = match &self.shared.options.only_address {
+            Some(address) => vec![address.clone()],
+            None => self.cluster().brokers.values().map(crate::metadata::Broker::address).collect(),
+        };
         for address in &self.shared.options.bootstrap {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
@@ -479,7 +493,7 @@ impl Client {
     }
 
     /// The shared connection to an address.
-    async fn connection_to(&self, address: &str) -> Result<Arc<Connection>, Error> {
+    pub(crate) async fn connection_to(&self, address: &str) -> Result<Arc<Connection>, Error> {
         let slot = {
             let mut connections = self.shared.connections.lock().expect("no panic under this lock");
             connections.entry(address.to_owned()).or_default().clone()
@@ -513,6 +527,9 @@ impl Client {
     }
 
     fn address_of(&self, broker: i32) -> Result<String, Error> {
+        if let Some(address) = &self.shared.options.only_address {
+            return Ok(address.clone());
+        }
         let cluster = self.cluster();
         let known = cluster.brokers.get(&broker).map(crate::metadata::Broker::address);
         known.ok_or_else(|| Error::Refused {

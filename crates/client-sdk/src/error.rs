@@ -461,6 +461,12 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
     match (advice(code), said) {
         // Also the code of a cluster without transactions, where no right would help.
         (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
+        // Also the code of a cluster whose programs are new enough, but whose level is not finalized.
+        (_, Some(said))
+            if code == ErrorCode::UnsupportedVersion && said.contains("ottla cluster upgrade") =>
+        {
+            said.clone()
+        }
         // Also the code for a group of another type.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
             format!("the id belongs to a group of another type: choose another one ({said})")
@@ -620,6 +626,11 @@ mod tests {
                 "topic t: THROTTLING_QUOTA_EXCEEDED: a temporary error that has lasted too long: try again later",
             ),
             (ErrorCode::ThrottlingQuotaExceeded, Some("slow"), "topic t: THROTTLING_QUOTA_EXCEEDED: slow"),
+            (
+                ErrorCode::UnsupportedVersion,
+                Some("run `ottla cluster upgrade`"),
+                "topic t: UNSUPPORTED_VERSION: run `ottla cluster upgrade`",
+            ),
             (ErrorCode::InvalidConfig, Some("x=y"), "topic t: INVALID_CONFIG: correct the value (x=y)"),
         ];
         for (code, said, expected) in cases {

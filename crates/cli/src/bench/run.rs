@@ -43,7 +43,7 @@ async fn ensure_topic(args: &ProduceBench, session: &Session) -> Result<()> {
 
 async fn producer(args: &ProduceBench, session: &Session) -> Result<Producer> {
     let options = session.producer(args.acks.into()).compression(args.compression.into());
-    Ok(options.linger(args.linger).start().await?)
+    session.start_producer(options.linger(args.linger), &args.topic).await
 }
 
 /// When a run ends.

@@ -104,7 +104,9 @@ async fn ask_identity(client: &Client, request: &InitProducerIdRequest) -> Resul
         what: "InitProducerId".to_owned(),
         // Brokers that are still starting return this code, which does not count as retriable.
         code: if code == ErrorCode::BrokerNotAvailable { ErrorCode::CoordinatorNotAvailable } else { code },
-        message: None,
+        // The code names the cluster, but Write on any one topic would do.
+        message: (code == ErrorCode::ClusterAuthorizationFailed)
+            .then(|| "a producer needs the right Write on its topic".to_owned()),
     })?;
     Ok(ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch })
 }

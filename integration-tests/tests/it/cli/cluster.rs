@@ -43,7 +43,9 @@ fn a_leader_that_dies_is_told_and_costs_no_record() {
     assert_eq!(end_of(&mut reader), Some(0));
 
     wait_until(TIMEOUT, "the dead replica to be missed", || {
-        (run(&cluster, &["cluster", "health"]).status.code() == Some(1)).then_some(())
+        // Until the broker is fenced, it is only reported as unreachable.
+        let health = run(&cluster, &["cluster", "health"]);
+        (health.status.code() == Some(1) && text(&health.stdout).contains("under-replicated")).then_some(())
     });
     let trouble = run(&cluster, &["cluster", "health", "--output", "json"]);
     let trouble: Value = serde_json::from_slice(&trouble.stdout).expect("one partition");

@@ -234,7 +234,7 @@ fn certificates_say_who_one_is_and_entries_what_one_may_do() {
     rows(&cluster.by("bob", &read));
     let described = cluster.by("bob", &["topic", "describe", "orders-1", "--output", "text"]);
     assert!(text(&described.stdout).contains("PARTITION"), "{}", text(&described.stderr));
-    refused(&cluster.by("bob", &["produce", "orders-1"]), 5, "AUTHORIZATION_FAILED");
+    refused(&cluster.by("bob", &["produce", "orders-1"]), 5, "lacks the right Write on topic orders-1");
     let listed = rows(&cluster.by("client", &["acl", "list", "--topic", "orders-1"]));
     assert_eq!((listed.len(), &listed[0]["principal"]), (1, &json!("User:bob")), "{listed:?}");
     rows(&cluster.by("client", &["acl", "remove", "bob", "--topic", "orders*"]));
