@@ -65,6 +65,7 @@ check: setup ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
 	$(TIMED) "Python" 1 scripts/check-python
+	$(TIMED) "JavaScript" 1 scripts/check-javascript
 	$(TIMED) "generated files" 1 cargo xtask gen --check
 	$(TIMED) "public API" 1 cargo xtask api --check
 	$(TIMED) "house rules" 1 cargo xtask tidy
@@ -75,6 +76,7 @@ fix: setup ## format, and apply the fixes that lints suggest
 	cargo fmt --all
 	.venv/go/bin/gofmt -w integration-tests/clients/go
 	scripts/check-python --fix
+	scripts/check-javascript --fix
 
 gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, docs/configuration.md and docs/metrics.md
 	cargo xtask gen
@@ -119,7 +121,7 @@ cluster-down: ## remove those containers and keep their data: cluster-up goes on
 cluster-delete: ## remove those containers AND ALL THEIR DATA
 	scripts/cluster-up delete
 
-setup: tools ## install what the tests need besides Rust: kcat, and clients for Python, Java and Go, promtool and nextest in .venv
+setup: tools ## install what the tests need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool and nextest in .venv
 	@integration-tests/setup
 
 tools: ; @scripts/tools
