@@ -12,6 +12,7 @@ mod client_quirks;
 mod cluster;
 mod compaction;
 mod connections;
+mod console;
 mod containers;
 mod directories;
 mod groups;

@@ -1,0 +1,389 @@
+"""console.py BROKER OPEN SECURED COMMAND READ_ONLY: uses consoles in Chromium, and prints the name of each step.
+
+OPEN is the console of BROKER; COMMAND and READ_ONLY are what `ottla console` has printed for it. SECURED is the console
+of a broker with an authorizer, the super user admin, and alice.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlencode, urljoin, urlsplit
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Page, Request, expect, sync_playwright
+
+BROKER, OPEN, SECURED, COMMAND, READ_ONLY = sys.argv[1:]
+WAIT_S = 60
+# Leaves an attribute and a template, and shows by the class `injected` if it became elements.
+SCRIPT = """"'></template><script class=injected>alert(1)</script><img class=injected src=x onerror=alert(2)>"""
+# As after DNS rebinding, this name leads to the console. No other name is looked up.
+REBOUND = "rebound.test"
+FLAGS = [
+    f"--host-resolver-rules=MAP {REBOUND} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--no-proxy-server",
+    "--disable-gpu",
+    "--disable-quic",
+]
+
+
+class Visitor:
+    """Somebody with cookies of their own, who notes errors of scripts, alerts, and requests to elsewhere."""
+
+    def __init__(self, browser: Browser, address: str) -> None:
+        self.address = address
+        self.base = urljoin(address, ".")
+        self.problems: list[str] = []
+        self.context = browser.new_context(color_scheme="light", reduced_motion="reduce")
+        self.context.set_default_timeout(WAIT_S * 1000)
+        self.page = self.context.new_page()
+        self.page.on("console", self.logged)
+        self.page.on("dialog", self.asked)
+        self.page.on("pageerror", lambda error: self.problems.append(str(error)))
+        self.page.on("request", self.requested)
+        self.main = self.page.get_by_role("main")
+
+    def logged(self, message: ConsoleMessage) -> None:
+        # Chromium logs refused pages, too. The steps check their status.
+        if message.type == "error" and not re.search(r"status of 40[013]", message.text):
+            self.problems.append(f"{message.location['url']}: {message.text}")
+
+    def asked(self, dialog: Dialog) -> None:
+        if dialog.type != "confirm":
+            self.problems.append(f"a script ran: {dialog.message}")
+        dialog.accept()
+
+    def requested(self, request: Request) -> None:
+        if not request.url.startswith((self.base, "data:")):
+            self.problems.append(f"a request to {request.url}")
+
+    def open(self, path: str, status: int = 200, **query: str) -> None:
+        url = urljoin(self.base, path) + (f"?{urlencode(query)}" if query else "")
+        response = self.page.goto(url)
+        assert response and response.status == status, f"{url}: {response and response.status}"
+
+    def submit(self, button: str, **fields: str) -> None:
+        """Fills in the form that has this button, and waits for the next page."""
+        named = self.page.get_by_role("button", name=button, exact=True, include_hidden=True)
+        form = self.page.locator("form").filter(has=named)
+        for summary in self.page.locator("details:not([open])").filter(has=named).locator("summary").all():
+            summary.click()
+        for name, value in fields.items():
+            control = form.locator(f"[name={name}]")
+            if control.evaluate("control => control.tagName") == "SELECT":
+                control.select_option(value)
+            else:
+                control.fill(value)
+        with self.page.expect_navigation():
+            named.click()
+
+    def follow(self, link: str) -> None:
+        with self.page.expect_navigation():
+            self.main.get_by_role("link", name=link, exact=True).first.click()
+
+    def log_in(self, user: str) -> None:
+        self.open("")
+        self.submit("Log in", user=user, password=f"{user}-secret")
+
+    def create_topic(self, name: str) -> None:
+        self.open("topics/new")
+        self.submit("Create topic", name=name, partitions="1")
+
+    def send(self, topic: str, **fields: str) -> None:
+        self.open("records/send", topic=topic)
+        self.submit("Send record", **fields)
+
+    def topic(self, name: str) -> Locator:
+        return self.main.get_by_role("link", name=name, exact=True)
+
+
+@contextmanager
+def visiting(browser: Browser, address: str) -> Iterator[Visitor]:
+    visitor = Visitor(browser, address)
+    try:
+        yield visitor
+    except Exception:
+        print(f"at {visitor.page.url}:\n{visitor.page.inner_text('body')}", visitor.problems, file=sys.stderr)
+        raise
+    visitor.context.close()
+    assert not visitor.problems, visitor.problems
+
+
+def produce(topic: str, key: str, value: bytes, header: str = "source") -> None:
+    producer = Producer({"bootstrap.servers": BROKER})
+    producer.produce(topic, key=key, value=value, headers=[(header, header)])
+    assert producer.flush(WAIT_S) == 0
+
+
+@contextmanager
+def consumer_of(group: str) -> Iterator[Consumer]:
+    consumer = Consumer({"bootstrap.servers": BROKER, "group.id": group, "enable.auto.commit": False})
+    try:
+        yield consumer
+    finally:
+        consumer.close()
+
+
+def commit(group: str, offset: int) -> None:
+    with consumer_of(group) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
+
+
+def committed(group: str) -> int:
+    with consumer_of(group) as consumer:
+        return consumer.committed([TopicPartition("orders", 0)], WAIT_S)[0].offset
+
+
+def records_are_sent_tailed_and_found(visitor: Visitor) -> None:
+    visitor.open("topics")
+    visitor.follow("Create topic")
+    visitor.submit("Create topic", name="orders", partitions="1")
+    expect(visitor.page.locator("h1")).to_have_text("orders")
+    visitor.send("orders", key="anna", value='{"fruit":"apples","count":2}')
+    expect(visitor.main.locator(".json-key").first).to_contain_text("fruit")
+
+    visitor.open("records", topic="orders")
+    visitor.follow("Live tail")
+    produce("orders", "bob", b"a pear")
+    expect(visitor.main.locator("[data-tail]")).to_contain_text("a pear")
+    produce("orders", "carl", b"\xca\xfe\x00\xff")
+    expect(visitor.main.locator("[data-tail]")).to_contain_text("ca fe 00 ff")
+    expect(visitor.main.get_by_text("a pear")).to_have_count(1)
+
+    visitor.open("records", topic="orders")
+    rows = visitor.main.locator(".record-list tbody tr")
+    expect(rows).to_have_count(3)
+    for search, key in [("apples", "anna"), ("bob", "bob")]:
+        visitor.submit("Show", search=search)
+        expect(rows).to_have_text([re.compile(key)])
+
+
+def scripts_stay_text(visitor: Visitor) -> None:
+    def expect_text(times: int) -> None:
+        expect(visitor.main).to_contain_text(re.compile(".*".join([re.escape(SCRIPT[:30])] * times), re.DOTALL))
+        expect(visitor.page.locator(".injected")).to_have_count(0)
+
+    visitor.open("records/tail", topic="orders")
+    produce("orders", SCRIPT, SCRIPT.encode(), header=SCRIPT)
+    expect_text(2)
+    visitor.open("records", topic="orders", search=SCRIPT)
+    expect_text(2)
+    visitor.open("record", topic="orders", partition="0", offset="3")
+    expect_text(4)
+
+    commit(SCRIPT, 1)
+    visitor.open("groups")
+    expect_text(1)
+    visitor.follow(SCRIPT)
+    expect_text(1)
+    visitor.follow("Reset offsets")
+    visitor.submit("Preview", to="latest")
+    expect_text(1)
+    visitor.submit("Reset offsets")
+    expect_text(1)
+
+
+def a_finding_is_mended_by_a_reset(visitor: Visitor) -> None:
+    commit("billing", 1000)
+    visitor.open("group", name="billing")
+    expect(visitor.main.locator("[data-cause=offset-out-of-range]")).to_be_visible()
+    visitor.follow("Reset offsets")
+    visitor.submit("Preview", to="offset", value="2")
+    expect(visitor.main.get_by_role("row").filter(has_text="orders")).to_contain_text(re.compile(r"1,?000"))
+    assert committed("billing") == 1000
+    visitor.submit("Reset offsets")
+    assert committed("billing") == 2
+    expect(visitor.main).to_contain_text("No findings")
+
+
+def every_page_opens(visitor: Visitor) -> None:
+    for path in ["transactions", "users", "rights", "quotas", "topic?name=orders", "topic/settings?name=orders", ""]:
+        visitor.open(path)
+        expect(visitor.page.locator("h1")).to_be_visible()
+        expect(visitor.page.locator(".failure")).to_have_count(0)
+    expect(visitor.main).to_contain_text("Healthy")
+    # Only a page that refreshes itself gets a second sample.
+    expect(visitor.main.get_by_role("img", name="Records per second")).to_be_visible()
+
+
+def tab_to(page: Page, target: Locator) -> None:
+    for _ in range(40):
+        page.keyboard.press("Tab")
+        if target.evaluate("target => target === document.activeElement"):
+            assert target.evaluate("target => getComputedStyle(target).outlineStyle") != "none"
+            return
+    raise AssertionError(f"Tab does not reach {target}")
+
+
+def the_keyboard_is_enough(visitor: Visitor) -> None:
+    page = visitor.page
+    visitor.open("quotas")
+    tab_to(page, page.get_by_role("navigation", name="Main").get_by_role("link", name="Topics"))
+    with page.expect_navigation():
+        page.keyboard.press("Enter")
+    page.keyboard.press("/")
+    page.keyboard.type("ord")
+    with page.expect_navigation(url=re.compile("=ord")):
+        page.keyboard.press("Enter")
+    tab_to(page, visitor.topic("orders"))
+    with page.expect_navigation():
+        page.keyboard.press("Enter")
+    expect(page.locator("h1")).to_have_text("orders")
+
+    background = page.evaluate("getComputedStyle(document.body).backgroundColor")
+    tab_to(page, page.locator("[data-theme-toggle]"))
+    page.keyboard.press("Enter")
+    page.reload()
+    expect(page.locator("html")).to_have_attribute("data-theme", "dark")
+    expect(page.locator("body")).not_to_have_css("background-color", background)
+
+
+@contextmanager
+def other_site(html: str) -> Iterator[str]:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(html.encode())
+
+        def log_message(self, format: str, *args: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/"
+        finally:
+            server.shutdown()
+
+
+def other_sites_are_refused(visitor: Visitor) -> None:
+    """Another port of this host is sent the visitor's cookies. Its form is refused even with the right token."""
+    visitor.open("topics/new")
+    token = visitor.main.locator("[name=csrf]").input_value()
+    page = visitor.context.new_page()
+    for csrf in ["", token]:
+        fields = f'<input name=name value=forged><input name=csrf value="{csrf}"><button>Go</button>'
+        with other_site(f'<form method=post action="{visitor.base}topics/new">{fields}</form>') as address:
+            page.goto(address)
+            with page.expect_navigation() as navigation:
+                page.get_by_role("button").click()
+            assert navigation.value.status == 403, navigation.value.status
+
+    response = page.goto(urljoin(visitor.base, "topics").replace("127.0.0.1", REBOUND))
+    assert response and response.status in (403, 421), response
+    assert "orders" not in page.content()
+    page.close()
+    visitor.open("topics")
+    expect(visitor.topic("orders")).to_be_visible()
+    expect(visitor.topic("forged")).to_have_count(0)
+
+
+def the_admin_gives_rights(visitor: Visitor) -> None:
+    visitor.log_in("admin")
+    for topic in ["news", "salaries"]:
+        visitor.create_topic(topic)
+        visitor.send(topic, value=f"the first of {topic}")
+    visitor.open("rights")
+    visitor.submit("Add right", principal="User:alice", operation="READ", resource_type="TOPIC", resource="news")
+    expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
+
+
+def a_user_has_only_their_rights(visitor: Visitor) -> None:
+    visitor.open("topics")
+    visitor.submit("Log in", user="alice", password="wrong")
+    expect(visitor.page.locator(".notice.bad")).to_be_visible()
+    visitor.log_in("alice")
+    visitor.open("topics")
+    expect(visitor.topic("news")).to_be_visible()
+    assert "salaries" not in visitor.page.content()
+    visitor.open("records", topic="news")
+    expect(visitor.main).to_contain_text("the first of news")
+    visitor.open("records", 403, topic="salaries")
+    assert "the first of" not in visitor.page.content()
+    visitor.open("rights")
+    expect(visitor.main).to_contain_text("CLUSTER_AUTHORIZATION_FAILED")
+    expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_have_count(0)
+
+    visitor.create_topic("mine")
+    expect(visitor.main).to_contain_text("TOPIC_AUTHORIZATION_FAILED")
+    visitor.send("news", value="a rumour")
+    expect(visitor.main).to_contain_text("AUTHORIZATION_FAILED")
+    visitor.open("records", topic="news")
+    expect(visitor.main.locator(".record-list tbody tr")).to_have_count(1)
+
+    visitor.submit("Log out")
+    visitor.open("topics")
+    expect(visitor.page.get_by_role("button", name="Log in")).to_be_visible()
+
+
+def the_command_needs_its_token(visitor: Visitor) -> None:
+    visitor.open("topics", 401)
+    visitor.open("", 401, token="x" * len(urlsplit(visitor.address).query.removeprefix("token=")))
+    visitor.open(visitor.address)
+    assert "token" not in visitor.page.url
+    visitor.create_topic("drafts")
+    visitor.open("topic/settings", name="drafts")
+    visitor.submit("Delete topic", confirm="drafts")
+    expect(visitor.topic("orders")).to_be_visible()
+    expect(visitor.topic("drafts")).to_have_count(0)
+
+
+def read_only_changes_nothing(visitor: Visitor) -> None:
+    visitor.open(visitor.address)
+    for path in ["topics/new", "topic/settings?name=orders", "quotas", "group/reset?name=billing&to=earliest"]:
+        visitor.open(path)
+        expect(visitor.page.get_by_text("Read-only", exact=True)).to_be_visible()
+        expect(visitor.main.locator("form[method=post]")).to_have_count(0)
+    response = visitor.context.request.post(
+        urljoin(visitor.base, "topic/delete"),
+        form={"name": "orders", "confirm": "orders"},
+        headers={"Origin": visitor.base.rstrip("/")},
+    )
+    assert response.status == 403 and "read-only" in response.text().lower(), response.text()
+    visitor.open("records", topic="orders")
+    expect(visitor.main).to_contain_text("a pear")
+
+
+# Each line is one visitor. Later steps use what earlier ones have made.
+VISITS = [
+    (
+        OPEN,
+        [
+            records_are_sent_tailed_and_found,
+            scripts_stay_text,
+            a_finding_is_mended_by_a_reset,
+            every_page_opens,
+            the_keyboard_is_enough,
+            other_sites_are_refused,
+        ],
+    ),
+    (SECURED, [the_admin_gives_rights]),
+    (SECURED, [a_user_has_only_their_rights]),
+    (COMMAND, [the_command_needs_its_token]),
+    (READ_ONLY, [read_only_changes_nothing]),
+]
+
+
+def main() -> None:
+    chromium = shutil.which("chromium")
+    assert chromium, "chromium is missing: make setup"
+    expect.set_options(timeout=WAIT_S * 1000)
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
+        for address, steps in VISITS:
+            with visiting(browser, address) as visitor:
+                for step in steps:
+                    print(step.__name__, flush=True)
+                    step(visitor)
+        browser.close()
+    print("all checks hold")
+
+
+main()
