@@ -164,13 +164,13 @@ pub(crate) async fn find(
         for (place, answer) in answers {
             match answer {
                 Ok(offset) => {
-                    left.retain(|(other, _)| *other != place);
                     found.insert(place, offset);
                 }
                 Err(error) => last = Some(error),
             }
         }
         let Some(error) = last else { return Ok(found) };
+        left.retain(|(place, _)| !found.contains_key(place));
         retries.pause(error).await?;
         find_leaders(client, &left, retries.left()).await?;
     }
@@ -249,6 +249,7 @@ async fn ask(
         isolation_level: isolation.code(),
         ..ListOffsetsRequest::default()
     };
+    let mut by_topic: BTreeMap<&Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (place, position) in places {
         let partition = ListOffsetsPartition {
             partition_index: place.partition,
@@ -261,14 +262,10 @@ async fn ask(
             },
             ..ListOffsetsPartition::default()
         };
-        match request.topics.iter_mut().find(|topic| topic.name == place.topic) {
-            Some(topic) => topic.partitions.push(partition),
-            None => request.topics.push(ListOffsetsTopic {
-                name: place.topic.clone(),
-                partitions: vec![partition],
-                ..ListOffsetsTopic::default()
-            }),
-        }
+        by_topic.entry(&place.topic).or_default().push(partition);
+    }
+    for (name, partitions) in by_topic {
+        request.topics.push(ListOffsetsTopic { name: name.clone(), partitions, ..Default::default() });
     }
     let (mut first, last) = LIST_OFFSETS_VERSIONS;
     if places.iter().any(|(_, position)| *position == Position::MaxTimestamp) {
@@ -277,26 +274,24 @@ async fn ask(
     client.call_promptly(leader, &request, (first, last)).await
 }
 
-fn partition_response<'a>(
-    place: &TopicPartition,
-    response: &'a ListOffsetsResponse,
-) -> Option<&'a ListOffsetsPartitionResponse> {
-    let topic = response.topics.iter().find(|topic| topic.name == place.topic)?;
-    topic.partitions.iter().find(|partition| partition.partition_index == place.partition)
-}
-
 /// The offsets found by one request. A partition is missing when no record is as late as requested.
 fn answers(
     places: &[(TopicPartition, Position)],
     asked: &Result<ListOffsetsResponse, Error>,
 ) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
+    let response = match asked {
+        Ok(response) => response,
+        Err(error) => return places.iter().map(|(place, _)| (place.clone(), Err(error.clone()))).collect(),
+    };
+    let mut by_place: BTreeMap<(&str, i32), &ListOffsetsPartitionResponse> = BTreeMap::new();
+    for topic in &response.topics {
+        for said in &topic.partitions {
+            by_place.insert((topic.name.as_str(), said.partition_index), said);
+        }
+    }
     let answer = |place: &TopicPartition| -> Option<Result<FoundOffset, Error>> {
-        let response = match asked {
-            Ok(response) => response,
-            Err(error) => return Some(Err(error.clone())),
-        };
         let refused = |code| Error::partition(&place.topic, place.partition, code);
-        let Some(said) = partition_response(place, response) else {
+        let Some(said) = by_place.get(&(place.topic.as_str(), place.partition)) else {
             return Some(Err(refused(ErrorCode::UnknownServerError)));
         };
         if let Err(error) = check(said.error_code, refused) {
