@@ -1,0 +1,103 @@
+//! Access control entries (ACLs).
+
+use axum::response::Response;
+use maud::{Markup, html};
+use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permission, ResourceType};
+
+use super::{delete_cell, panel, select_field, text_field};
+use crate::listing::Listing;
+use crate::page::{self, Failure, Page, Section, Tone};
+use crate::visit::{Fields, Visit};
+
+pub(super) async fn list(visit: Visit) -> Page {
+    let body = match visit.admin().list_acls(&AclFilter::all()).await {
+        Ok(acls) => table(&visit, &acls),
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+            let hint = "Every client may do everything. The brokers' setting authorizer.class.name turns access control on.";
+            page::card("", page::empty("This cluster has no authorizer", hint))
+        }
+        Err(error) => page::error(&error),
+    };
+    Page::new(Section::Rights, "Rights", body)
+        .subtitle(html! { "Access control entries (ACLs). One that denies overrides all that allow." })
+}
+
+/// An entry as the fields of a form.
+fn fields_of(acl: &Acl) -> [(&'static str, &str); 7] {
+    [
+        ("principal", &acl.principal),
+        ("permission", acl.permission.name()),
+        ("operation", acl.operation.name()),
+        ("resource_type", acl.resource_type.name()),
+        ("pattern", acl.pattern_type.name()),
+        ("resource", &acl.resource),
+        ("host", &acl.host),
+    ]
+}
+
+fn read(form: &Fields) -> Result<Acl, Failure> {
+    let unknown = |what: &str| Failure::bad_request(format!("Choose the {what} from the list."));
+    let operation = Operation::from_name(form.text("operation")).ok_or_else(|| unknown("operation"))?;
+    let kind =
+        ResourceType::from_name(form.text("resource_type")).ok_or_else(|| unknown("type of resource"))?;
+    let name = if kind == ResourceType::Cluster { "" } else { form.required("resource")? };
+    let mut acl = Acl::allow(form.required("principal")?, operation, kind, name);
+    acl.permission = Permission::from_name(form.text("permission")).ok_or_else(|| unknown("permission"))?;
+    acl.pattern_type = PatternType::from_name(form.text("pattern")).ok_or_else(|| unknown("pattern"))?;
+    Ok(acl.from_host(form.get("host").unwrap_or("*")))
+}
+
+fn table(visit: &Visit, acls: &[Acl]) -> Markup {
+    let listing =
+        Listing::new(visit, &mut acls.iter().map(|acl| fields_of(acl).map(|(_, value)| value).join(" ")));
+    let rows = html! {
+        @for index in listing.shown() {
+            @let acl = &acls[*index];
+            @let tone = if acl.permission == Permission::Allow { Tone::Ok } else { Tone::Bad };
+            tr {
+                td { (acl.principal) }
+                td { (page::badge(tone, acl.permission.name())) }
+                td { (acl.operation.name()) }
+                td { (acl.resource_type.name()) }
+                td {
+                    span.mono { (acl.resource) }
+                    @if acl.pattern_type == PatternType::Prefixed { " " (page::badge(Tone::Info, "prefix")) }
+                }
+                td.mono { (acl.host) }
+                (delete_cell(visit, "/rights/delete", &format!("Delete the entry: {acl}?"), &fields_of(acl)))
+            }
+        }
+    };
+    // The choice that is made already should not be the one that allows most.
+    let operations = Operation::ALL.iter().filter(|one| **one != Operation::All).chain(&[Operation::All]);
+    let fields = html! {
+        (text_field("Principal", "principal", "User:alice", true))
+        (select_field("Permission", "permission", &mut Permission::ALL.iter().rev().map(|one| one.name())))
+        (select_field("Operation", "operation", &mut operations.map(|one| one.name())))
+        (select_field("Type of resource", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))
+        (select_field("Pattern", "pattern", &mut PatternType::ALL.iter().map(|one| one.name())))
+        (text_field("Name or prefix", "resource", "orders, or * for all", false))
+        (text_field("Host", "host", "*", false))
+    };
+    let headers = ["Principal", "Permission", "Operation", "Type", "Resource", "Host", ""];
+    html! {
+        (listing.render(visit, "rights", "The cluster has no access control entries.", &headers, rows))
+        (panel(visit, "Add a right", "/rights", fields, "Add right"))
+    }
+}
+
+pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
+    let acl = read(&visit.form)?;
+    visit.admin().create_acls(std::slice::from_ref(&acl)).await?;
+    Ok(visit.done(&format!("Added: {acl}."), &visit.link("/rights", &[])))
+}
+
+pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
+    let mut acl = read(&visit.form)?;
+    // An entry for the cluster may have the name `*`.
+    acl.resource = visit.form.required("resource")?.to_owned();
+    if visit.admin().delete_acls(&AclFilter::exactly(&acl)).await?.is_empty() {
+        return Err(Failure::not_found(format!("There is no such entry: {acl}.")));
+    }
+    Ok(visit.done(&format!("Deleted: {acl}."), &visit.link("/rights", &[])))
+}

@@ -1,0 +1,71 @@
+//! The users that log in with SCRAM.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use ottla_client_sdk::{ScramMechanism, User};
+
+use super::{delete_cell, panel, text_field};
+use crate::listing::Listing;
+use crate::page::{self, Failure, Page, Section, Tone};
+use crate::visit::Visit;
+
+const NO_PASSWORDS: &str =
+    "The console takes passwords only from its own machine. Use an SSH tunnel, or the command ottla user.";
+
+pub(super) async fn list(visit: Visit) -> Page {
+    let body = match visit.admin().list_users().await {
+        Ok(users) => table(&visit, &users),
+        Err(error) => page::error(&error),
+    };
+    Page::new(Section::Users, "Users", body)
+        .subtitle(html! { "Users that log in with SCRAM. Those of PLAIN, OAuth and certificates are not kept in the cluster." })
+}
+
+fn table(visit: &Visit, users: &[User]) -> Markup {
+    let listing = Listing::new(visit, &mut users.iter().map(|user| user.name.clone()));
+    let rows = html! {
+        @for index in listing.shown() {
+            @let User { name, mechanisms, .. } = &users[*index];
+            tr {
+                td { strong { (name) } }
+                td { @for (mechanism, _) in mechanisms { (page::badge(Tone::Neutral, mechanism.name())) " " } }
+                td { a href=(visit.link("/rights", &[("q", &format!("User:{name}"))])) { "Show rights" } }
+                (delete_cell(visit, "/users/delete", &format!("Delete the user {name}?"), &[("name", name)]))
+            }
+        }
+    };
+    let fields = html! {
+        (text_field("Name", "name", "", true))
+        (page::field("Password", "", html! { input type="password" name="password" required autocomplete="new-password"; }))
+    };
+    html! {
+        (listing.render(visit, "users", "Nobody has a SCRAM password.", &["User", "Logs in by", "Rights", ""], rows))
+        @if visit.is_private {
+            (panel(visit, "Add a user, or change a password", "/users", fields, "Save user"))
+        } @else if !visit.read_only {
+            p.muted { (NO_PASSWORDS) }
+        }
+    }
+}
+
+pub(super) async fn save(visit: Visit) -> Result<Response, Failure> {
+    if !visit.is_private {
+        return Err(Failure::bad_request(NO_PASSWORDS));
+    }
+    let (name, password) = (visit.form.required("name")?, visit.form.required("password")?);
+    for mechanism in ScramMechanism::ALL {
+        visit.admin().set_password(name, mechanism, password).await?;
+    }
+    Ok(visit.done(&format!("The password of {name} is set."), &visit.link("/users", &[])))
+}
+
+pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
+    let (name, admin) = (visit.form.required("name")?, visit.admin());
+    let user = admin.list_users().await?.into_iter().find(|user| user.name == name);
+    for (mechanism, _) in
+        user.ok_or_else(|| Failure::not_found(format!("There is no user {name}.")))?.mechanisms
+    {
+        admin.delete_password(name, mechanism).await?;
+    }
+    Ok(visit.done(&format!("The user {name} is deleted. Its rights are kept."), &visit.link("/users", &[])))
+}

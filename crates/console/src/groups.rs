@@ -1,0 +1,116 @@
+//! The list of groups of every type, and deleting one.
+
+mod detail;
+mod lag;
+mod reset;
+
+use axum::Router;
+use axum::response::Response;
+use axum::routing::{get, post};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+use ottla_client_sdk::{Admin, GroupType};
+use tokio::time::timeout;
+
+use crate::format;
+use crate::leaders::PATIENCE;
+use crate::listing::Listing;
+use crate::page::{self, Failure, Page, Section, Tone};
+use crate::visit::Visit;
+use lag::{Partitions, Total};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/groups", get(list))
+        .route("/group", get(detail::show))
+        .route("/group/reset", get(reset::preview).post(reset::apply))
+        .route("/group/delete", post(delete))
+}
+
+async fn list(visit: Visit) -> Result<Page, Failure> {
+    let admin = visit.admin();
+    let groups = admin.list_groups().await?;
+    let listing = Listing::new(
+        &visit,
+        &mut groups
+            .iter()
+            .map(|group| format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())),
+    );
+    let shown: Vec<_> = listing.shown().iter().map(|index| &groups[*index]).collect();
+    let asked = shown.iter().map(|group| timeout(PATIENCE, members_and_partitions(&admin, &group.id)));
+    let mut details: Vec<_> = join_all(asked).await.into_iter().map(Result::unwrap_or_default).collect();
+    let mut measured: Vec<_> = details.iter_mut().map(|(_, partitions)| partitions).collect();
+    lag::measure(&admin, &mut measured).await;
+    let rows = html! {
+        @for (group, (members, partitions)) in shown.iter().zip(&details) {
+            tr {
+                td { (visit.group_link(&group.id)) }
+                td { (state_badge(group.state.as_deref().unwrap_or("unknown"))) }
+                td { (type_name(group.group_type, &group.protocol_type)) }
+                td { (topic_links(&visit, partitions)) }
+                td.num { @if let Some(count) = members { (count) } @else { (format::UNKNOWN) } }
+                td.num { (Total::records(partitions).text(format::count)) }
+            }
+        }
+    };
+    let search = visit.query.text("q");
+    let headers = ["Group", "State", "Type", "Topics", "#Members", "#Lag"];
+    let hint = "A group appears when a consumer joins it. If yours does not, search for its name.";
+    let body = html! {
+        (listing.render(&visit, "groups", hint, &headers, rows))
+        @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
+            p.muted {
+                "A consumer that fails early leaves no group. "
+                a href=(visit.link("/group", &[("name", search)])) { "Look for findings on " (search) }
+            }
+        }
+    };
+    Ok(Page::new(Section::Groups, "Groups", body))
+}
+
+/// As far as the visitor may describe them.
+async fn members_and_partitions(admin: &Admin, id: &str) -> (Option<usize>, Partitions) {
+    let Ok(group) = admin.describe_group(id).await else { return Default::default() };
+    (Some(group.members.len()), lag::partitions(admin, &group).await.unwrap_or_default())
+}
+
+async fn delete(visit: Visit) -> Result<Response, Failure> {
+    let name = visit.form.required("name")?;
+    visit.admin().delete_group(name).await?;
+    Ok(visit.done(&format!("The group {name} is deleted."), &visit.link("/groups", &[])))
+}
+
+fn state_badge(state: &str) -> Markup {
+    let tone = match state {
+        "Stable" => Tone::Ok,
+        "Empty" | "unknown" => Tone::Neutral,
+        "Dead" => Tone::Bad,
+        _ => Tone::Warn,
+    };
+    page::badge(tone, state)
+}
+
+/// Classic groups also serve other programs than consumers, such as Kafka Connect.
+fn type_name(group_type: GroupType, protocol_type: &str) -> String {
+    match protocol_type {
+        other if group_type == GroupType::Classic && !["", "consumer"].contains(&other) => {
+            format!("classic ({other})")
+        }
+        _ => group_type.name().to_owned(),
+    }
+}
+
+fn topic_names(partitions: &Partitions) -> Vec<&str> {
+    let mut names: Vec<&str> = partitions.keys().map(|place| place.topic.as_str()).collect();
+    names.dedup();
+    names
+}
+
+fn topic_links(visit: &Visit, partitions: &Partitions) -> Markup {
+    const LINKS_MAX: usize = 2;
+    let names = topic_names(partitions);
+    html! {
+        @for (index, name) in names.iter().take(LINKS_MAX).enumerate() { @if index > 0 { ", " } (visit.topic_link(name)) }
+        @if names.len() > LINKS_MAX { span.muted { " and " (names.len() - LINKS_MAX) " more" } }
+    }
+}

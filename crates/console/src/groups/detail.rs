@@ -1,0 +1,269 @@
+//! The page of one group: findings, lag, members and partitions.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use ottla_client_sdk::{DescribedGroup, Error, ErrorCode, Finding, GroupMember, GroupType, TopicPartition};
+
+use super::lag::{self, Partitions, TIMED_PARTITIONS_MAX, Total};
+use super::type_name;
+use crate::chart::{self, Unit};
+use crate::format;
+use crate::history::History;
+use crate::icons::Icon;
+use crate::page::{self, Failure, Page, Paging, Section, Tone};
+use crate::visit::Visit;
+
+const REFRESH_SECONDS: u32 = 4;
+/// The most groups whose lag a session keeps for charts.
+const REMEMBERED_GROUPS_MAX: usize = 8;
+const MEMBERS_MAX: usize = 200;
+
+/// The lags of groups in records and in time; the group that was last looked at comes last.
+#[derive(Default)]
+struct Memory(Vec<(String, [History; 2])>);
+
+impl Memory {
+    fn add(&mut self, id: &str, at_ms: i64, totals: [Total; 2]) -> [History; 2] {
+        let index = self.0.iter().position(|(known, _)| known == id);
+        let mut histories = index.map(|index| self.0.remove(index).1).unwrap_or_default();
+        for (history, total) in histories.iter_mut().zip(totals) {
+            history.add(at_ms, total.value().map(|value| value as f64));
+        }
+        if self.0.len() == REMEMBERED_GROUPS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push((id.to_owned(), histories.clone()));
+        histories
+    }
+}
+
+pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
+    let name = visit.query.required("name")?;
+    let admin = visit.admin();
+    let described = async {
+        let group = admin.describe_group(name).await?;
+        let details = details(&visit, &group).await;
+        Ok::<_, Error>(details)
+    };
+    let (findings, described) = tokio::join!(admin.diagnose_group(name), described);
+    let body = html! {
+        div.stack #findings data-live {
+            @match &findings {
+                Ok(findings) if findings.is_empty() => @if described.is_ok() {
+                    (page::notice(Tone::Ok, html! { strong { "No findings" } ": none of the usual causes keeps this group from reading." }))
+                },
+                Ok(findings) => @for one in findings { (finding(one)) },
+                // Otherwise the same error stands below.
+                Err(error) => @if described.as_ref().err().map(Error::code) != Some(error.code()) { (page::error(error)) },
+            }
+        }
+        div.stack #group data-live {
+            @match &described {
+                Ok(details) => (details),
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => (page::card("", page::empty(
+                    "This group does not exist",
+                    "No consumer has joined it or committed an offset. Check group.id, and which cluster the consumer connects to.",
+                ))),
+                Err(error) => (page::error(error)),
+            }
+        }
+    };
+    let actions = html! {
+        @if described.is_ok() && !visit.read_only {
+            a.button href=(visit.link("/group/reset", &[("name", name)])) { "Reset offsets" }
+            (visit.post_confirmed("/group/delete", &format!("Delete the group {name} with all its offsets?"), html! {
+                input type="hidden" name="name" value=(name);
+                button.danger { (Icon::Trash) "Delete group" }
+            }))
+        }
+    };
+    let page = Page::new(Section::Groups, name, body).parent("Groups", visit.link("/groups", &[]));
+    Ok(page.actions(actions).refresh(REFRESH_SECONDS))
+}
+
+fn finding(finding: &Finding) -> Markup {
+    let tone = if finding.is_hint { Tone::Info } else { Tone::Warn };
+    html! {
+        div.finding.hint[finding.is_hint] data-cause=(finding.cause.name()) {
+            h3 { (page::badge(tone, finding.cause.name())) " " (finding.text) }
+            @if !finding.evidence.is_empty() { ul { @for line in &finding.evidence { li { (line) } } } }
+            p { strong { "What to do: " } (with_code(&finding.remedy)) }
+        }
+    }
+}
+
+/// Shows what stands between backticks as code.
+fn with_code(text: &str) -> Markup {
+    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
+    let admin = visit.admin();
+    let mut partitions = match lag::partitions(&admin, group).await {
+        Ok(partitions) => partitions,
+        Err(error) => return html! { (page::error(&error)) (members(visit, group)) },
+    };
+    lag::measure(&admin, &mut [&mut partitions]).await;
+    lag::measure_time(&visit.client, &mut partitions).await;
+    let (records, time) = (Total::records(&partitions), Total::time(&partitions));
+    let histories =
+        visit.remember(|memory: &mut Memory| memory.add(&group.id, format::now_ms(), [records, time]));
+    let chart = |title: &str, unit, total: Total, history: &History, name: &str, why: &str| {
+        let content = match total {
+            Total::Unknown => page::empty("Unknown", why),
+            Total::AtLeast(_) => {
+                chart::lines(title, unit, &history.series(&format!("{name}, as far as known")))
+            }
+            Total::Exactly(_) => chart::lines(title, unit, &history.series(name)),
+        };
+        page::card(title, content)
+    };
+    html! {
+        div.stats {
+            (page::stat("State", &group.state))
+            (page::stat("Members", &group.members.len().to_string()))
+            (page::stat("Lag in records", &records.text(format::count)))
+            (page::stat("Lag in time", &time.text(format::duration)))
+        }
+        div.grid {
+            (chart("Lag in records", Unit::Count, records, &histories[0], "All partitions",
+                "It takes a committed offset within the log, and a leader that answers."))
+            (chart("Lag in time", Unit::Millis, time, &histories[1], "Oldest unread record",
+                "It takes a committed offset within the log, and the right to read the topic."))
+        }
+        (members(visit, group))
+        (partitions_card(visit, group, &partitions))
+        p.muted.small {
+            "Type " (type_name(group.group_type, &group.protocol_type))
+            @if !group.assignor.is_empty() { ", assignor " (group.assignor) }
+            @if let Some(epoch) = group.epoch { ", epoch " (epoch) }
+            ", coordinated by broker " (group.coordinator) ". Lag in time is the age of the first unread record"
+            @if partitions.len() > TIMED_PARTITIONS_MAX { ", in the " (TIMED_PARTITIONS_MAX) " partitions with the most lag" }
+            "."
+        }
+    }
+}
+
+fn members(visit: &Visit, group: &DescribedGroup) -> Markup {
+    let rows = html! {
+        @for member in group.members.iter().take(MEMBERS_MAX) {
+            tr {
+                td { (member.client_id) @if let Some(instance) = &member.instance_id { " " (page::badge(Tone::Info, instance)) } }
+                td.mono.small { (member.id) }
+                td.mono { (member.host.trim_start_matches('/')) }
+                td { (assignment(visit, member)) }
+            }
+        }
+        @if group.members.len() > MEMBERS_MAX {
+            tr { td.muted colspan="4" { "and " (group.members.len() - MEMBERS_MAX) " more" } }
+        }
+    };
+    let content = if group.members.is_empty() {
+        page::empty("No members", "No consumer of this group is running.")
+    } else {
+        page::table(&["Client", "Member", "Host", "Assignment"], rows)
+    };
+    page::card("Members", content)
+}
+
+fn assignment(visit: &Visit, member: &GroupMember) -> Markup {
+    const TOPICS_MAX: usize = 5;
+    let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for place in &member.partitions {
+        by_topic.entry(&place.topic).or_default().push(place.partition);
+    }
+    let more = by_topic.len().saturating_sub(TOPICS_MAX);
+    html! {
+        @if by_topic.is_empty() { span.muted { "no partitions" } }
+        @for (topic, indexes) in by_topic.into_iter().take(TOPICS_MAX) { div { (visit.topic_link(topic)) " " (ranges(indexes)) } }
+        @if more > 0 { div.muted { "and " (more) " more topics" } }
+    }
+}
+
+/// As in `0–3, 7`.
+fn ranges(mut indexes: Vec<i32>) -> String {
+    indexes.sort_unstable();
+    let runs = indexes.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {
+        [first, .., last] => format!("{first}–{last}"),
+        _ => run[0].to_string(),
+    });
+    runs.collect::<Vec<_>>().join(", ")
+}
+
+fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) -> Markup {
+    if partitions.is_empty() {
+        return page::card("Partitions", page::empty("No partitions", "Nothing is assigned or committed."));
+    }
+    let mut readers: BTreeMap<&TopicPartition, (&str, usize)> = BTreeMap::new();
+    for member in &group.members {
+        for place in &member.partitions {
+            readers.entry(place).or_insert((&member.client_id, 0)).1 += 1;
+        }
+    }
+    let all: Vec<_> = partitions.iter().collect();
+    let paging = Paging::new(visit, all.len());
+    let lag_max = partitions.values().filter_map(|progress| progress.lag).max();
+    let lag_ms_max = partitions.values().filter_map(|progress| progress.lag_ms).max();
+    let bar = |value: Option<i64>, max: Option<i64>, format: fn(i64) -> String| {
+        html! {
+            td.num.nowrap {
+                @if let Some(value) = value {
+                    (format(value)) progress.lag value=(value) max=(max.unwrap_or(0).max(1)) aria-hidden="true" {}
+                } @else { span.muted { "unknown" } }
+            }
+        }
+    };
+    let offset = |offset: Option<i64>| offset.map_or(format::UNKNOWN.to_owned(), format::count);
+    let rows = html! {
+        @for (place, progress) in paging.of(&all) {
+            tr {
+                td { (visit.topic_link(&place.topic)) }
+                td.num { (place.partition) }
+                td {
+                    @match readers.get(place) {
+                        Some((client, 1)) => (client),
+                        Some((_, count)) => { (count) " members" },
+                        None => span.muted { "nobody" },
+                    }
+                }
+                td.num { (offset(progress.committed)) }
+                td.num { (offset(progress.end)) }
+                (bar(progress.lag, lag_max, format::count))
+                (bar(progress.lag_ms, lag_ms_max, format::duration))
+            }
+        }
+    };
+    let committed = if group.group_type == GroupType::Share { "#Start" } else { "#Committed" };
+    let headers = ["Topic", "#Partition", "Read by", committed, "#End", "#Lag in records", "#Lag in time"];
+    html! { (page::card("Partitions", page::table(&headers, rows))) (paging.links(visit)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_are_shown_as_ranges() {
+        assert_eq!(ranges(vec![7, 1, 0, 2, 9, 10]), "0–2, 7, 9–10");
+    }
+
+    #[test]
+    fn a_remedy_stays_text_around_its_commands() {
+        assert_eq!(with_code("<b> `x <i>` y").into_string(), "&lt;b&gt; <code>x &lt;i&gt;</code> y");
+    }
+
+    #[test]
+    fn a_session_forgets_the_group_that_was_looked_at_longest_ago() {
+        let mut memory = Memory::default();
+        let totals = [Total::Exactly(1), Total::Unknown];
+        for at_ms in 0..20 {
+            memory.add(&at_ms.to_string(), at_ms, totals);
+            memory.add("watched", at_ms, totals);
+        }
+        assert_eq!(memory.0.len(), REMEMBERED_GROUPS_MAX);
+        let [records, time] = memory.add("watched", 20, totals);
+        assert_eq!(records.series("")[0].points.len(), 21);
+        assert!(time.is_empty());
+    }
+}
