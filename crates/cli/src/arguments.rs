@@ -4,7 +4,19 @@ use std::fmt;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
 use ottla_client_sdk::Position;
+
+/// The units of durations, with their milliseconds.
+pub const DURATION_UNITS: &[(&str, u64)] =
+    &[("ms", 1), ("s", 1_000), ("m", 60_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+
+/// The digits of a text, and the factor of the unit that follows them.
+pub fn with_unit<'a>(text: &'a str, units: &[(&str, u64)]) -> Option<(&'a str, u64)> {
+    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).filter(|at| *at > 0)?);
+    units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| (digits, *factor))
+}
 
 /// A duration: `500ms`, `10s`, `5m`, `2h`, `7d`.
 ///
@@ -12,17 +24,8 @@ use ottla_client_sdk::Position;
 /// A text that lists the valid forms.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration: say for example 500ms, 10s, 5m, 2h or 7d");
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
+    let (number, unit_ms) = with_unit(text, DURATION_UNITS).ok_or_else(wrong)?;
     let number: u64 = number.parse().map_err(|_error| wrong())?;
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(wrong()),
-    };
     number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(wrong)
 }
 
@@ -120,7 +123,7 @@ pub enum OffsetSpec {
 }
 
 /// The forms that [`offset_spec`] accepts, for error texts and help.
-pub const OFFSET_SPEC_FORMS: &str = "beginning, end, an offset, -COUNT (records before the end), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)";
+pub const OFFSET_SPEC_FORMS: &str = "beginning, end, an offset, -COUNT (records before the end), a date (2026-01-31, from 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)";
 
 /// Parses a position in a log. Ages are relative to `now_ms`.
 ///
@@ -144,6 +147,11 @@ pub fn offset_spec_at(text: &str, now_ms: i64) -> Result<OffsetSpec, String> {
     }
     if let Ok(time) = text.parse::<Timestamp>() {
         return Ok(OffsetSpec::Time(time.as_millisecond()));
+    }
+    // A longer text would parse too, and lose its time of day.
+    if let (10, Ok(date)) = (text.len(), text.parse::<Date>()) {
+        let midnight = date.to_zoned(TimeZone::UTC).map_err(|_error| wrong())?;
+        return Ok(OffsetSpec::Time(midnight.timestamp().as_millisecond().max(0)));
     }
     let age = duration(text).map_err(|_error| wrong())?;
     Ok(OffsetSpec::Time(now_ms - i64::try_from(age.as_millis()).map_err(|_error| wrong())?))
@@ -246,12 +254,24 @@ mod tests {
             ("-5", OffsetSpec::BeforeEnd(5)),
             ("@1500", OffsetSpec::Time(1500)),
             ("1970-01-01T00:00:02Z", OffsetSpec::Time(2000)),
+            ("1970-01-02", OffsetSpec::Time(86_400_000)),
+            ("1900-01-01", OffsetSpec::Time(0)),
+            ("20260131", OffsetSpec::Offset(20_260_131)),
             ("5m", OffsetSpec::Time(NOW - 300_000)),
         ];
         for (text, spec) in cases {
             assert_eq!(offset_spec_at(text, NOW), Ok(spec), "{text}");
         }
-        for text in ["", "middle", "@x", "--5", "5 minutes", "99999999999999999999d"] {
+        for text in [
+            "",
+            "middle",
+            "@x",
+            "--5",
+            "5 minutes",
+            "2026-02-30",
+            "2026-01-31T12:00",
+            "99999999999999999999d",
+        ] {
             assert!(
                 offset_spec_at(text, NOW).unwrap_err().contains("say beginning, end, an offset"),
                 "{text}"

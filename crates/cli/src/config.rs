@@ -1,5 +1,7 @@
 //! `ottla config`: shows and changes settings.
 
+pub mod units;
+
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -8,7 +10,6 @@ use ottla_client_sdk::{Admin, ConfigChange, ConfigEntry, Resource};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::arguments;
 use crate::failure::NotFound;
 use crate::output::Column;
 use crate::session::Session;
@@ -37,7 +38,7 @@ pub enum ConfigCommand {
     },
     /// Sets keys of a topic, a broker or a group
     #[command(after_help = "Examples:
-  ottla config set topic orders retention.ms=86400000
+  ottla config set topic orders retention.ms=7d retention.bytes=1GiB
   ottla config set broker 1 log.cleaner.io.max.bytes.per.second=50000000
   ottla config set broker all log.retention.ms=259200000
   ottla config set group workers share.auto.offset.reset=earliest")]
@@ -45,8 +46,8 @@ pub enum ConfigCommand {
         /// The topic, broker or group.
         #[command(flatten)]
         of: ResourceArgs,
-        /// The settings
-        #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::setting)]
+        /// The settings; durations and sizes may have a unit, as in 7d or 1GiB
+        #[arg(required = true, value_name = "KEY=VALUE", value_parser = units::setting)]
         settings: Vec<(String, String)>,
     },
     /// Resets settings of a topic, a broker or a group to their defaults

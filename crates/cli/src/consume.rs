@@ -22,6 +22,7 @@ use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
 use crate::ends::{End, ends};
 use crate::failure::NotFound;
 use crate::output::{OutputWriter, remark};
+use crate::patterns;
 use crate::progress::Progress;
 use crate::record_json::JsonRecord;
 use crate::session::{Session, interrupted, stopped};
@@ -41,11 +42,15 @@ const TOPIC_CHECK_EVERY: Duration = Duration::from_secs(2);
   ottla consume orders --from -3 --partitions 0       # the last three records of partition 0
   ottla consume orders --group readers                # as a member of a group
   ottla consume jobs --share workers                  # as a member of a share group
-  ottla consume orders --format '{partition} {offset} {key}={value}'")]
+  ottla consume orders --format '{partition} {offset} {key}={value}'
+  ottla consume --regex 'orders-.*' --kcat-format '%t %k %s\\n'")]
 pub struct ConsumeArgs {
     /// The topics
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Takes the topics as regular expressions that match whole names; reads those that exist now and are not internal
+    #[arg(short, long)]
+    regex: bool,
     /// Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for
     /// partitions without a committed offset
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = arguments::offset_spec, long_help = format!("Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for partitions without a committed offset. A place is {OFFSET_SPEC_FORMS}"))]
@@ -79,6 +84,10 @@ pub struct ConsumeArgs {
     /// default
     #[arg(long, value_name = "TEXT")]
     format: Option<String>,
+    /// Format of a record as for kcat's -f, without a line feed of its own: %t topic, %p partition, %o offset, %T timestamp, %k key,
+    /// %s or %v value, %h headers, %K and %S lengths of key and value, %R the latter in four bytes
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["format", "key_separator"])]
+    kcat_format: Option<String>,
     /// Prints key and value with this text in between; \t is a tab
     #[arg(short, long, value_name = "TEXT", conflicts_with = "format")]
     key_separator: Option<String>,
@@ -115,7 +124,7 @@ struct RecordPrinter<'a> {
 ///
 /// # Errors
 /// A topic or partition that does not exist; errors that keep brokers from answering.
-pub async fn run(args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
+pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
     let text = match (&args.format, &args.key_separator) {
         (Some(format), _) => format!("{}\n", arguments::unescape(format)),
         (None, Some(separator)) => {
@@ -129,7 +138,8 @@ pub async fn run(args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
     if let Some(rack) = &args.rack {
         options = options.rack(rack);
     }
-    let format = Format::parse(&text)?;
+    let format = args.kcat_format.as_deref().map_or_else(|| Format::parse(&text), Format::parse_kcat)?;
+    args.topics = patterns::topics(&session.admin(), args.topics, args.regex).await?;
     let is_interrupted = if let Some(group) = &args.share {
         share::run(&args, group, options, format, session).await?
     } else if args.group.is_some() {

@@ -8,6 +8,8 @@ use ottla_client_sdk::{Admin, Error, Isolation, Position, TopicPartition};
 #[derive(Clone, Copy, Debug)]
 pub struct End {
     pub offset: i64,
+    /// The end for readers of uncommitted records.
+    pub log_end: i64,
     /// Whether the log goes on, with an open transaction.
     pub is_held_back: bool,
 }
@@ -26,8 +28,8 @@ pub async fn ends(
     let of_logs = admin.find_offsets(&wanted, Isolation::Uncommitted).await?;
     let found = admin.find_offsets(&wanted, isolation).await?;
     let ends = found.into_iter().map(|(place, end)| {
-        let is_held_back = of_logs.get(&place).is_some_and(|of_log| of_log.offset > end.offset);
-        (place, End { offset: end.offset, is_held_back })
+        let log_end = of_logs.get(&place).map_or(end.offset, |of_log| of_log.offset.max(end.offset));
+        (place, End { offset: end.offset, log_end, is_held_back: log_end > end.offset })
     });
     Ok(ends.collect())
 }

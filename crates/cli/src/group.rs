@@ -1,5 +1,7 @@
 //! `ottla group`: lists, describes, explains, resets and deletes groups of every type.
 
+mod delete_offsets;
+mod lag;
 mod reset;
 mod why;
 
@@ -17,6 +19,8 @@ use serde_json::Value;
 use crate::ends::End;
 use crate::output::{Column, Highlight};
 use crate::session::Session;
+use delete_offsets::DeleteOffsetsArgs;
+use lag::Lag;
 use reset::ResetArgs;
 
 /// Arguments of `group`.
@@ -30,11 +34,14 @@ pub struct GroupArgs {
 /// What to do with groups.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Lists groups
+    /// Lists groups with their lag
     List {
         /// Only groups of this type
         #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "consumer", "share", "streams"])]
         group_type: Option<String>,
+        /// Does not look up the lag
+        #[arg(long)]
+        no_lag: bool,
     },
     /// Shows a group: members, and each partition's committed offset and lag
     Describe {
@@ -61,6 +68,9 @@ pub enum GroupCommand {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Deletes a group's offsets for topics that it does not read any more
+    #[command(alias = "offset-delete")]
+    DeleteOffsets(DeleteOffsetsArgs),
 }
 
 /// Runs the command.
@@ -69,10 +79,11 @@ pub enum GroupCommand {
 /// Errors that the cluster returns.
 pub async fn run(command: GroupCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
-        GroupCommand::List { group_type } => list(group_type.as_deref(), session).await?,
+        GroupCommand::List { group_type, no_lag } => list(group_type.as_deref(), !no_lag, session).await?,
         GroupCommand::Describe { group } => describe(&group, session).await?,
         GroupCommand::Why { group } => why::run(&group, session).await?,
         GroupCommand::Reset(args) => reset::run(args, session).await?,
+        GroupCommand::DeleteOffsets(args) => delete_offsets::run(args, session).await?,
         GroupCommand::Delete { groups, yes } => delete(&groups, yes, session).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -85,6 +96,12 @@ struct GroupRow<'a> {
     state: Option<&'a str>,
     protocol_type: &'a str,
     group_type: &'a str,
+    lag: Option<i64>,
+    /// The sum of those partitions whose lag is known.
+    lag_min: Option<i64>,
+    /// Only for the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_shown: Option<Value>,
 }
 
 /// Highlights groups that are rebalancing or dead.
@@ -99,24 +116,39 @@ fn highlight_state(state: &Value) -> Highlight {
     }
 }
 
-async fn list(group_type: Option<&str>, session: &mut Session) -> Result<()> {
-    let groups = session.admin().list_groups().await?;
-    let rows: Vec<GroupRow> = groups
+async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -> Result<()> {
+    let admin = session.admin();
+    let groups = admin.list_groups().await?;
+    let wanted: Vec<_> = groups
         .iter()
         .filter(|group| group_type.is_none_or(|wanted| wanted == group.group_type.name()))
-        .map(|group| GroupRow {
-            group: &group.id,
-            state: group.state.as_deref(),
-            protocol_type: &group.protocol_type,
-            group_type: group.group_type.name(),
+        .collect();
+    let lags = if with_lag { lag::of_groups(&admin, &wanted).await } else { BTreeMap::new() };
+    let rows: Vec<GroupRow> = wanted
+        .iter()
+        .map(|group| {
+            let lag = lags.get(&group.id).copied().unwrap_or_default();
+            GroupRow {
+                group: &group.id,
+                state: group.state.as_deref(),
+                protocol_type: &group.protocol_type,
+                group_type: group.group_type.name(),
+                lag: lag.exact(),
+                lag_min: lag.least(),
+                lag_shown: (!session.out.is_json()).then(|| match lag {
+                    Lag::AtLeast(lag) => format!("{lag}+").into(),
+                    Lag::Exactly(_) | Lag::Unknown => lag.exact().into(),
+                }),
+            }
         })
         .collect();
-    let columns = [
+    let mut columns = vec![
         Column::new("group", "GROUP"),
         Column::new("state", "STATE").highlight(highlight_state),
         Column::new("protocol_type", "TYPE"),
         Column::new("group_type", "GROUP-TYPE"),
     ];
+    columns.extend(with_lag.then_some(Column::new("lag_shown", "LAG")));
     let none = if groups.is_empty() {
         "no groups yet; `ottla consume TOPIC --group ID` makes one"
     } else {
@@ -134,24 +166,32 @@ struct ConsumedPartition {
     committed: Option<i64>,
     /// In a share group the lag, which leaves out records after the start offset that are done with.
     share_lag: Option<i64>,
-    /// `None` if the topic does not exist any more, or the partition has no leader.
+    /// `None` if the topic does not exist any more or may not be described, or the partition has no leader.
     end: Option<i64>,
+    /// The end including open transactions.
+    log_end: Option<i64>,
     /// Whether an open transaction begins at `end`.
     is_held_back: bool,
     member: Option<GroupMember>,
 }
 
 impl ConsumedPartition {
+    /// Whether the offset is one that the log has not reached. Nobody can tell what the group has read of such a log.
+    fn is_beyond_end(&self) -> bool {
+        self.committed.zip(self.log_end).is_some_and(|(committed, end)| committed > end)
+    }
+
+    /// `None` if it is unknown.
     fn lag(&self) -> Option<i64> {
-        self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)))
+        let lag = self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)));
+        lag.filter(|_| !self.is_beyond_end())
     }
 }
 
 /// The committed offsets of a group, or the start offsets and lags of a share group.
-async fn committed(
-    admin: &Admin,
-    group: &DescribedGroup,
-) -> Result<BTreeMap<TopicPartition, (i64, Option<i64>)>, Error> {
+type Committed = BTreeMap<TopicPartition, (i64, Option<i64>)>;
+
+async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
     Ok(if group.group_type == GroupType::Share {
         let offsets = admin.share_offsets(&group.id).await?.into_iter();
         offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
@@ -162,26 +202,38 @@ async fn committed(
 }
 
 /// The partitions of a group: those assigned to its members, and those with a committed offset.
+fn places<'a>(group: &'a DescribedGroup, committed: &'a Committed) -> BTreeSet<&'a TopicPartition> {
+    committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).collect()
+}
+
 async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Vec<ConsumedPartition>, Error> {
     let committed = committed(admin, group).await?;
+    let ends = ends(admin, places(group, &committed).into_iter()).await?;
+    Ok(with_ends(group, &committed, &ends))
+}
+
+fn with_ends(
+    group: &DescribedGroup,
+    committed: &Committed,
+    ends: &BTreeMap<TopicPartition, End>,
+) -> Vec<ConsumedPartition> {
     let mut owners: BTreeMap<&TopicPartition, &GroupMember> = BTreeMap::new();
     for member in &group.members {
         owners.extend(member.partitions.iter().map(|place| (place, member)));
     }
-    let places: BTreeSet<&TopicPartition> = committed.keys().chain(owners.keys().copied()).collect();
-    let ends = ends(admin, places.iter().copied()).await?;
-    let consumed_partitions = places.into_iter().map(|place| ConsumedPartition {
+    let consumed_partitions = places(group, committed).into_iter().map(|place| ConsumedPartition {
         place: place.clone(),
         committed: committed.get(place).map(|(offset, _)| *offset),
         share_lag: committed.get(place).and_then(|(_, lag)| *lag),
         end: ends.get(place).map(|end| end.offset),
+        log_end: ends.get(place).map(|end| end.log_end),
         is_held_back: ends.get(place).is_some_and(|end| end.is_held_back),
         member: owners.get(place).map(|member| (*member).clone()),
     });
-    Ok(consumed_partitions.collect())
+    consumed_partitions.collect()
 }
 
-/// The end offsets of those partitions that exist and have a leader.
+/// The end offsets of those partitions that exist, may be described and have a leader.
 async fn ends<'a>(
     admin: &Admin,
     places: impl Iterator<Item = &'a TopicPartition>,
@@ -195,6 +247,7 @@ async fn ends<'a>(
         let topic = match admin.describe_topic(name).await {
             Ok(topic) => topic,
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => continue,
             Err(error) => return Err(error),
         };
         let led = indexes.into_iter().filter(|i| topic.partition(*i).is_some_and(|p| p.leader.is_some()));
@@ -270,7 +323,7 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
             rows.push(PartitionRow::of(&group, None));
         }
     }
-    let lag: i64 = consumed_partitions.iter().filter_map(ConsumedPartition::lag).sum();
+    let lag = Lag::of(&consumed_partitions);
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
     let of_type =
         group.epoch.map(|epoch| format!(", type {}, epoch {epoch}", group.group_type)).unwrap_or_default();
@@ -283,6 +336,10 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
     let idle = group.members.iter().filter(|member| member.partitions.is_empty()).count();
     if idle > 0 {
         session.out.line(&format!("members without a partition: {idle}"))?;
+    }
+    let beyond = consumed_partitions.iter().filter(|partition| partition.is_beyond_end()).count();
+    if beyond > 0 {
+        session.out.line(&format!("offsets beyond the end of their log: {beyond}; see `ottla group why`"))?;
     }
     for member in group.members.iter().filter(|member| !member.standby_tasks.is_empty()) {
         session.out.line(&format!("standby tasks of {}: {}", member.id, member.standby_tasks.join(", ")))?;

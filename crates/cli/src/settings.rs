@@ -150,7 +150,7 @@ impl Environment {
     }
 
     /// The path of the file, and whether it has to exist.
-    fn file(&self) -> Option<(PathBuf, bool)> {
+    pub fn file(&self) -> Option<(PathBuf, bool)> {
         if let Some(path) = &self.config {
             return Some((typed::path(path), true));
         }
@@ -447,7 +447,20 @@ fn read(environment: &Environment) -> Result<(Option<PathBuf>, File)> {
         }
         Err(error) => bail!("{}: {error}: correct OTTLA_CONFIG, or the file's permissions", path.display()),
     };
-    let file = toml::from_str(&text).map_err(|error| {
+    let file = parse(&path, &text)?;
+    Ok((Some(path), file))
+}
+
+/// Checks the text of a configuration file.
+///
+/// # Errors
+/// The first line that is wrong.
+pub fn check(path: &Path, text: &str) -> Result<()> {
+    parse(path, text).map(drop)
+}
+
+fn parse(path: &Path, text: &str) -> Result<File> {
+    toml::from_str(text).map_err(|error| {
         let line = 1 + text[..error.span().map_or(0, |span| span.start)].matches('\n').count();
         // The parser's other messages quote the file, which may contain a password.
         let what = match error.message() {
@@ -464,8 +477,7 @@ fn read(environment: &Environment) -> Result<(Option<PathBuf>, File)> {
             _ => "write NAME = \"TEXT\", each name once".to_owned(),
         };
         anyhow!("{}: line {line}: {what}", path.display())
-    })?;
-    Ok((Some(path), file))
+    })
 }
 
 /// A profile as it is shown.

@@ -17,10 +17,11 @@ use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
 use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
-use crate::config::check_unset;
+use crate::config::{check_unset, units};
 use crate::failure::Failures;
 use crate::output::{Column, Highlight};
-use crate::session::Session;
+use crate::patterns::{self, Patterns};
+use crate::session::{Session, can_ask};
 
 /// Arguments of `topic`.
 #[derive(Debug, Args)]
@@ -35,18 +36,28 @@ pub struct TopicArgs {
 pub enum TopicCommand {
     /// Creates topics
     #[command(after_help = "Example:
-  ottla topic create orders --partitions 12 --config retention.ms=86400000")]
+  ottla topic create orders --partitions 12 --config retention.ms=7d")]
     Create(CreateArgs),
     /// Lists topics
     List {
+        /// Only these topics
+        #[arg(value_name = "TOPIC")]
+        topics: Vec<String>,
+        /// Takes the names as regular expressions that match whole names
+        #[arg(short, long, requires = "topics")]
+        regex: bool,
         /// Includes the cluster's internal topics
         #[arg(long)]
         internal: bool,
     },
     /// Shows a topic's partitions: leader, replicas, offsets, size
     Describe {
-        /// The topic's name
-        topic: String,
+        /// Names of the topics
+        #[arg(required = true, value_name = "TOPIC")]
+        topics: Vec<String>,
+        /// Takes the names as regular expressions that match whole names, but no internal topics
+        #[arg(short, long)]
+        regex: bool,
     },
     /// Adds partitions to a topic, or changes its settings
     #[command(after_help = "Examples:
@@ -54,14 +65,10 @@ pub enum TopicCommand {
   ottla topic alter orders --partitions 24 --to 4-6")]
     Alter(AlterArgs),
     /// Deletes topics with all their records
-    Delete {
-        /// Names of the topics
-        #[arg(required = true)]
-        topics: Vec<String>,
-        /// Does not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
-    },
+    #[command(after_help = "Examples:
+  ottla topic delete orders clicks
+  ottla topic delete --regex 'test-.*' --dry-run")]
+    Delete(DeleteArgs),
     /// Deletes all records of a topic, or the oldest ones, but not the topic itself
     #[command(after_help = "Example:
   ottla topic purge orders --before 7d")]
@@ -90,8 +97,8 @@ pub struct CreateArgs {
     /// Number of replicas of each partition; the brokers' default if not set
     #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// A topic setting; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::setting)]
+    /// A topic setting, such as retention.ms=7d or retention.bytes=1GiB; may be repeated
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
     config: Vec<(String, String)>,
     /// Succeeds if the topic already exists
     #[arg(long)]
@@ -113,7 +120,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "BROKERS", value_parser = brokers, requires = "partitions")]
     to: Option<Partitions>,
     /// A topic setting; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
     config: Vec<(String, String)>,
     /// A topic setting to reset to its default; may be repeated
     #[arg(long, value_name = "KEY")]
@@ -121,6 +128,23 @@ pub struct AlterArgs {
     /// Only checks whether the topic could be altered
     #[arg(short = 'N', long)]
     dry_run: bool,
+}
+
+/// Arguments of `topic delete`.
+#[derive(Debug, Args)]
+pub struct DeleteArgs {
+    /// Names of the topics
+    #[arg(required = true)]
+    topics: Vec<String>,
+    /// Takes the names as regular expressions that match whole names, but no internal topics; scripts have to add --yes
+    #[arg(short, long)]
+    regex: bool,
+    /// Only shows what would be deleted
+    #[arg(short = 'N', long)]
+    dry_run: bool,
+    /// Does not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Arguments of `topic purge`.
@@ -146,10 +170,10 @@ pub struct PurgeArgs {
 pub async fn run(command: TopicCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
         TopicCommand::Create(args) => create(args, session).await?,
-        TopicCommand::List { internal } => list(internal, session).await?,
-        TopicCommand::Describe { topic } => describe(&topic, session).await?,
+        TopicCommand::List { topics, regex, internal } => list(&topics, regex, internal, session).await?,
+        TopicCommand::Describe { topics, regex } => describe_each(topics, regex, session).await?,
         TopicCommand::Alter(args) => alter(args, session).await?,
-        TopicCommand::Delete { topics, yes } => delete(&topics, yes, session).await?,
+        TopicCommand::Delete(args) => delete(args, session).await?,
         TopicCommand::Purge(args) => purge(args, session).await?,
         TopicCommand::Move(args) => return relocate::run(args, session).await,
         TopicCommand::Elect(args) => replicas::elect(args, session).await?,
@@ -216,11 +240,17 @@ fn doubtful_if_any(value: &Value) -> Highlight {
     if value.as_u64().is_some_and(|count| count > 0) { Highlight::Doubtful } else { Highlight::Plain }
 }
 
-async fn list(internal: bool, session: &mut Session) -> Result<()> {
+async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Session) -> Result<()> {
+    let patterns = is_regex.then(|| Patterns::parse(names)).transpose()?;
+    let is_wanted = |topic: &&Topic| match &patterns {
+        Some(patterns) => patterns.matches(&topic.name) && (internal || !patterns::is_internal(topic)),
+        None if names.is_empty() => internal || !topic.is_internal,
+        None => names.iter().any(|name| name == topic.name.as_str()),
+    };
     let topics = session.admin().list_topics().await?;
     let rows: Vec<TopicRow> = topics
         .iter()
-        .filter(|topic| internal || !topic.is_internal)
+        .filter(is_wanted)
         .map(|topic| {
             let (under_replicated, offline) = count_unhealthy(topic);
             TopicRow {
@@ -245,7 +275,11 @@ async fn list(internal: bool, session: &mut Session) -> Result<()> {
         Column::new("under_replicated", "UNDER-REPLICATED").highlight(doubtful_if_any),
         Column::new("offline", "OFFLINE").highlight(bad_if_any),
     ];
-    session.out.rows(&columns, &rows, "no topics yet; `ottla topic create NAME` makes one")?;
+    let none = match names {
+        [] => "no topics yet; `ottla topic create NAME` makes one",
+        _ => "no such topics; with --regex, 'orders.*' lists those that begin with orders",
+    };
+    session.out.rows(&columns, &rows, none)?;
     Ok(())
 }
 
@@ -310,21 +344,41 @@ async fn eligible(admin: &Admin, topic: &str) -> Result<BTreeMap<i32, EligibleRe
     }
 }
 
-async fn describe(name: &str, session: &mut Session) -> Result<()> {
-    let admin = session.admin();
-    let topic = admin.describe_topic(name).await?;
-    let eligible = eligible(&admin, name).await?;
-    let bounds = bounds(&admin, &topic).await?;
-    let mut sizes: BTreeMap<i32, i64> = BTreeMap::new();
-    // The size of the largest replica. Some brokers do not report sizes; the offsets are useful without.
+/// The size of each partition's largest replica. Some brokers do not report sizes; the offsets are useful without.
+async fn sizes(admin: &Admin) -> BTreeMap<TopicPartition, i64> {
     let directories = admin.describe_log_directories().await.unwrap_or_default();
     crate::cluster::remark_on_offline(&directories);
-    for directory in directories {
-        for (place, bytes) in directory.replicas.iter().filter(|(place, _)| place.topic == topic.name) {
-            let size = sizes.entry(place.partition).or_default();
-            *size = (*size).max(*bytes);
+    let mut sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+    for (place, bytes) in directories.into_iter().flat_map(|directory| directory.replicas) {
+        let size = sizes.entry(place).or_default();
+        *size = (*size).max(bytes);
+    }
+    sizes
+}
+
+async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session) -> Result<()> {
+    let admin = session.admin();
+    let (mut topics, mut failures) = (Vec::new(), Failures::default());
+    for name in patterns::topics(&admin, names, is_regex).await? {
+        match admin.describe_topic(&name).await {
+            Ok(topic) => topics.push(topic),
+            Err(error) => failures.add(error)?,
         }
     }
+    let sizes = if topics.is_empty() { BTreeMap::new() } else { sizes(&admin).await };
+    for (index, topic) in topics.iter().enumerate() {
+        if index > 0 {
+            session.out.line("")?;
+        }
+        describe(topic, &sizes, session).await?;
+    }
+    failures.end()
+}
+
+async fn describe(topic: &Topic, sizes: &BTreeMap<TopicPartition, i64>, session: &mut Session) -> Result<()> {
+    let (admin, name) = (session.admin(), topic.name.as_str());
+    let eligible = eligible(&admin, name).await?;
+    let bounds = bounds(&admin, topic).await?;
     let rows: Vec<PartitionRow> = topic
         .partitions
         .iter()
@@ -341,7 +395,7 @@ async fn describe(name: &str, session: &mut Session) -> Result<()> {
             last_eligible_leader_replicas: eligible.get(&partition.index).map(|one| &one.last_eligible[..]),
             beginning: bounds.get(&partition.index).map(|(beginning, _)| *beginning),
             end: bounds.get(&partition.index).map(|(_, end)| *end),
-            size_bytes: sizes.get(&partition.index).copied(),
+            size_bytes: sizes.get(&TopicPartition::new(name, partition.index)).copied(),
         })
         .collect();
     session.out.line(&format!("topic {name}, id {}, partitions {}", topic.id, rows.len()))?;
@@ -403,10 +457,30 @@ async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-async fn delete(topics: &[String], yes: bool, session: &mut Session) -> Result<()> {
-    session.confirm(&format!("delete {} with all records?", topics.join(", ")), yes)?;
+async fn delete(args: DeleteArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
-    session.delete_each("topic", topics, async |topic| admin.delete_topic(topic).await).await
+    let topics = patterns::topics(&admin, args.topics, args.regex).await?;
+    // A pattern can match more than was meant, so here a script has to agree, too.
+    let is_unconfirmed = args.regex && !args.yes && !can_ask();
+    if !args.dry_run && !is_unconfirmed {
+        session.confirm(&format!("delete {} with all records?", topics.join(", ")), args.yes)?;
+        return session.delete_each("topic", &topics, async |topic| admin.delete_topic(topic).await).await;
+    }
+    let mut failures = Failures::default();
+    for name in &topics {
+        if !args.regex
+            && let Err(error) = admin.describe_topic(name).await
+        {
+            failures.add(error)?;
+            continue;
+        }
+        let word = "would be deleted";
+        session.out.done(&json!({"topic": name, "result": word}), &format!("topic {name}: {word}"))?;
+    }
+    if !args.dry_run {
+        bail!("nothing was deleted: without a terminal, --regex needs --yes");
+    }
+    failures.end()
 }
 
 async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {

@@ -1,0 +1,94 @@
+//! Durations and sizes in settings: `7d` and `1GiB` become numbers in the unit of their key, since brokers take only those.
+
+use crate::arguments::{self, DURATION_UNITS};
+
+const SIZE_UNITS: &[(&str, u64)] =
+    &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
+/// The last words of keys that are durations, with their milliseconds.
+const DURATION_KEYS: [(&str, u64); 4] =
+    [("ms", 1), ("seconds", 1_000), ("minutes", 60_000), ("hours", 3_600_000)];
+/// The ends of keys that count bytes without saying so. Other keys that end in `size` count threads or members.
+const SIZE_KEYS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.rate"];
+
+/// `KEY=VALUE`. The value is changed only if it is a whole number with a unit that fits the key.
+///
+/// # Errors
+/// A text that says what is wrong.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (key, value) = arguments::setting(text)?;
+    let number = in_unit_of(&key, &value)?;
+    Ok((key, number.map_or(value, |number| number.to_string())))
+}
+
+fn in_unit_of(key: &str, value: &str) -> Result<Option<i64>, String> {
+    let last = key.rsplit('.').next().unwrap_or(key);
+    let (units, (own_name, own)) = match DURATION_KEYS.into_iter().find(|(word, _)| *word == last) {
+        Some(own) => (DURATION_UNITS, own),
+        None if is_size(key) => (SIZE_UNITS, ("bytes", 1)),
+        None => return Ok(None),
+    };
+    let Some((digits, factor)) = arguments::with_unit(value, units) else { return Ok(None) };
+    let too_large = || format!("{value} is too large: {key} can be at most {} {own_name}", i64::MAX);
+    let amount = u128::from(digits.parse::<u64>().map_err(|_error| too_large())?) * u128::from(factor);
+    if !amount.is_multiple_of(own.into()) {
+        return Err(format!("{key} counts whole {own_name}, which {value} is not"));
+    }
+    i64::try_from(amount / u128::from(own)).map(Some).map_err(|_error| too_large())
+}
+
+fn is_size(key: &str) -> bool {
+    key.split('.').any(|word| word == "bytes") || SIZE_KEYS.iter().any(|end| key.ends_with(end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(text: &str) -> Result<String, String> {
+        setting(text).map(|(_, value)| value)
+    }
+
+    #[test]
+    fn durations_and_sizes_become_numbers_in_the_unit_of_their_key() {
+        for (text, number) in [
+            ("retention.ms=7d", "604800000"),
+            ("log.retention.hours=7d", "168"),
+            ("offsets.retention.minutes=2h", "120"),
+            ("quota.window.size.seconds=1m", "60"),
+            ("retention.bytes=1GiB", "1073741824"),
+            ("log.cleaner.io.max.bytes.per.second=2MiB", "2097152"),
+            ("leader.replication.throttled.rate=1KiB", "1024"),
+        ] {
+            assert_eq!(value(text).as_deref(), Ok(number), "{text}");
+        }
+    }
+
+    #[test]
+    fn everything_else_is_passed_on() {
+        for text in [
+            "retention.ms=-1",
+            "retention.ms=5000",
+            "retention.ms=",
+            "retention.ms=d",
+            "retention.ms=1GiB",
+            "retention.bytes=1m",
+            "retention.bytes=1GB",
+            "group.max.size=1KiB",
+            "ssl.key.password=7d",
+            "sasl.enabled.mechanisms=7d",
+        ] {
+            assert_eq!(setting(text), arguments::setting(text));
+        }
+    }
+
+    #[test]
+    fn nothing_is_rounded_or_wraps_around() {
+        assert!(value("log.retention.hours=90m").unwrap_err().contains("whole hours"));
+        assert_eq!(value("retention.bytes=8388607TiB"), Ok((i64::MAX - (1 << 40) + 1).to_string()));
+        for text in
+            ["retention.bytes=8388608TiB", "retention.ms=999999999999d", "flush.ms=99999999999999999999s"]
+        {
+            assert!(value(text).unwrap_err().contains("too large"), "{text}");
+        }
+    }
+}

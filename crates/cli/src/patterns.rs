@@ -1,0 +1,84 @@
+//! Selects topics by regular expressions (`--regex`).
+
+use anyhow::{Context, Result, bail};
+use ottla_client_sdk::{Admin, Topic};
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::failure::NotFound;
+
+/// Regular expressions, each of which has to match a whole name.
+pub struct Patterns(Vec<Regex>);
+
+impl Patterns {
+    /// # Errors
+    /// A text that is no regular expression.
+    pub fn parse(texts: &[String]) -> Result<Patterns> {
+        // The names of topics are ASCII.
+        let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
+        let whole = |text: &String| {
+            // Checked alone first, since `a)|(b` would get out of the anchors.
+            build(text).and_then(|_| build(&format!("^(?:{text})$"))).map_err(|error| {
+                // The lines before the last one draw the pattern.
+                let error = error.to_string();
+                let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+                anyhow::anyhow!("{text}: {why}")
+            })
+        };
+        let patterns = texts.iter().map(whole).collect::<Result<_>>();
+        patterns.map(Patterns).context("--regex takes regular expressions, in which .* is any text")
+    }
+
+    /// Whether one of them matches.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.is_match(name.as_bytes()))
+    }
+}
+
+/// Whether patterns leave the topic out. Brokers do not mark all of their own topics, such as `__remote_log_metadata`.
+pub fn is_internal(topic: &Topic) -> bool {
+    topic.is_internal || topic.name.starts_with("__")
+}
+
+/// The topics that arguments stand for: themselves, or with `is_regex` the existing ones that match and are not internal.
+///
+/// # Errors
+/// An invalid pattern; no topic matches; errors that keep brokers from answering.
+pub async fn topics(admin: &Admin, arguments: Vec<String>, is_regex: bool) -> Result<Vec<String>> {
+    if !is_regex {
+        return Ok(arguments);
+    }
+    let patterns = Patterns::parse(&arguments)?;
+    let all = admin.list_topics().await?;
+    let matching = all.iter().filter(|topic| !is_internal(topic) && patterns.matches(&topic.name));
+    let names: Vec<String> = matching.map(|topic| topic.name.to_string()).collect();
+    if names.is_empty() {
+        bail!(NotFound(format!(
+            "no topic matches {}: a pattern has to match the whole name, as in 'orders.*', and leaves out internal topics",
+            arguments.join(" or ")
+        )));
+    }
+    Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        let patterns = Patterns::parse(&["a|b".to_owned(), r"(?i)^log-\d+$".to_owned()]).unwrap();
+        let names = ["a", "b", "ab", "ax", "xb", "LOG-12", "log-", "log-1x"];
+        assert_eq!(
+            names.into_iter().filter(|name| patterns.matches(name)).collect::<Vec<_>>(),
+            ["a", "b", "LOG-12"]
+        );
+    }
+
+    #[test]
+    fn a_wrong_pattern_is_refused_in_one_line() {
+        for text in ["*", "a)|(b", "["] {
+            let error = format!("{:#}", Patterns::parse(&[text.to_owned()]).map(drop).unwrap_err());
+            assert!(error.contains(text) && !error.contains('\n'), "{error}");
+        }
+    }
+}

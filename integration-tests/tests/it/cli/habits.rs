@@ -1,0 +1,81 @@
+//! What users of kcat and rpk expect of `ottla`.
+
+use ottla_client_sdk::{Client, TopicPartition};
+use ottla_integration_tests::Broker;
+use serde_json::{Value, json};
+
+use super::{quick_groups, rows, run, said, said_with, text};
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// These fields of each row.
+fn fields(broker: &Broker, line: &str, keys: &str) -> Value {
+    let of_row = |row: &Value| keys.split(' ').map(|key| row[key].clone()).collect::<Value>();
+    rows(broker, &words(line)).iter().map(of_row).collect()
+}
+
+#[test]
+fn patterns_units_dates_and_formats_are_understood() {
+    let broker = Broker::start_default();
+    let ottla = |line| said(&broker, &words(line));
+    ottla("topic create log-a log-b catalog-c __log -c retention.ms=36500d");
+    ottla("config set topic log-a retention.bytes=1GiB");
+    let set = fields(&broker, "config describe topic log-a retention.bytes retention.ms", "value");
+    assert_eq!(set, json!([["1073741824"], ["3153600000000"]]));
+
+    let records = br#"{"value": "old", "timestamp_ms": 86399999}
+{"key": "k", "value": "new", "timestamp_ms": 86400000, "headers": [{"key": "a", "value": "1"}, {"key": "b", "value": null}]}"#;
+    said_with(&broker, &words("produce log-a --json"), records);
+    let all =
+        ottla(r"consume log-a --from 1970-01-02 --kcat-format %t/%p/%o/%T/%k/%K/%s/%v/%S/%h/%R%%\x41\n");
+    assert_eq!(all, "log-a/0/1/86400000/k/1/new/new/3/a=1,b=NULL/\0\0\0\x03%A\n");
+    assert_eq!(ottla("consume --regex log-.* --to 1970-01-02 --kcat-format %K:%v"), "-1:old");
+    assert!(ottla("topic list -o json").starts_with('{'));
+
+    let logs = json!([["log-a"], ["log-b"]]);
+    for line in ["topic list -r log.*", "topic describe -r log.*", "topic delete -r log.* --dry-run"] {
+        assert_eq!(fields(&broker, line, "topic"), logs, "{line}");
+    }
+    let unconfirmed = run(&broker, &words("topic delete -r .*"));
+    assert_eq!(unconfirmed.status.code(), Some(2));
+    assert!(text(&unconfirmed.stdout).contains("topic log-a: would be deleted"));
+    assert_eq!(run(&broker, &words("topic delete -r log --yes")).status.code(), Some(3));
+    assert_eq!(run(&broker, &words("topic delete log.* --yes")).status.code(), Some(3));
+    assert_eq!(
+        fields(&broker, "topic delete -r .* --yes", "topic"),
+        json!([["catalog-c"], ["log-a"], ["log-b"]])
+    );
+    ottla("topic describe __log");
+}
+
+#[test]
+fn groups_are_listed_with_their_lag_and_forget_a_topic() {
+    let broker = quick_groups();
+    let ottla = |line| said(&broker, &words(line));
+    ottla("topic create a b");
+    for topic in ["a", "b"] {
+        said_with(&broker, &["produce", topic], b"1\n2\n3\n");
+    }
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let admin = Client::connect(&broker.bootstrap()).await.expect("a client").admin();
+        for (group, a, b) in [("behind", 1, 2), ("beyond", 3, 9), ("done", 3, 3), ("partly", 1, 9)] {
+            let offsets = [(TopicPartition::new("a", 0), a), (TopicPartition::new("b", 0), b)];
+            admin.set_committed_offsets(group, &offsets).await.expect("committed");
+        }
+    });
+    ottla("group reset shared --share -t a -t b --to 1");
+    let lags = || fields(&broker, "group list", "lag lag_min");
+    assert_eq!(lags(), json!([[3, 3], [null, null], [0, 0], [null, 2], [4, 4]]));
+    let table = ottla("group list");
+    let last = table.lines().filter_map(|line| line.split(' ').next_back());
+    assert_eq!(last.collect::<Vec<_>>(), ["LAG", "3", "-", "0", "2+", "4"]);
+    assert!(ottla("group describe beyond").contains("lag unknown"));
+    assert_eq!(fields(&broker, "group describe beyond", "lag"), json!([[0], [null]]));
+
+    ottla("group delete-offsets partly --topic b");
+    ottla("group delete-offsets shared --topic b");
+    assert_eq!(run(&broker, &words("group delete-offsets partly -t a -t b")).status.code(), Some(3));
+    assert_eq!(lags(), json!([[3, 3], [null, null], [0, 0], [2, 2], [2, 2]]));
+}
