@@ -272,7 +272,8 @@ fn endless_rebalances(broker: &Broker) {
     for round in 1..=4 {
         wait_until(TIMEOUT, "it to join", || {
             drop(member.poll(POLL));
-            (count("joined") >= round).then_some(())
+            // librdkafka begins to measure once the program has taken its partitions.
+            (member.assignment().ok()?.count() == 1 && count("joined") >= round).then_some(())
         });
         wait_until(TIMEOUT, "it to go", || (count("empty") >= round).then_some(()));
     }
