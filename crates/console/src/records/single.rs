@@ -2,7 +2,7 @@
 
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
 use super::read::{Reader, size_bytes};
@@ -13,6 +13,8 @@ use crate::visit::Visit;
 
 /// How much of a key or value the page shows. The download has all of it.
 const SHOWN_BYTES_MAX: usize = 2 << 20;
+/// As in the rule for `.lines` in the style sheet.
+const BLOCK_LINES: usize = 500;
 const HEADERS_MAX: usize = 200;
 const HEADER_BYTES_MAX: usize = 4 << 10;
 
@@ -94,6 +96,7 @@ fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
 fn part(visit: &Visit, record: &ConsumerRecord, name: &str, bytes: Option<&[u8]>) -> Markup {
     let Some(bytes @ [_, ..]) = bytes else { return payload::absent(bytes) };
     let (kind, content) = payload::full(bytes, SHOWN_BYTES_MAX);
+    let lines: Vec<&str> = content.0.split_inclusive('\n').collect();
     let (partition, offset) = (record.partition().to_string(), record.offset().to_string());
     let query = [("topic", record.topic()), ("partition", &partition), ("offset", &offset), ("part", name)];
     html! {
@@ -106,8 +109,10 @@ fn part(visit: &Visit, record: &ConsumerRecord, name: &str, bytes: Option<&[u8]>
                 span.spacer {}
                 a.button.small href=(visit.link("/record/download", &query)) { "Download " (name) }
             }
-            // Browsers drop a line break right after the tag.
-            pre.code id=(name) tabindex="0" { "\n" (content) }
+            // A browser lays out only the blocks that are in sight; 100,000 lines would take it seconds. No element spans lines.
+            pre.code id=(name) tabindex="0" {
+                @for block in lines.chunks(BLOCK_LINES) { span.lines { (PreEscaped(block.concat())) } }
+            }
         }
     }
 }
