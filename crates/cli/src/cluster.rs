@@ -11,11 +11,12 @@ use clap::{Args, Subcommand};
 use futures_util::future::{select_ok, try_join_all};
 use futures_util::{StreamExt, stream};
 use ottla_client_sdk::{
-    Admin, Broker, ClusterInfo, Error, ErrorCode, LogDirectory, Quorum, QuorumNode, Topic, Uuid,
+    Admin, Broker, ClientOptions, ClusterInfo, Error, ErrorCode, LogDirectory, Probe, Quorum, QuorumNode,
+    Topic, Uuid,
 };
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::{DOCTOR_HINT, NotFound, UNHEALTHY, is_unreachable, without_advice};
 use crate::output::{Column, Highlight, remark};
@@ -31,6 +32,9 @@ const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
 const VOTER_SILENT_MS_MAX: i64 = 5_000;
 /// Most brokers whose advertised addresses are tried at once.
 pub const PROBES_MAX: usize = 64;
+/// For how long an address is tried again, and after which pause.
+const PROBE_RETRIES_MAX: Duration = Duration::from_secs(1);
+const PROBE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Arguments of `cluster`.
 #[derive(Debug, Args)]
@@ -434,7 +438,7 @@ impl Reach {
         let options = &session.options;
         let probes = options.addresses()?.iter().map(|address| {
             Box::pin(async move {
-                let admin = options.probe(address).await?.admin();
+                let admin = probe(options, address).await?.admin();
                 Ok::<_, Error>((admin.describe_cluster().await?, admin))
             })
         });
@@ -442,13 +446,25 @@ impl Reach {
         let anonymous = &options.clone().without_login();
         let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
             let address = broker.address();
-            let error = anonymous.probe(&address).await.err()?;
+            let error = probe(anonymous, &address).await.err()?;
             Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
         });
         let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
         let unreachable: Vec<_> = tried.into_iter().flatten().collect();
         let admin = if unreachable.is_empty() { session.admin() } else { direct };
         Ok(Reach { cluster, unreachable, admin })
+    }
+}
+
+/// Connects to one address. A single connection that is dropped does not make a cluster unhealthy.
+async fn probe(options: &ClientOptions, address: &str) -> Result<Probe, Error> {
+    let began = Instant::now();
+    loop {
+        match options.probe(address).await {
+            Err(error) if error.is_retriable() && began.elapsed() < PROBE_RETRIES_MAX => {}
+            done => return done,
+        }
+        sleep(PROBE_PAUSE).await;
     }
 }
 

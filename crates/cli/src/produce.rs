@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::arguments::{self, setting};
-use crate::failure::UNHEALTHY;
+use crate::failure::{Denied, UNHEALTHY};
 use crate::output::remark;
 use crate::progress::Progress;
 use crate::record_json::ParsedRecord;
@@ -222,13 +222,24 @@ pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     if is_read.is_ok() || deliveries.sent > 0 {
         report(&deliveries.row(&args.topic), &deliveries.sentence(&args.topic), session);
     }
-    if !is_read? {
+    if !is_read.map_err(|error| name_right(error, session))? {
         return Ok(interrupted("the input was not read to its end"));
     }
     if !is_complete {
         return Ok(interrupted(&format!("{} records are not acknowledged", deliveries.unknown)));
     }
     Ok(if deliveries.failed() > 0 { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
+}
+
+/// Names the rights that are missing, if the cluster does not even describe the topic.
+fn name_right(error: anyhow::Error, session: &Session) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(Error::Topic { topic, code: ErrorCode::TopicAuthorizationFailed, .. }) => {
+            let lacks = session.lacks_write(topic);
+            Denied(format!("{lacks}; or the topic does not exist, and Create is missing")).into()
+        }
+        _ => error,
+    }
 }
 
 /// Reports the result to programs on standard output, as long as that is read, and to people on standard error.

@@ -175,6 +175,9 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
         assert_eq!(refused.status.code(), Some(code), "{stderr}");
         said(&broker, &["acl", "add", "carol", "--allow", "write", "--topic", "another"]);
     }
+    let hidden = run_with(&secured, &[&["produce", "hidden"], &encrypted[..]].concat(), b"x\n");
+    assert_eq!(hidden.status.code(), Some(5));
+    assert!(text(&hidden.stderr).contains("Write on topic hidden"), "{}", text(&hidden.stderr));
     said(&broker, &["acl", "add", "carol", "--allow", "write", "--topic", "orders"]);
     trusting(&asking).ends(0).has("topic", "ok", "read and write");
 }
