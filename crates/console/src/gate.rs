@@ -101,6 +101,12 @@ impl Gate {
         let (head, body) = request.into_parts();
         let changes = !matches!(head.method, Method::GET | Method::HEAD);
         let route = guard::check(&head.headers, peer.ip(), changes, hosts)?;
+        // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
+        if route.is_proxied && hosts.is_empty() && matches!(admission, Admission::Open) {
+            return Err(Failure::forbidden(
+                "This console has no login, so it answers a proxy only if ottla.console.hosts has the proxy's name.",
+            ));
+        }
         let go_to = |path: &str| Ok(Redirect::to(&format!("{base}{path}")).into_response());
         let Some(path) = head.uri.path().strip_prefix(base).filter(|path| path.starts_with('/')) else {
             return go_to("/");

@@ -17,6 +17,8 @@ pub(crate) struct Route {
     pub port: u16,
     /// Through a proxy on this machine that ends TLS.
     pub is_https: bool,
+    /// Whether a proxy says that it has passed it on.
+    pub is_proxied: bool,
     /// Whether nobody on the network can have read it.
     pub is_private: bool,
 }
@@ -61,7 +63,7 @@ pub(crate) fn check(
         ["forwarded", "x-forwarded-for", "x-forwarded-proto"].iter().any(|name| headers.contains_key(*name));
     let names_loopback = is_localhost || ip.is_some_and(|ip| ip.to_canonical().is_loopback());
     let is_private = is_https || is_near && names_loopback && !is_proxied;
-    Ok(Route { port: host.port_u16().unwrap_or(0), is_https, is_private })
+    Ok(Route { port: host.port_u16().unwrap_or(0), is_https, is_proxied, is_private })
 }
 
 /// Adds the headers that every response has.

@@ -185,6 +185,20 @@ async fn another_site_may_link_to_a_page_but_not_load_frame_or_rebind_it() {
 }
 
 #[tokio::test]
+async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
+    let (asset, proxied) = ("/assets/logo.svg", [("x-forwarded-for", "192.0.2.1")]);
+    let mut browser = Browser::of(Admission::Open, false).await;
+    assert_eq!(browser.send("GET", "/", &proxied, "").await.status, 200);
+    let (client, admission) = (Client::options(""), Admission::Open);
+    let console = Console { client, admission, base: "/console", hosts: Vec::new(), read_only: false };
+    browser.routes = console.routes();
+    assert_eq!(browser.get(asset).await.status, 200);
+    for path in [asset, "/topics"] {
+        assert_eq!(browser.send("GET", path, &proxied, "").await.status, 403, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn a_read_only_console_refuses_all_but_logging_out() {
     let mut browser = Browser::of(token(), true).await;
     browser.get("/?token=secret").await;

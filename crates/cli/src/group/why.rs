@@ -293,12 +293,12 @@ fn show(group: &DescribedGroup, partitions: &[WatchedPartition<'_>], session: &m
 fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition<'_>) -> (&'static str, String) {
     let consumed = &partition.consumed;
     if consumed.end.is_none() {
-        return ("stuck", "the topic was deleted, or the partition has no leader".to_owned());
+        let why = "the topic was deleted, or the partition has no leader, or you may not describe it";
+        return ("stuck", why.to_owned());
     }
     // Behind an open transaction the log goes on, and a reader of uncommitted records with it.
-    if let Some((offset, end)) = consumed.committed.zip(consumed.end)
+    if let Some((offset, end)) = consumed.committed.zip(consumed.log_end)
         && offset > end
-        && !consumed.is_held_back
     {
         return ("stuck", format!("its offset {offset} is beyond the end of the log, {end}"));
     }
@@ -380,6 +380,7 @@ mod tests {
             place: TopicPartition::new("t", 0),
             committed,
             end,
+            log_end: end,
             is_held_back: false,
             member,
         };
@@ -407,6 +408,16 @@ mod tests {
         for (state, partition, expected) in cases {
             let judged = judged(state, &partition);
             assert!(judged.starts_with(expected), "{state}: {judged}");
+        }
+    }
+
+    #[test]
+    fn an_open_transaction_hides_no_offset_beyond_the_end() {
+        for (committed, expected) in [(8, "done: "), (9, "stuck: its offset 9 is beyond the end")] {
+            let mut partition = partition(Some(committed), Some(5), true);
+            (partition.consumed.log_end, partition.consumed.is_held_back) = (Some(8), true);
+            let judged = judged("Stable", &partition);
+            assert!(judged.starts_with(expected), "{judged}");
         }
     }
 
