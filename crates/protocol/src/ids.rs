@@ -45,6 +45,8 @@ impl Offset {
 impl LeaderEpoch {
     /// Unknown epoch (-1 on the wire).
     pub const NONE: Self = Self(-1);
+    /// Marks a committed position that was copied from another cluster, and gives way to one that a client commits.
+    pub const COPIED: Self = Self(-2);
 }
 
 impl ProducerId {

@@ -10,12 +10,14 @@ pub mod add_raft_voter;
 pub mod allocate_producer_ids;
 pub mod alter_client_quotas;
 pub mod alter_configs;
+pub mod alter_copies;
 pub mod alter_partition;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
+pub mod append_batches;
 pub mod assign_replicas_to_dirs;
 pub mod auto_create_topics;
 pub mod broker_heartbeat;
@@ -281,6 +283,10 @@ pub enum ApiKey {
     ReachBroker = 1011,
     /// Tells what one broker has lately seen of a group's clients: refusals, missing topics, positions and throttling. Ages are in milliseconds before the response.
     ExplainClients = 1012,
+    /// Appends batches of another log at their own offsets, to topics that AlterCopies has closed. Answered when they are committed.
+    AppendBatches = 1013,
+    /// Closes topics to clients' writes and to cleaning while another log is copied into them, and opens them afterwards.
+    AlterCopies = 1014,
 }
 
 impl ApiKey {
@@ -375,6 +381,8 @@ impl ApiKey {
         Self::ReportDurable,
         Self::ReachBroker,
         Self::ExplainClients,
+        Self::AppendBatches,
+        Self::AlterCopies,
     ];
 
     /// The API with this key, if it is defined.
@@ -470,6 +478,8 @@ impl ApiKey {
             1010 => Self::ReportDurable,
             1011 => Self::ReachBroker,
             1012 => Self::ExplainClients,
+            1013 => Self::AppendBatches,
+            1014 => Self::AlterCopies,
             _ => return None,
         })
     }
@@ -573,6 +583,8 @@ impl ApiKey {
             Self::ReportDurable => "ReportDurable",
             Self::ReachBroker => "ReachBroker",
             Self::ExplainClients => "ExplainClients",
+            Self::AppendBatches => "AppendBatches",
+            Self::AlterCopies => "AlterCopies",
         }
     }
 
@@ -669,6 +681,8 @@ impl ApiKey {
             Self::ReportDurable => Some((0, 0)),
             Self::ReachBroker => Some((0, 0)),
             Self::ExplainClients => Some((0, 0)),
+            Self::AppendBatches => Some((0, 0)),
+            Self::AlterCopies => Some((0, 0)),
         }
     }
 
@@ -765,6 +779,8 @@ impl ApiKey {
             Self::ReportDurable => Some((0, 0)),
             Self::ReachBroker => Some((0, 0)),
             Self::ExplainClients => Some((0, 0)),
+            Self::AppendBatches => Some((0, 0)),
+            Self::AlterCopies => Some((0, 0)),
         }
     }
 
@@ -861,6 +877,8 @@ impl ApiKey {
             Self::ReportDurable => (0, 0),
             Self::ReachBroker => (0, 0),
             Self::ExplainClients => (0, 0),
+            Self::AppendBatches => (0, 0),
+            Self::AlterCopies => (0, 0),
         }
     }
 
@@ -957,6 +975,8 @@ impl ApiKey {
             Self::ReportDurable => Some(0),
             Self::ReachBroker => Some(0),
             Self::ExplainClients => Some(0),
+            Self::AppendBatches => Some(0),
+            Self::AlterCopies => Some(0),
         }
     }
 

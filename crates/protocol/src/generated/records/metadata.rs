@@ -1730,3 +1730,67 @@ impl crate::wire::Message for ClearElrRecord {
         self.write(w, version);
     }
 }
+
+/// Ottla only: replaces all that is known of the copy of another log into a topic.
+///
+/// metadata 1000, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct TopicCopyRecord {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// Names the log that is copied; empty after a release. (versions 0+)
+    pub origin: Str,
+    /// Rises with each claim. (versions 0+)
+    pub copy_epoch: i32,
+    /// Whether clients may not write to the topic, and nothing is cleaned. (versions 0+)
+    pub closed: bool,
+    /// Only the copying program reads it. (versions 0+)
+    pub note: Bytes,
+    /// The log end of each partition when the topic was opened; empty before that. (versions 0+)
+    pub end_offsets: Vec<i64>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl TopicCopyRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.origin = r.str();
+        out.copy_epoch = r.i32();
+        out.closed = r.bool();
+        out.note = r.bytes();
+        out.end_offsets = r.array(8, Reader::i64);
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.set_flexible(true);
+        w.uuid(&self.topic_id);
+        w.str(&self.origin);
+        w.i32(self.copy_epoch);
+        w.bool(self.closed);
+        w.bytes(&self.note);
+        w.array(&self.end_offsets, |w, x| w.i64(*x));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for TopicCopyRecord {
+    const NAME: &'static str = "TopicCopyRecord";
+    const KEY: Option<i16> = Some(1000);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}

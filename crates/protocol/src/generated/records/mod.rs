@@ -25,8 +25,8 @@ pub use metadata::{
     ClearElrRecord, ClientQuotaRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord,
     FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord, ProducerIdsRecord,
     RegisterBrokerRecord, RegisterControllerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
-    RemoveUserScramCredentialRecord, TopicRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
-    UserScramCredentialRecord,
+    RemoveUserScramCredentialRecord, TopicCopyRecord, TopicRecord, UnfenceBrokerRecord,
+    UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 pub use ottla::{MetadataSnapshotHeader, RaftLogEntry};
 pub use quorum::{

@@ -9,12 +9,14 @@ mod add_raft_voter;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_copies;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
+mod append_batches;
 mod assign_replicas_to_dirs;
 mod auto_create_topics;
 mod broker_heartbeat;
@@ -117,6 +119,8 @@ pub static ALL: &[&Schema] = &[
     &alter_client_quotas::ALTER_CLIENT_QUOTAS_RESPONSE,
     &alter_configs::ALTER_CONFIGS_REQUEST,
     &alter_configs::ALTER_CONFIGS_RESPONSE,
+    &alter_copies::ALTER_COPIES_REQUEST,
+    &alter_copies::ALTER_COPIES_RESPONSE,
     &alter_partition::ALTER_PARTITION_REQUEST,
     &alter_partition::ALTER_PARTITION_RESPONSE,
     &alter_partition_reassignments::ALTER_PARTITION_REASSIGNMENTS_REQUEST,
@@ -129,6 +133,8 @@ pub static ALL: &[&Schema] = &[
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_RESPONSE,
     &api_versions::API_VERSIONS_REQUEST,
     &api_versions::API_VERSIONS_RESPONSE,
+    &append_batches::APPEND_BATCHES_REQUEST,
+    &append_batches::APPEND_BATCHES_RESPONSE,
     &assign_replicas_to_dirs::ASSIGN_REPLICAS_TO_DIRS_REQUEST,
     &assign_replicas_to_dirs::ASSIGN_REPLICAS_TO_DIRS_RESPONSE,
     &auto_create_topics::AUTO_CREATE_TOPICS_REQUEST,
@@ -294,6 +300,7 @@ pub static ALL: &[&Schema] = &[
     &records_metadata::ABORT_TRANSACTION_RECORD,
     &records_metadata::REGISTER_CONTROLLER_RECORD,
     &records_metadata::CLEAR_ELR_RECORD,
+    &records_metadata::TOPIC_COPY_RECORD,
     &records_ottla::RAFT_LOG_ENTRY,
     &records_ottla::METADATA_SNAPSHOT_HEADER,
     &records_quorum::QUORUM_STATE_DATA,

@@ -528,3 +528,26 @@ pub(super) static CLEAR_ELR_RECORD: Schema = Schema {
     recode: recode::<crate::generated::records::metadata::ClearElrRecord>,
     decode: decode::<crate::generated::records::metadata::ClearElrRecord>,
 };
+
+pub(super) static TOPIC_COPY_RECORD: Schema = Schema {
+    name: "TopicCopyRecord",
+    kind: Kind::Metadata,
+    key: Some(1000),
+    versions: Versions { min: 0, max: 0 },
+    flexible_since: Some(0),
+    description: "Ottla only: replaces all that is known of the copy of another log into a topic.",
+    fields: &[
+        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+        FieldSchema::new("Origin", Type::Str, 0, i16::MAX)
+            .about("Names the log that is copied; empty after a release."),
+        FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("Rises with each claim."),
+        FieldSchema::new("Closed", Type::Bool, 0, i16::MAX)
+            .about("Whether clients may not write to the topic, and nothing is cleaned."),
+        FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("Only the copying program reads it."),
+        FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX)
+            .array()
+            .about("The log end of each partition when the topic was opened; empty before that."),
+    ],
+    recode: recode::<crate::generated::records::metadata::TopicCopyRecord>,
+    decode: decode::<crate::generated::records::metadata::TopicCopyRecord>,
+};
