@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::{
     ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -15,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 7;
+pub const OTTLA_FEATURE_LEVEL: i16 = 8;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -34,6 +35,8 @@ pub const QUOTAS_LEVEL: i16 = 7;
 /// From this level on replicas move between log directories. A broker that does not finish an interrupted move could find a log twice, or
 /// not at all.
 pub const DIRECTORY_MOVES_LEVEL: i16 = 7;
+/// From this level on other logs can be copied into topics. A node that does not know the records of copies cannot apply the log.
+pub const COPIES_LEVEL: i16 = 8;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
@@ -148,6 +151,20 @@ impl Features {
         }
         Ok(())
     }
+}
+
+/// Whether other logs may be copied into topics.
+///
+/// # Errors
+/// The error for clients, as long as a node may be too old for that.
+pub fn check_copies_level(image: &MetadataImage) -> Result<(), (ErrorCode, String)> {
+    if image.feature(OTTLA_FEATURE) >= COPIES_LEVEL {
+        return Ok(());
+    }
+    let text = format!(
+        "Copying into topics needs {OTTLA_FEATURE} {COPIES_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`."
+    );
+    Err((ErrorCode::UnsupportedVersion, text))
 }
 
 /// If `feature` is one of Kafka's: its present level, and the level of [`OTTLA_FEATURE`] from which it is on.

@@ -38,3 +38,11 @@ pub const SALT_BYTES_MAX: usize = 1024;
 pub const QUOTA_NAME_BYTES_MAX: usize = 1024;
 /// Bytes that all client quotas may take: enough for about 100,000 with usual names. One response lists them all.
 pub const QUOTAS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Topics that one AlterCopies may name.
+pub const COPIES_PER_REQUEST_MAX: usize = 10_000;
+/// Length of the name of a log that is copied into a topic.
+pub const COPY_ORIGIN_BYTES_MAX: usize = 1024;
+/// The end of a copied log. The offsets above are left for the records that follow.
+pub const COPY_END_MAX: i64 = 1 << 62;
+/// Length of the note of a copy: 100 bytes for each of 10,000 partitions. Copies count towards [`SETTINGS_BYTES_MAX`].
+pub const COPY_NOTE_BYTES_MAX: usize = 1024 * 1024;

@@ -10,6 +10,7 @@ use ottla_protocol::generated::allocate_producer_ids::{
 };
 use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::generated::alter_configs::{AlterConfigsRequest, AlterConfigsResponse};
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -280,6 +281,16 @@ impl ControllerRequest for AlterClientQuotasRequest {
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterClientQuotasResponse> {
         scope.controller.alter_client_quotas(self)
+    }
+}
+
+impl ControllerRequest for AlterCopiesRequest {
+    type Response = AlterCopiesResponse;
+    // A second claim skips an epoch that nobody has received. The other actions change nothing the second time.
+    const RULES: Rules = Rules { may_repeat: true, ..Rules::NONE };
+
+    fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterCopiesResponse> {
+        scope.controller.alter_copies(self)
     }
 }
 

@@ -9,6 +9,7 @@ use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, A
 use ottla_protocol::generated::alter_configs::{
     AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
+use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
@@ -72,6 +73,7 @@ macro_rules! with_one_error {
 
 with_one_error! {
     AddRaftVoterRequest within timeout_ms,
+    AlterCopiesRequest,
     AlterPartitionReassignmentsRequest within timeout_ms,
     DescribeQuorumRequest,
     ListPartitionReassignmentsRequest within timeout_ms,

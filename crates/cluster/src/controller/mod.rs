@@ -4,6 +4,7 @@
 mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_copies;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
@@ -43,6 +44,7 @@ use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
 use crate::limits::{ERROR_TEXT_BYTES_MAX, SETTINGS_BYTES_MAX};
 
 pub use alter_client_quotas::quota_result;
+pub use alter_copies::CopyAction;
 pub use alter_user_scram_credentials::describe_user_scram_credentials;
 pub use auto_create_topics::auto_create_request;
 pub use delete_topics::UNKNOWN_TOPIC_ID;

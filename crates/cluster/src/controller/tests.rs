@@ -590,6 +590,7 @@ fn auto_creation_takes_what_exists_for_success() {
 mod access;
 mod client_quotas;
 mod cluster;
+mod copies;
 mod features;
 mod first_epochs;
 mod internal_topics;

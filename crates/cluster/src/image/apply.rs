@@ -8,7 +8,7 @@ use ottla_protocol::generated::records::{
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
-use super::usage::{setting_bytes, settings_bytes};
+use super::usage::{copy_bytes, setting_bytes, settings_bytes};
 use super::{
     BrokerImage, Endpoint, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
     TopicImage, collision_key,
@@ -63,6 +63,7 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.client_quotas).apply(record).map_err(ApplyError)?;
                 delta.client_quotas_changed = true;
             }
+            MetadataRecord::TopicCopy(record) => self.set_copy(record, delta)?,
             MetadataRecord::NoOp(_) => {}
         }
         Ok(())
@@ -148,6 +149,7 @@ impl MetadataImage {
             id: record.topic_id,
             owner,
             hashed_as_kafka: record.hashed_as_kafka,
+            copy: None,
             partitions: Vec::new(),
         };
         self.topics.insert_mut(record.topic_id, Arc::new(topic));
@@ -159,7 +161,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    fn topic_mut(&mut self, id: Uuid) -> Result<&mut TopicImage, ApplyError> {
+    pub(super) fn topic_mut(&mut self, id: Uuid) -> Result<&mut TopicImage, ApplyError> {
         let topic = self.topics.get_mut(&id).map(Arc::make_mut);
         topic.ok_or_else(|| ApplyError(format!("there is no topic {id}")))
     }
@@ -245,6 +247,7 @@ impl MetadataImage {
             let above = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
             self.first_leader_epoch = self.first_leader_epoch.max(above);
         }
+        usage.count_settings(topic.owner.as_ref(), -copy_bytes(topic.copy.as_deref()).cast_signed());
         // Values set on a topic are deleted with it: a later topic of that name starts without them.
         let resource = Resource::Topic(topic.name.to_string());
         if let Some(settings) = self.configs.get(&resource) {

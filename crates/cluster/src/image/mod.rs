@@ -3,6 +3,7 @@
 
 mod access;
 mod apply;
+mod copy;
 mod delta;
 mod record;
 mod snapshot;
@@ -22,9 +23,10 @@ use crate::quotas::ClientQuotas;
 pub use access::Users;
 pub(crate) use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
+pub use copy::TopicCopy;
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
-pub(crate) use usage::{TopicUsage, Usage, settings_bytes};
+pub(crate) use usage::{TopicUsage, Usage, copy_bytes, settings_bytes};
 
 /// Everything the metadata log says up to [`MetadataImage::index`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -117,6 +119,8 @@ pub struct TopicImage {
     /// For `__consumer_offsets`: whether groups live in the partitions where Kafka puts them, as they do if it was created at
     /// [`KAFKA_HASH_LEVEL`](crate::features::KAFKA_HASH_LEVEL) or above.
     pub hashed_as_kafka: bool,
+    /// `None` unless it has been closed for the copy of another log.
+    pub copy: Option<Arc<TopicCopy>>,
     /// Partition n is at index n.
     pub partitions: Vec<Arc<PartitionImage>>,
 }

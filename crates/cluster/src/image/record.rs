@@ -6,8 +6,8 @@ use ottla_protocol::generated::records::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
     ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
-    RemoveUserScramCredentialRecord, TopicRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
-    UserScramCredentialRecord,
+    RemoveUserScramCredentialRecord, TopicCopyRecord, TopicRecord, UnfenceBrokerRecord,
+    UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 use ottla_protocol::wire::{DecodeError, EncodeError, Message, Reader, Writer};
 
@@ -129,6 +129,8 @@ metadata_records! {
     RemoveUserScramCredential(RemoveUserScramCredentialRecord) written 0,
     /// A client quota was set or removed.
     ClientQuota(ClientQuotaRecord) written 0,
+    /// A topic was closed or opened, or its copy changed otherwise.
+    TopicCopy(TopicCopyRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

@@ -21,7 +21,8 @@ impl MetadataImage {
         let topics = self.topics().flat_map(|topic| {
             let partitions =
                 topic.partitions().map(|(number, partition)| partition_record(topic.id, number, partition));
-            std::iter::once(topic_record(topic)).chain(partitions)
+            let copy = topic.copy.as_ref().map(|copy| copy.record(topic.id));
+            std::iter::once(topic_record(topic)).chain(partitions).chain(copy)
         });
         let configs = self.configs().flat_map(|(resource, values)| {
             values.iter().map(move |(name, value)| config_record(resource, name, value))
@@ -79,6 +80,8 @@ impl MetadataDelta {
         if old.is_none() {
             self.topics_created.insert(new.id);
         }
+        // A change of the copy concerns all partitions.
+        let old = old.filter(|old| old.copy == new.copy);
         let is_as_before = |number, partition: &Arc<PartitionImage>| {
             old.and_then(|old| old.partition(number)).is_some_and(|before| before == partition)
         };

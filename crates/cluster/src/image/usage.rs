@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::BrokerId;
 
+use super::TopicCopy;
 use crate::config::ConfigMap;
 
 /// Bytes that a setting takes besides its text, in memory and in snapshots.
@@ -25,7 +26,7 @@ pub(crate) struct Usage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TopicUsage {
     pub(crate) partitions: usize,
-    /// Computed by [`settings_bytes`].
+    /// Computed by [`settings_bytes`] and [`copy_bytes`].
     pub(crate) settings_bytes: usize,
 }
 
@@ -92,6 +93,13 @@ pub(crate) fn settings_bytes(resource: &str, settings: &ConfigMap) -> usize {
 /// Bytes that one setting takes. Its record repeats the resource's name.
 pub(super) fn setting_bytes(resource: &str, name: &str, value: &str) -> usize {
     SETTING_BYTES + resource.len() + name.len() + value.len()
+}
+
+/// Bytes that the copy into a topic takes. They count as settings of the topic.
+pub(crate) fn copy_bytes(copy: Option<&TopicCopy>) -> usize {
+    copy.map_or(0, |copy| {
+        SETTING_BYTES + copy.origin.len() + copy.note.len() + size_of_val(copy.end_offsets.as_slice())
+    })
 }
 
 fn count(of: &mut usize, by: isize) {

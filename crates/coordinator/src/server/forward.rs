@@ -10,6 +10,7 @@ use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::allocate_producer_ids::AllocateProducerIdsRequest;
 use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
+use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition::AlterPartitionRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
@@ -121,6 +122,7 @@ async fn decide(
             ask_audited::<AlterUserScramCredentialsRequest>(from, identity).await
         }
         Some(ApiKey::AlterClientQuotas) => ask_audited::<AlterClientQuotasRequest>(from, identity).await,
+        Some(ApiKey::AlterCopies) => ask::<AlterCopiesRequest>(from).await,
         Some(ApiKey::CreateAcls) => ask_audited::<CreateAclsRequest>(from, identity).await,
         Some(ApiKey::DeleteAcls) => ask_audited::<DeleteAclsRequest>(from, identity).await,
         Some(ApiKey::ElectLeaders) => ask::<ElectLeadersRequest>(from).await,
