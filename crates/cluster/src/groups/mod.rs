@@ -8,6 +8,7 @@ mod consumer;
 mod consumer_group;
 mod context;
 mod conversion;
+mod copied;
 mod event;
 mod explain;
 mod group;

@@ -11,11 +11,12 @@ use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_protocol::ids::{ProducerId, Uuid};
+use ottla_protocol::ids::{LeaderEpoch, ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
 use super::cleanup::is_deleted;
 use super::context::Context;
+use super::copied::{check_closed, unmarked};
 use super::group::{Group, State};
 use super::limits::{ID_BYTES_MAX, OFFSET_BYTES, TOPIC_BYTES};
 use super::pending_stores::{Commit, Write};
@@ -30,7 +31,7 @@ pub(super) type OffsetKey = (Str, i32);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CommittedOffset {
     pub offset: i64,
-    /// -1 when the client did not send it.
+    /// -1 when the client did not send it; [`LeaderEpoch::COPIED`] for a copied position.
     pub leader_epoch: i32,
     pub metadata: Str,
     pub commit_timestamp_ms: i64,
@@ -45,6 +46,10 @@ pub(super) struct CommittedOffset {
 impl CommittedOffset {
     fn held_bytes(&self) -> usize {
         OFFSET_BYTES + self.metadata.len()
+    }
+
+    fn is_copied(&self) -> bool {
+        self.leader_epoch == LeaderEpoch::COPIED.0
     }
 
     /// Whether it belongs to that topic, and not to an earlier one of the same name. Zeros match any topic.
@@ -106,8 +111,17 @@ pub(super) struct Offsets {
     committed: OffsetTable<i32>,
     /// Those of open transactions, by partition and producer. They count at least as much as they will when they are committed.
     pending: OffsetTable<(i32, ProducerId)>,
-    /// For each partition, how many commits are being written, and the topic id of the last one.
-    writing: BTreeMap<OffsetKey, (usize, Uuid)>,
+    writing: BTreeMap<OffsetKey, Writing>,
+}
+
+/// The commits of a partition that are being written.
+#[derive(Debug, Default)]
+struct Writing {
+    count: usize,
+    /// How many of them are copied positions.
+    copied_count: usize,
+    /// That of the last one.
+    topic_id: Uuid,
 }
 
 impl Offsets {
@@ -224,21 +238,34 @@ impl Offsets {
         stored.sort_unstable_by_key(|(_, _, offset)| offset.order);
         let mut topic_ids = BTreeMap::new();
         topic_ids.extend(stored.into_iter().map(|(topic, p, offset)| ((topic.clone(), p), offset.topic_id)));
-        topic_ids.extend(self.writing.iter().map(|(key, (_, topic_id))| (key.clone(), *topic_id)));
+        topic_ids.extend(self.writing.iter().map(|(key, writing)| (key.clone(), writing.topic_id)));
         topic_ids.retain(|(topic, _), topic_id| is_deleted(deleted, topic, *topic_id));
         topic_ids.into_keys().collect()
     }
 
-    fn begin_writing(&mut self, key: &OffsetKey, of: Uuid) {
-        let (count, topic_id) = self.writing.entry(key.clone()).or_default();
-        *count += 1;
-        *topic_id = of;
+    /// Whether a client has committed an offset of the partition, or is committing one. A copied position would be later in the log than
+    /// such a commit, and so replace it.
+    fn has_own(&self, key: &OffsetKey, topic_id: Uuid) -> bool {
+        let (topic, partition) = (&key.0, key.1);
+        let pending =
+            self.producers_of(topic, partition).filter_map(|id| self.pending.get(topic, (partition, id)));
+        let mut stored = self.get(topic, partition).into_iter().chain(pending);
+        stored.any(|offset| !offset.is_copied() && offset.is_of(topic_id))
+            || self.writing.get(key).is_some_and(|writing| writing.count > writing.copied_count)
     }
 
-    fn end_writing(&mut self, key: &OffsetKey) {
-        let Some((count, _)) = self.writing.get_mut(key) else { return };
-        *count -= 1;
-        if *count == 0 {
+    fn begin_writing(&mut self, key: &OffsetKey, offset: &CommittedOffset) {
+        let writing = self.writing.entry(key.clone()).or_default();
+        writing.count += 1;
+        writing.copied_count += usize::from(offset.is_copied());
+        writing.topic_id = offset.topic_id;
+    }
+
+    fn end_writing(&mut self, key: &OffsetKey, offset: &CommittedOffset) {
+        let Some(writing) = self.writing.get_mut(key) else { return };
+        writing.count -= 1;
+        writing.copied_count -= usize::from(offset.is_copied());
+        if writing.count == 0 {
             self.writing.remove(key);
         }
     }
@@ -314,7 +341,12 @@ impl Group {
             Some(modern) => modern.check_commit(cx.image, commit),
             None => self.check_commit(request, producer.is_some()),
         };
-        if let Err(code) = checked {
+        let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let is_copy = partitions.all(|partition| commit.copies(partition));
+        // The group's members do not keep copied positions out.
+        if let Err(code) = checked
+            && !(is_copy && code == ErrorCode::UnknownMemberId)
+        {
             return cx.reply(request_id, Reply::Commit(commit_refused(request, code)));
         }
         // A producer is no sign that the consumer lives.
@@ -326,6 +358,17 @@ impl Group {
         for (topic, answers) in request.topics.iter().zip(&mut response.topics) {
             let name = topic.name.detached();
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
+                let key = (name.clone(), partition.partition_index);
+                let leader_epoch = if !commit.copies(partition) {
+                    unmarked(partition.committed_leader_epoch)
+                } else if let Err(code) = check_closed(cx.image, &name) {
+                    answer.error_code = code.code();
+                    continue;
+                } else if self.offsets.has_own(&key, topic.topic_id) {
+                    continue;
+                } else {
+                    LeaderEpoch::COPIED.0
+                };
                 let metadata = partition.committed_metadata.clone().unwrap_or_default();
                 if is_too_large(&metadata, cx.config.offset_metadata_bytes_max) {
                     answer.error_code = ErrorCode::OffsetMetadataTooLarge.code();
@@ -333,7 +376,7 @@ impl Group {
                 }
                 let offset = CommittedOffset {
                     offset: partition.committed_offset,
-                    leader_epoch: partition.committed_leader_epoch,
+                    leader_epoch,
                     metadata: metadata.detached(),
                     commit_timestamp_ms: cx.now.wall_ms,
                     expire_timestamp_ms: (request.retention_time_ms >= 0)
@@ -341,7 +384,7 @@ impl Group {
                     topic_id: topic.topic_id,
                     order: 0,
                 };
-                offsets.push(((name.clone(), partition.partition_index), offset));
+                offsets.push((key, offset));
             }
         }
         if offsets.is_empty() {
@@ -350,7 +393,7 @@ impl Group {
         let mut records: Vec<StateRecord> = Vec::with_capacity(offsets.len());
         for (key, offset) in &offsets {
             records.push(offset_record(&self.id, key, offset));
-            self.offsets.begin_writing(key, offset.topic_id);
+            self.offsets.begin_writing(key, offset);
         }
         let transaction = producer.map(|producer| {
             let (host, principal) = (client.host.detached(), client.principal.detached());
@@ -395,7 +438,7 @@ impl Group {
         let Commit { request_id, mut response, offsets, transaction } = commit;
         let producer = transaction.as_ref().map(|(producer, _)| producer.id);
         for (key, mut offset) in offsets {
-            self.offsets.end_writing(&key);
+            self.offsets.end_writing(&key, &offset);
             if outcome.is_ok() {
                 offset.order = order;
                 self.apply_offset(cx.transactions, producer, key, offset);
@@ -466,7 +509,7 @@ impl Group {
             Some(offset) => OffsetFetchResponsePartitions {
                 partition_index: partition,
                 committed_offset: offset.offset,
-                committed_leader_epoch: offset.leader_epoch,
+                committed_leader_epoch: unmarked(offset.leader_epoch),
                 metadata: Some(offset.metadata.clone()),
                 ..OffsetFetchResponsePartitions::default()
             },

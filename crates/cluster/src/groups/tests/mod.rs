@@ -4,6 +4,7 @@ mod cleanup;
 mod consumer_groups;
 mod consumer_limits;
 mod conversion;
+mod copied;
 mod expiry;
 mod explain;
 mod joining;
@@ -123,6 +124,11 @@ impl Script {
                         topics::set_group_setting(&mut image, words.subject, name, value)
                     });
                 }
+                self.shard.set_image(image);
+            }
+            "copy" => {
+                let mut image = Arc::clone(&self.shard.image);
+                topics::set_copy(&mut image, words.subject, &words.str("state"));
                 self.shard.set_image(image);
             }
             "hold" => self.holds = true,
@@ -341,8 +347,10 @@ fn leave(words: &Words<'_>) -> LeaveGroupRequest {
     }
 }
 
-/// `of=t-0:5,t-1:6@3`: partition, offset, leader epoch.
+/// `of=t-0:5,t-1:6@3`: partition, offset, leader epoch. `metadata=a,b` goes to the partitions in turn.
 fn commit(words: &Words<'_>) -> OffsetCommitRequest {
+    let metadata: Vec<_> = words.list("metadata", ',').collect();
+    let mut metadata = metadata.into_iter().cycle();
     let topics = words.list("of", ',').map(|part| {
         let (name, offset) = part.split_once(':').expect("partition:offset");
         let (topic, partition_index) = partition_name(name);
@@ -353,7 +361,7 @@ fn commit(words: &Words<'_>) -> OffsetCommitRequest {
                 partition_index,
                 committed_offset: offset.parse().expect("an offset"),
                 committed_leader_epoch: epoch.parse().expect("an epoch"),
-                committed_metadata: words.text("metadata").map(Str::from),
+                committed_metadata: metadata.next().map(Str::from),
                 ..OffsetCommitRequestPartition::default()
             }],
             topic_id: topic_id(words),

@@ -89,7 +89,7 @@ fn record(record: &StateRecord) -> String {
             Some(value) => {
                 let value: OffsetCommitValue = read_value(value).expect("our own value");
                 let epoch =
-                    if value.leader_epoch < 0 { String::new() } else { format!("@{}", value.leader_epoch) };
+                    if value.leader_epoch == -1 { String::new() } else { format!("@{}", value.leader_epoch) };
                 format!("store {group_id} {topic}-{partition}:{}{epoch}", value.offset)
             }
         },
@@ -133,7 +133,7 @@ impl Show<'_> {
         let partitions = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|p| {
                 let mut out = format!("{}-{}:{}", topic.name, p.partition_index, p.committed_offset);
-                if p.committed_leader_epoch >= 0 {
+                if p.committed_leader_epoch != -1 {
                     out.push_str(&format!("@{}", p.committed_leader_epoch));
                 }
                 if let Some(metadata) = p.metadata.as_ref().filter(|metadata| !metadata.is_empty()) {

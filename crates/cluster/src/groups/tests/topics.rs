@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::generated::records::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+use ottla_protocol::generated::records::{
+    ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicCopyRecord, TopicRecord,
+};
 use ottla_protocol::ids::Uuid;
 
 use crate::image::{MetadataDelta, MetadataImage, MetadataRecord, Resource};
@@ -33,6 +35,12 @@ pub(in crate::groups) fn set_topic(image: &mut Arc<MetadataImage>, name: &str, c
             PartitionRecord { topic_id, partition_id, replicas, isr, leader: 1, ..Default::default() },
         );
     }
+}
+
+/// `state` is closed, opened or released.
+pub(super) fn set_copy(image: &mut Arc<MetadataImage>, name: &str, state: &str) {
+    let (origin, closed) = (if state == "released" { "" } else { "there" }.into(), state == "closed");
+    apply(image, TopicCopyRecord { topic_id: id_of(name), origin, closed, ..Default::default() });
 }
 
 pub(in crate::groups) fn set_group_setting(

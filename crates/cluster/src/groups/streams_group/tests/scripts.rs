@@ -4,6 +4,8 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ottla_protocol::generated::offset_fetch::OffsetFetchRequestGroup;
+use ottla_protocol::generated::records::TopicCopyRecord;
 use ottla_protocol::generated::streams_group_heartbeat::{
     Endpoint, KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskOffset,
     TopicPartition,
@@ -55,6 +57,21 @@ fn run(fixture: &mut Fixture, verb: &str, words: &Words<'_>, endpoints_epoch: i3
             }
         }
         "commit" => drop(fixture.send(commit(words))),
+        "close" => {
+            let topic_id = fixture.image.topic_by_name(words.subject).unwrap().id;
+            fixture.apply(TopicCopyRecord {
+                topic_id,
+                origin: "there".into(),
+                closed: true,
+                ..Default::default()
+            });
+        }
+        "offsets" => {
+            let all = OffsetFetchRequestGroup { group_id: GROUP.into(), topics: None, ..Default::default() };
+            let fetched = fixture.shard.fetch_offsets(&all, |_| Default::default(), false);
+            let partitions = fetched.topics.iter().flat_map(|topic| &topic.partitions);
+            return vec![format!("{:?}", partitions.map(|p| p.committed_offset).collect::<Vec<_>>())];
+        }
         "delete" => drop(fixture.send(Request::DeleteGroup(GROUP.into()))),
         "topics" => fixture.set_topics(words.subject),
         "set" => fixture.configure(words.subject, &words.str("to")),
@@ -113,8 +130,12 @@ fn request(verb: &str, words: &Words<'_>, endpoints_epoch: i32) -> StreamsGroupH
 }
 
 fn commit(words: &Words<'_>) -> Request {
-    let partition =
-        OffsetCommitRequestPartition { partition_index: words.number("partition", 0), ..Default::default() };
+    let partition = OffsetCommitRequestPartition {
+        partition_index: words.number("partition", 0),
+        committed_offset: words.number("offset", 0),
+        committed_leader_epoch: words.number("leader-epoch", -1),
+        ..Default::default()
+    };
     let request = OffsetCommitRequest {
         group_id: GROUP.into(),
         member_id: words.subject.into(),
@@ -155,6 +176,30 @@ fn shown(response: &StreamsGroupHeartbeatResponse) -> Vec<String> {
         )
     });
     [line].into_iter().chain(statuses).chain(endpoints).collect()
+}
+
+#[test]
+fn a_group_of_copied_positions_is_joined_and_keeps_them() {
+    check(
+        "> close in
+        > commit epoch=-1 leader-epoch=-2 partition=0 offset=5
+        NONE
+        > commit epoch=-1 leader-epoch=-2 partition=1 offset=6
+        NONE
+        > join a
+        epoch 2 0_0,0_1/
+        > restart
+        > offsets
+        [5, 6]
+        > commit a epoch=2 partition=0 offset=7
+        NONE
+        > commit epoch=-1 leader-epoch=-2 partition=0 offset=8
+        NONE
+        > commit epoch=-1 leader-epoch=-2 partition=1 offset=9
+        NONE
+        > offsets
+        [7, 9]",
+    );
 }
 
 #[test]
