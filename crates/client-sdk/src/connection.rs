@@ -308,7 +308,7 @@ pub(crate) async fn required_mechanisms(address: &str, options: &ConnectionOptio
     answer.mechanisms.iter().map(ToString::to_string).collect()
 }
 
-fn api_key<Q: Message>() -> ApiKey {
+pub(crate) fn api_key<Q: Message>() -> ApiKey {
     Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent")
 }
 

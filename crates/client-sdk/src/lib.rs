@@ -42,6 +42,8 @@ mod coordinator;
 mod error;
 mod group;
 mod heartbeats;
+#[doc(hidden)]
+pub mod internals;
 mod metadata;
 mod oauth;
 mod offsets;

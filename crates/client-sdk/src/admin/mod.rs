@@ -82,7 +82,7 @@ impl Admin {
     }
 
     /// Sends a request to the controller, or to any broker if it is not known, until `judge` accepts the answer.
-    async fn ask_controller<Q: Message, R: Message>(
+    pub(crate) async fn ask_controller<Q: Message, R: Message>(
         &self,
         request: &Q,
         versions: (i16, i16),

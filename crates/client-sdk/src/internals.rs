@@ -1,0 +1,137 @@
+//! No public interface: what `ottla migrate`, `backup` and `restore` need to send requests of their own with this crate's metadata,
+//! connections and retries. Anything here may change or vanish in any release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_protocol::wire::{Message, Str};
+
+use crate::connection::{Connection, api_key};
+use crate::retry::{Retries, TIMEOUT_MAX};
+use crate::{Client, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
+use crate::{coordinator, error, offsets};
+
+/// The time limits of a client, as [`ClientOptions`](crate::ClientOptions) describes them.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeLimits {
+    /// For a call with all its retries.
+    pub call_max: Duration,
+    /// For one request.
+    pub request_max: Duration,
+    /// For a topic to become known.
+    pub unknown_topic_max: Duration,
+}
+
+/// The time limits of a client.
+#[must_use]
+pub fn time_limits(client: &Client) -> TimeLimits {
+    TimeLimits {
+        call_max: client.call_max(),
+        request_max: client.request_max(),
+        unknown_topic_max: client.unknown_topic_max(),
+    }
+}
+
+/// `Ok` for the error code 0, otherwise what `error` returns.
+pub fn check(code: i16, error: impl FnOnce(ErrorCode) -> Error) -> Result<(), Error> {
+    error::check(code, error)
+}
+
+/// The metadata of a topic as it was last received.
+#[must_use]
+pub fn cached_topic(client: &Client, name: &str) -> Option<Arc<Topic>> {
+    client.cluster().topic(name, Duration::MAX)
+}
+
+/// Requests the metadata of these topics, and creates none. Those that do not exist leave the cache.
+pub async fn refresh(client: &Client, names: &[Str]) -> Result<(), Error> {
+    client.refresh(names, false, client.call_max()).await
+}
+
+/// Asks each cached leader once. A partition may lack in the answer.
+pub async fn find_offsets_once(
+    client: &Client,
+    wanted: &[(TopicPartition, Position)],
+    isolation: Isolation,
+) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
+    offsets::find_once(client, wanted, isolation, TIMEOUT_MAX).await
+}
+
+/// Sends a request to the controller until `judge` accepts the answer, or returns an error that is not retriable.
+pub async fn ask_controller<Q: Message, R: Message>(
+    client: &Client,
+    request: &Q,
+    versions: (i16, i16),
+    judge: impl Fn(&R) -> Result<(), Error>,
+) -> Result<R, Error> {
+    client.admin().ask_controller(request, versions, judge).await
+}
+
+/// Like [`ask_controller`], for the coordinator of a group.
+pub async fn ask_coordinator<Q: Message, R: Message>(
+    client: &Client,
+    group: &str,
+    request: &Q,
+    versions: (i16, i16),
+    judge: impl Fn(&R) -> Result<(), Error>,
+) -> Result<R, Error> {
+    coordinator::ask(client, group, request, versions, judge).await
+}
+
+/// The attempts of one call.
+#[derive(Debug)]
+pub struct Attempts(Retries);
+
+impl Attempts {
+    /// `what` names the call in the error after `limit`.
+    pub fn new(what: impl Into<String>, limit: Duration) -> Attempts {
+        Attempts(Retries::new(what, limit.min(TIMEOUT_MAX)))
+    }
+
+    /// Waits before the next attempt. Fails if `error` is not retriable, or if the time is over.
+    pub async fn pause(&mut self, error: Error) -> Result<(), Error> {
+        self.0.pause(error).await
+    }
+}
+
+/// A connection to a broker that nobody else uses. It keeps the pauses that quotas demand.
+#[derive(Debug)]
+pub struct DedicatedConnection {
+    connection: Connection,
+    request_max: Duration,
+}
+
+impl DedicatedConnection {
+    /// Connects and logs in.
+    pub async fn open(client: &Client, broker: i32) -> Result<DedicatedConnection, Error> {
+        let connection = client.dedicated_connection(broker).await?;
+        Ok(DedicatedConnection { connection, request_max: client.request_max() })
+    }
+
+    /// Whether it is closed, or its login is about to expire.
+    #[must_use]
+    pub fn needs_replacement(&self) -> bool {
+        self.connection.needs_replacement()
+    }
+
+    /// The highest of these versions of `Q` that the broker serves.
+    pub fn version<Q: Message>(&self, versions: (i16, i16)) -> Result<i16, Error> {
+        self.connection.version::<Q>(versions)
+    }
+
+    /// Sends a request, with `spliced` in the places of its records, and returns the future of the answer. Others may be sent meanwhile.
+    pub async fn send<'a, Q: Message, R: Message>(
+        &'a self,
+        request: &Q,
+        version: i16,
+        spliced: &[Bytes],
+    ) -> Result<impl Future<Output = Result<R, Error>> + use<'a, Q, R>, Error> {
+        let pending = self.connection.send_spliced(request, version, spliced, true).await?;
+        let pending = pending.expect("an answer was asked for");
+        Ok(async move {
+            let frame = self.connection.receive(self.request_max, pending).await?;
+            self.connection.decode(frame, api_key::<Q>(), version)
+        })
+    }
+}
