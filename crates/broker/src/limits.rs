@@ -44,7 +44,7 @@ pub(crate) const HINDERED_PAUSE: Duration = Duration::from_millis(100);
 /// How long a long request is postponed while memory is short. After that it is handled anyway, since the memory might never be released.
 pub(crate) const HINDERED_MAX: Duration = Duration::from_secs(5);
 
-/// Requests larger than this go to the work queue `requests`. Produce, Fetch and ReportDurable never do.
+/// Requests larger than this go to the work queue `requests`. Produce, AppendBatches, Fetch and ReportDurable never do.
 pub(crate) const REQUEST_BYTES_INLINE_MAX: usize = 64 * 1024;
 
 /// OffsetFetch requests larger than this go to the work queue `requests`: offsets carry metadata, so a response can be a thousand times as

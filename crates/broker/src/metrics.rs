@@ -227,6 +227,11 @@ impl Metrics {
     /// Counts one appended batch.
     pub(crate) fn appended(&self, size_bytes: usize, records: i32, took: Duration) {
         self.append.observe(took);
+        self.count_appended(size_bytes, records);
+    }
+
+    /// Counts one batch of an append that is timed as a whole.
+    pub(crate) fn count_appended(&self, size_bytes: usize, records: i32) {
         self.appended_bytes.add(size_bytes as u64);
         self.appended_batches.add(1);
         self.appended_records.add(u64::from(records.unsigned_abs()));

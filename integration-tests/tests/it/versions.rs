@@ -3,6 +3,7 @@
 
 mod administration;
 mod consumer_groups;
+mod copies;
 mod groups;
 mod share_fetch;
 mod share_groups;
@@ -127,6 +128,8 @@ const SERVED: &[(i16, i16, i16)] = &[
     (1010, 0, 0),
     (1011, 0, 0),
     (1012, 0, 0),
+    (1013, 0, 0),
+    (1014, 0, 0),
 ];
 
 const T0: i64 = 1_700_000_000_000;
@@ -181,6 +184,7 @@ fn every_advertised_version_is_served() {
     streams_groups::streams_groups(&mut fixture, &topic);
     share_groups::share_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
+    copies::copies(&mut fixture);
     transactions::transactions(&mut fixture);
     share_fetch::share_fetch(&mut fixture, &topic);
     assert_eq!(fixture.tried, wanted, "each advertised API was tried in each version");

@@ -20,7 +20,7 @@ pub(super) fn meter(
     client_id: Option<&str>,
 ) -> Option<Arc<Meter>> {
     let kind = match key {
-        ApiKey::Produce => QuotaKind::Produce,
+        ApiKey::Produce | ApiKey::AppendBatches => QuotaKind::Produce,
         ApiKey::Fetch | ApiKey::ShareFetch => QuotaKind::Fetch,
         _ => QuotaKind::ControllerMutation,
     };
@@ -46,7 +46,7 @@ pub(super) fn serve(
     frame_bytes: usize,
     serve: impl FnOnce() -> Result<Reply, String>,
 ) -> Result<Reply, String> {
-    if key == ApiKey::Produce {
+    if matches!(key, ApiKey::Produce | ApiKey::AppendBatches) {
         meter.throttle(QuotaKind::Produce, frame_bytes as f64);
     }
     if !meter.has_quota(QuotaKind::Request) {

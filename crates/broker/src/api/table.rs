@@ -9,6 +9,7 @@ use ottla_cluster::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
+use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
 use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
@@ -164,6 +165,9 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
+    // As with Produce, its time is that of a checksum and a write.
+    row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve),
+    row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterCopiesRequest>()),
 ];
 
 pub(crate) fn find(key: ApiKey) -> Option<&'static Api> {

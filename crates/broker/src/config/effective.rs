@@ -10,7 +10,7 @@ use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_cluster::replica::Durability;
 use ottla_process::config::reader::scoped;
 use ottla_protocol::ids::BrokerId;
-use ottla_storage::log::LogConfig;
+use ottla_storage::log::{CopyState, LogConfig};
 use ottla_transport::server::ListenerLimits;
 
 use super::{BrokerConfig, ConnectionLimits};
@@ -159,6 +159,8 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
         min_compaction_lag_ms: topic.min_compaction_lag_ms,
         max_compaction_lag_ms: topic.max_compaction_lag_ms,
         delete_retention_ms: topic.delete_retention_ms,
+        // Each partition fills in its own.
+        copy: CopyState::None,
     }
 }
 

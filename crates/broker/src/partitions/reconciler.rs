@@ -8,9 +8,10 @@ use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
+use ottla_partition::copied::CopyState;
 use ottla_partition::sessions::throttle::{Throttling, Traffic};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Str;
 
 use crate::clock::now_ms;
@@ -130,6 +131,8 @@ impl Reconciler {
             }
             if partition.replicas.contains(&me) {
                 let replica = slot.get_or_insert_with(|| self.create(topic, index, &settings));
+                // Before the log is recovered, and before the leadership that comes with an opening.
+                replica.set_copy(copy_state(topic, index));
                 replica.configure(settings.clone());
                 self.lead_or_follow(replica, partition, &config, throttles.of(index, partition), me);
             } else {
@@ -251,6 +254,14 @@ impl Reconciler {
             gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
         }
         self.delete_replicas(&gone);
+    }
+}
+
+fn copy_state(topic: &TopicImage, index: i32) -> CopyState {
+    match &topic.copy {
+        Some(copy) if copy.closed => CopyState::Closed { epoch: copy.epoch },
+        Some(copy) if copy.is_opened() => CopyState::Opened { mark: Offset(topic.copy_end(index)) },
+        Some(_) | None => CopyState::None,
     }
 }
 

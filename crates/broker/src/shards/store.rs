@@ -89,6 +89,9 @@ pub(super) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::Corrupt(_)
         | PartitionError::OutOfOrderSequence(_)
         | PartitionError::Internal
+        | PartitionError::Closed
+        | PartitionError::CopyFenced(_)
+        | PartitionError::InvalidCopy(_)
         | PartitionError::CompactedOnly => StoreError::Failed,
         PartitionError::InvalidProducerEpoch(_) => StoreError::ProducerFenced,
         PartitionError::CoordinatorFenced { .. } => StoreError::CoordinatorFenced,

@@ -12,8 +12,8 @@ use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::partition::DeadLetters;
 use ottla_cluster::share::settings::ShareSettings;
-use ottla_partition::Partition;
 use ottla_partition::append::Acks;
+use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -56,13 +56,19 @@ enum WriteError {
         "the topic's leader denies access: the brokers' user needs Write on the topic, or a place in super.users"
     )]
     Denied,
+    #[error("{}", PartitionError::Closed)]
+    Closed,
     #[error("{}", .0.name())]
     Code(ErrorCode),
 }
 
 impl From<ErrorCode> for WriteError {
     fn from(code: ErrorCode) -> Self {
-        if code == ErrorCode::TopicAuthorizationFailed { Self::Denied } else { Self::Code(code) }
+        match code {
+            ErrorCode::TopicAuthorizationFailed => Self::Denied,
+            ErrorCode::PolicyViolation => Self::Closed,
+            _ => Self::Code(code),
+        }
     }
 }
 

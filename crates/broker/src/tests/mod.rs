@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "verdict.rs is shared with a crate that exports it")]
 
 mod authorization;
+mod copies;
 mod hardening;
 mod replicas;
 mod share;

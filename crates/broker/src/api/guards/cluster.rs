@@ -7,11 +7,13 @@ use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
+use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
 };
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
+use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
 use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
 use ottla_protocol::generated::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
@@ -60,6 +62,7 @@ macro_rules! whole {
 }
 
 whole! {
+    AppendBatchesRequest => AppendBatchesResponse { error_message },
     DescribeAclsRequest => DescribeAclsResponse { error_message },
     DescribeClientQuotasRequest => DescribeClientQuotasResponse { error_message },
     DescribeLogDirsRequest => DescribeLogDirsResponse {},
@@ -90,6 +93,7 @@ macro_rules! forwarded {
 forwarded! {
     AddRaftVoterRequest,
     AlterClientQuotasRequest: with changes,
+    AlterCopiesRequest,
     AlterPartitionReassignmentsRequest,
     AlterUserScramCredentialsRequest: with changes,
     CreateAclsRequest: with changes,

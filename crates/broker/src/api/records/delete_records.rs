@@ -81,7 +81,7 @@ fn delete(state: &State, request: &DeleteRecordsRequest) -> Vec<Deleted> {
 }
 
 /// Waits until no serving or eligible replica has records below `start`, and returns the low watermark.
-async fn wait_for_replicas(
+pub(super) async fn wait_for_replicas(
     state: &State,
     partition: &Arc<Partition>,
     start: Offset,

@@ -1,5 +1,6 @@
 //! Writing and reading records.
 
+pub(crate) mod append_batches;
 pub(crate) mod delete_records;
 pub(crate) mod describe_producers;
 pub(crate) mod early_batches;

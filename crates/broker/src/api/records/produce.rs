@@ -55,7 +55,7 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const SMALL_RESPONSE_PARTITIONS_MAX: usize = 16;
 
 /// Error text for a producer with acks=all whose request timed out before the commit.
-const NOT_IN_TIME: &str =
+pub(super) const NOT_IN_TIME: &str =
     "the records were not on disk on every in-sync replica in time; they may still be committed";
 
 /// Outcome of the produce handler.
@@ -309,7 +309,10 @@ impl ProduceProgress {
         let (header, payload) = (&validated.header, &validated.payload);
         let appended = if header.attributes.is_transactional() {
             let guard = self.verified.guard(partition, header, self.version, now_ms);
-            let guard = guard.map_err(|(code, text)| Box::new(failed(code, Some(text))))?;
+            let guard = guard.map_err(|(code, text)| match code {
+                ErrorCode::PolicyViolation => Box::new(refused(&PartitionError::Closed)),
+                _ => Box::new(failed(code, Some(text))),
+            })?;
             partition.append_transactional(header, payload, guard, now_ms)
         } else {
             partition.append_as_leader(header, payload, self.acks, now_ms)

@@ -6,6 +6,7 @@ mod bounds;
 mod compaction;
 mod configs;
 pub mod consumer_groups;
+mod copies;
 mod deletion;
 mod directories;
 pub mod directory_moves;

@@ -287,20 +287,23 @@ async fn dead_letters_go_only_to_topics_that_are_meant_for_them() {
         NONE
     );
     assert_eq!(queue.broker.create("dlq.closed", 1, &[]).await, NONE);
-    queue.produce(batch(4)).await;
+    let enabled = [("errors.deadletterqueue.group.enable", "true")];
+    assert_eq!(queue.broker.create("dlq.copied", 1, &enabled).await, NONE);
+    queue.broker.claim("dlq.copied").await;
+    queue.produce(batch(5)).await;
     let mut consumer = queue.consumer("member").await;
     consumer.fetch(10).await;
     let failed = &queue.broker.shell.metrics.share.dead_letters_failed;
-    for (offset, topic) in (0..).zip(["payments", "dlq.closed", "dlq.missing"]) {
+    for (offset, topic) in (0..).zip(["payments", "dlq.closed", "dlq.copied", "dlq.missing"]) {
         queue.broker.configure_resource(32, GROUP, "errors.deadletterqueue.topic.name", topic).await;
         assert_eq!(consumer.acknowledge(offset..offset + 1, &[REJECT]).await, ErrorCode::None);
         until(topic, || async { failed.get() == offset.unsigned_abs() + 1 }).await;
     }
     queue.broker.configure("", "errors.deadletterqueue.auto.create.topics.enable", "true").await;
-    assert_eq!(consumer.acknowledge(3..4, &[REJECT]).await, ErrorCode::None);
+    assert_eq!(consumer.acknowledge(4..5, &[REJECT]).await, ErrorCode::None);
     assert_eq!(
         queue.dead_letters("dlq.missing", 1).await,
-        ["- jobs 0 3 workers 1 Offset rejected by client."]
+        ["- jobs 0 4 workers 1 Offset rejected by client."]
     );
     queue.broker.stop().await;
 }

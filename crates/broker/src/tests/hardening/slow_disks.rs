@@ -18,6 +18,7 @@ use ottla_transport::client::Client;
 
 use crate::limits::SLOW_DISK_TURNS;
 use crate::partitions::replication::connection::{decoded, encoded};
+use crate::tests::copies::{bounds_of, plain};
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch};
 
@@ -124,4 +125,26 @@ fn a_stalled_directory_with_more_clients_than_threads_holds_up_only_them() {
         }
         broker.stop().await;
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_keep_their_order_while_they_wait_for_turns() {
+    let files = FaultyFiles::new();
+    let gated = GatedFiles::new(files.clone());
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &["log.dirs=/data"]).await;
+    assert_eq!(broker.create("slow", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("slow", batch(1), -1).await, (NONE, 0));
+    let copy = broker.create_closed("t", &[]).await;
+    copy.append(&broker.client, 0, &[plain(0)]).await;
+    write_slowly(&broker, &gated).await;
+    let mut pending = Vec::new();
+    for offset in 1..20 {
+        let body = encoded(&copy.request(offset, &[plain(offset)]), 0).unwrap();
+        pending.push(broker.client.send(ApiKey::AppendBatches, 0, &body).await.unwrap());
+    }
+    for (end, response) in (2..).zip(pending) {
+        let response = decoded(response.await.unwrap(), ApiKey::AppendBatches, 0).unwrap();
+        assert_eq!(bounds_of(&response), Ok((0, end, -1)));
+    }
+    broker.stop().await;
 }

@@ -7,6 +7,7 @@ use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
 };
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
+use ottla_protocol::generated::append_batches::AppendBatchesResponse;
 use ottla_protocol::generated::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
 };
@@ -26,6 +27,7 @@ use ottla_transport::client::{Client, ClientOptions};
 use tokio::task::JoinSet;
 
 use crate::metrics::exposition;
+use crate::tests::copies::plain;
 use crate::tests::hardening::rights::{self, allow};
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until, versions_for};
 use crate::tests::share::{ShareConsumer, acquired, initialize};
@@ -290,5 +292,16 @@ async fn an_address_connects_at_its_own_rate_or_the_default() {
     until("a refusal", || async { !all_are_served().await }).await;
     set(&broker, ("ip", Some("127.0.0.1")), "connection_creation_rate", Some(100_000.0)).await;
     until("no refusals", &all_are_served).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_count_as_produced_bytes() {
+    let broker = started().await;
+    let request = broker.claim("t").await.request(0, &[plain(0)]);
+    set(&broker, ("client-id", Some("copier")), "producer_byte_rate", Some(1.0)).await;
+    let response: AppendBatchesResponse = ask(&broker, "copier", &request, 0).await;
+    assert_eq!((response.error_code, response.log_end_offset), (NONE, 1));
+    assert!(response.throttle_time_ms > 0);
     broker.stop().await;
 }

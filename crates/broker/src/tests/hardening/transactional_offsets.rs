@@ -67,7 +67,7 @@ async fn settled(broker: &TestBroker) -> Vec<i64> {
 }
 
 /// Starts the producer `x`, or its successor.
-async fn init(broker: &TestBroker) -> TestProducer {
+pub(super) async fn init(broker: &TestBroker) -> TestProducer {
     until("a coordinator", async || broker.find_coordinator("x", 1).await.error_code == NONE).await;
     let request = InitProducerIdRequest {
         transactional_id: Some("x".into()),

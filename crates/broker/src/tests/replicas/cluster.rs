@@ -25,6 +25,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, Partiti
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions};
 use ottla_partition::Partition;
 use ottla_process::shutdown::Shutdown;
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::AlterPartitionRequest;
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -212,6 +213,10 @@ impl Metadata {
         let response =
             self.decide(|controller, _, _, _| controller.update_features(&request, &BTreeMap::new()));
         assert_eq!(response.error_message, None);
+    }
+
+    pub fn alter_copies(&self, request: &AlterCopiesRequest) -> AlterCopiesResponse {
+        self.decide(|controller, _, _, _| controller.alter_copies(request))
     }
 
     pub fn delete(&self, name: &str) {

@@ -488,6 +488,18 @@ async fn cluster(matrix: &mut Matrix<'_>) {
         .await;
     matrix.each(never, |_, _| update_features::UpdateFeaturesRequest::default()).await;
     matrix
+        .each(never, |_, target| alter_copies::AlterCopiesRequest {
+            topics: vec![alter_copies::WantedCopy { topic_id: target.id, ..Default::default() }],
+            ..Default::default()
+        })
+        .await;
+    matrix
+        .each(never, |_, target| append_batches::AppendBatchesRequest {
+            topic_id: target.id,
+            ..Default::default()
+        })
+        .await;
+    matrix
         .each(never, |_, _| unregister_broker::UnregisterBrokerRequest {
             broker_id: 77,
             ..Default::default()

@@ -1,0 +1,154 @@
+//! AppendBatches, an API of Ottla's own: appends batches of another log at their own offsets to a closed topic. As with Produce, the
+//! connection's own task checks and appends them, and goes on with the next request while the commit is pending.
+
+use std::future::poll_fn;
+use std::iter::once;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use ottla_cluster::features::check_copies_level;
+use ottla_cluster::image::MetadataImage;
+use ottla_partition::append::Appended;
+use ottla_partition::copied::CopiedBatches;
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
+use ottla_protocol::ids::Offset;
+use ottla_protocol::records::Batches;
+use ottla_protocol::wire::Records;
+use ottla_transport::server::Reply;
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::call::Call;
+use crate::api::guard::{Guarded as _, Verdict};
+use crate::api::records::delete_records::wait_for_replicas;
+use crate::api::records::produce::NOT_IN_TIME;
+use crate::api::request::{RawRequest, decode};
+use crate::api::state::State;
+use crate::clock::now_ms;
+use crate::disks::slow::{ReadTurn, blocking, write_turn};
+
+/// A code for the client, and its text.
+struct Refusal(ErrorCode, Option<String>);
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Self {
+        Self(code, None)
+    }
+}
+
+impl From<PartitionError> for Refusal {
+    fn from(error: PartitionError) -> Self {
+        Self(error.code(), Some(error.to_string()))
+    }
+}
+
+impl Refusal {
+    fn into_response(self) -> AppendBatchesResponse {
+        let (error_code, error_message) = (self.0.code(), self.1.map(Into::into));
+        AppendBatchesResponse { error_code, error_message, ..Default::default() }
+    }
+}
+
+/// What is left of a request after the append. It does not keep the request's frame in memory.
+struct PendingCopy {
+    partition: Arc<Partition>,
+    appended: Appended,
+    copy_epoch: i32,
+    log_start: Offset,
+    deadline: Instant,
+}
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let RawRequest { state, call, connection, reader, rights, .. } = raw;
+    let mut request: AppendBatchesRequest = decode(reader, call.version)?;
+    let image = state.image();
+    let access = state.authorization.access(connection, call.key, rights, || image.clone());
+    if let Some(Verdict::Refused(response)) = access.map(|access| request.guard(&access, call.version)) {
+        return Ok(call.reply(&response));
+    }
+    Ok(match find_partition(state, &image, &request) {
+        Err(refusal) => call.reply(&refusal.into_response()),
+        Ok(partition) if partition.is_on_slow_disk() => Reply::hold(async move {
+            let _turn = write_turn(&call.state.partitions.logs, &partition).await;
+            answer(call, partition, &request)
+        }),
+        Ok(partition) => answer(call, partition, &request),
+    })
+}
+
+fn find_partition(
+    state: &State,
+    image: &MetadataImage,
+    request: &AppendBatchesRequest,
+) -> Result<Arc<Partition>, Refusal> {
+    check_copies_level(image).map_err(|(code, text)| Refusal(code, Some(text)))?;
+    let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    // A partition cannot tell a claim that was released from one that it has not heard of yet.
+    if topic.copy.as_ref().is_some_and(|copy| !copy.closed && copy.epoch >= request.copy_epoch) {
+        return Err(PartitionError::CopyFenced("the topic is open: its copy has ended".to_owned()).into());
+    }
+    Ok(state.partitions.partition(topic, request.partition_index)?)
+}
+
+fn answer(call: Call, partition: Arc<Partition>, request: &AppendBatchesRequest) -> Reply {
+    match append(&call.state, partition, request) {
+        Ok(pending) => Reply::acknowledgement(async move {
+            let response = pending.finish(&call.state).await;
+            call.frame(&response.unwrap_or_else(Refusal::into_response))
+        }),
+        Err(refusal) => call.reply(&refusal.into_response()),
+    }
+}
+
+fn append(
+    state: &State,
+    partition: Arc<Partition>,
+    request: &AppendBatchesRequest,
+) -> Result<PendingCopy, Refusal> {
+    let records: &[u8] = if let Records::Bytes(bytes) = &request.records { bytes } else { &[] };
+    let batches = CopiedBatches::verify(records)?;
+    let (copy_epoch, started) = (request.copy_epoch, Instant::now());
+    let appended = partition.append_copied(copy_epoch, Offset(request.from_offset), &batches, now_ms())?;
+    let took = started.elapsed();
+    // Batches that the log had already do not count.
+    let headers = Batches::new(records).flatten().map(|batch| batch.header().clone());
+    let mut new = headers.filter(|header| header.next_offset() > appended.base_offset).peekable();
+    if new.peek().is_some() {
+        state.metrics.append.observe(took);
+    }
+    new.for_each(|header| state.metrics.count_appended(header.size_bytes(), header.records_count));
+    let deadline = started + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    Ok(PendingCopy { partition, appended, copy_epoch, log_start: Offset(request.log_start_offset), deadline })
+}
+
+impl PendingCopy {
+    /// Waits for the commit, and then raises the log's start on all replicas.
+    async fn finish(self, state: &State) -> Result<AppendBatchesResponse, Refusal> {
+        let Self { partition, appended, copy_epoch, log_start, deadline } = self;
+        let mut commit = partition.committed(&appended).or_too_few_replicas();
+        let mut turn = ReadTurn::default();
+        let finished = poll_fn(|context| {
+            let _turn = ready!(turn.poll(context, &state.partitions.logs, once(&partition)));
+            ready!(Pin::new(&mut commit).poll(context))?;
+            let finish = || partition.finish_copied(copy_epoch, &appended, log_start, now_ms());
+            // A new start renames segments and writes a checkpoint.
+            Poll::Ready(if log_start > appended.log_start_offset { blocking(finish) } else { finish() })
+        });
+        let late = |_| Refusal(ErrorCode::RequestTimedOut, Some(NOT_IN_TIME.to_owned()));
+        let bounds = timeout_at(deadline, finished).await.map_err(late)??;
+        // Only when the start has moved: a replica that is offline would otherwise hold up every request.
+        if bounds.log_start_offset > appended.log_start_offset {
+            wait_for_replicas(state, &partition, bounds.log_start_offset, deadline).await?;
+        }
+        state.controller.check_ends(&partition)?;
+        Ok(AppendBatchesResponse {
+            log_start_offset: bounds.log_start_offset.0,
+            log_end_offset: bounds.log_end_offset.0,
+            first_open_offset: bounds.first_open_offset.map_or(-1, |offset| offset.0),
+            ..Default::default()
+        })
+    }
+}
