@@ -5,6 +5,7 @@
 //! Deviation from Kafka: a producer expires by this broker's clock (by the time of its last write here), not by the timestamps of
 //! its records, which may be years old.
 
+mod replay;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, Builder, Compression, DecompressLimit};
 
+pub(crate) use replay::Replay;
 pub use snapshot::{SnapshotError, snapshot_file_name, snapshot_offset};
 
 /// How many batches per producer are remembered: as many as a producer may have in flight.

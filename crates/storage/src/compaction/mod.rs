@@ -369,7 +369,7 @@ fn read_transactions(
     plan: &CleaningPlan,
     throttle: &mut ThrottleFn<'_>,
 ) -> Result<(Transactions, u64), CleaningError> {
-    let mut transactions = Transactions::default();
+    let mut transactions = Transactions::new(plan.config.copy.mark());
     let mut records = 0;
     let all = plan.dirty().map(|source| (source, true)).chain(plan.rest.iter().map(|source| (source, false)));
     for (source, is_dirty) in all {

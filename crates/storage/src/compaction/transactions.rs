@@ -27,9 +27,16 @@ pub(super) struct Transactions {
     failed: HashMap<ProducerId, Vec<(Offset, Option<Offset>)>>,
     /// Where open transactions began, during the walk.
     open: HashMap<ProducerId, Offset>,
+    /// The log's mark, until the walk has passed it. What is open there counts as committed, as it does for readers: later markers of
+    /// the same id are another producer's.
+    mark: Option<Offset>,
 }
 
 impl Transactions {
+    pub(super) fn new(mark: Offset) -> Self {
+        Self { mark: Some(mark), ..Self::default() }
+    }
+
     /// Walks over a segment's headers; segments have to come in the order of the log. Of control batches the record is read, too.
     /// `goes_on` gets each header first. False if it has ended the walk.
     pub(super) fn walk(
@@ -42,6 +49,9 @@ impl Transactions {
         while let Some((header, marker)) = headers.next_with_marker()? {
             if !goes_on(&header) {
                 return Ok(false);
+            }
+            if self.mark.take_if(|mark| *mark <= header.base_offset).is_some() {
+                self.open.clear();
             }
             if header.attributes.is_control() {
                 self.end(&header, marker);

@@ -2,8 +2,11 @@
 //! the log is closed. The others are read when a reader needs them, and rebuilt from the batches if they cannot be believed; both
 //! happen without the owner's lock.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
 
 use super::{Log, LogError, read_error};
 use crate::aborts::{
@@ -12,6 +15,7 @@ use crate::aborts::{
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::Entry;
 use crate::planted::{Bug, planted};
+use crate::producers::Replay;
 use crate::recovery::{base_offset_of, newest_snapshot, snapshot_offsets};
 use crate::segment::{HeaderReader, SegmentError, segment_path};
 
@@ -33,6 +37,8 @@ pub(crate) struct Indexing {
     pub(super) source: IndexSource,
     /// The segments that may have to be read. The index is that of the last one.
     segments: Vec<(Extent, Arc<DescriptorSlot>)>,
+    /// See [`Log::copied`].
+    copied: Range<Offset>,
     truncations: u64,
     done: Option<Result<AbortIndex, LogError>>,
 }
@@ -58,9 +64,10 @@ impl Indexing {
         let listed =
             listed.map_err(|error| LogError::io(format!("cannot list {}", self.dir.display()), error))?;
         let first = self.segments[0].0.base_offset;
-        let (mut producers, found) =
+        let (producers, found) =
             newest_snapshot(files, &self.dir, &mut snapshot_offsets(&listed), first..=extent.base_offset, 0)?;
         let from = found.unwrap_or(first);
+        let mut replay = Replay::new(producers, from, &self.copied);
         self.segments.drain(..self.segments.partition_point(|(other, _)| other.base_offset <= from) - 1);
         let mut index = AbortIndex::empty_from(extent.base_offset);
         for (Extent { base_offset, size_bytes, .. }, slot) in &self.segments {
@@ -69,7 +76,7 @@ impl Indexing {
                 let mut headers = HeaderReader::new(&*file, 0, *size_bytes);
                 while let Some((header, marker)) = headers.next_with_marker()? {
                     if header.base_offset >= from && header.attributes.is_transactional() {
-                        let ended = producers.replay_with(&header, marker, 0);
+                        let ended = replay.take(&header, marker, 0);
                         if *base_offset == extent.base_offset {
                             index.note(ended);
                         }
@@ -80,7 +87,7 @@ impl Indexing {
             let path = segment_path(&self.dir, *base_offset, "log");
             walk().map_err(|error| read_error(&path, *base_offset, error))?;
         }
-        index.open_from = producers.first_open_offset().unwrap_or(extent.end);
+        index.open_from = replay.finish(extent.end).first_open_offset().unwrap_or(extent.end);
         Ok(index)
     }
 }
@@ -140,6 +147,7 @@ impl Log {
             dir: self.dir.clone(),
             source,
             segments: (first..=index).map(|i| (self.extent(i), Arc::clone(&self.segments[i].log))).collect(),
+            copied: self.copied(),
             truncations: self.truncations,
             done: None,
         }

@@ -38,6 +38,13 @@ static FILLER_BLOCK: [u8; FILLER_BLOCK_BYTES] = [FILLER; FILLER_BLOCK_BYTES];
 /// a full segment should be closed with nothing to cut: some file systems write all delayed data before they shorten a file.
 const PART_WITHOUT_FILLER: u64 = 128;
 
+/// While copied batches come faster than their segments are synced, `segment.bytes` counts as at least this.
+const HURRIED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// A gap among copied batches allows further ones for this many times the offsets of its append, up to [`GAPS_AHEAD_MAX`]. Recording
+/// them takes two syncs, and where they are allowed, recovery cannot tell them from a loss.
+const GAPS_AHEAD_APPENDS: i64 = 8;
+const GAPS_AHEAD_MAX: i64 = 1 << 20;
+
 /// What a segment holds, including batches that are about to be written.
 struct Fill {
     size_bytes: u64,
@@ -112,7 +119,7 @@ impl Log {
             check_batch(self.end_offset, u64::MAX, header, first.payload())?;
             if header.base_offset > self.end_offset {
                 self.begin_before_gap(header)?;
-                self.allow_gaps(header.base_offset, gaps_below)?;
+                self.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
             }
             self.make_room(header, now_ms)?;
             let (together, behind) = rest.split_at(self.writable_together(rest, now_ms)?);
@@ -124,6 +131,14 @@ impl Log {
             rest = behind;
         }
         Ok(())
+    }
+
+    /// How far to allow gaps if these batches are copies. No high watermark tells where the gaps end that are yet to come.
+    fn copied_gaps_below(&self, batches: &[Batch<'_>]) -> Offset {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Offset(0) };
+        let (first, last) = (first.header().base_offset.0, last.header().base_offset.0);
+        let ahead = last.saturating_sub(first).saturating_mul(GAPS_AHEAD_APPENDS).min(GAPS_AHEAD_MAX);
+        Offset(last.saturating_add(ahead)).min(self.config.copy.mark())
     }
 
     /// Files with unsynced data stay open, so their number is limited. At the limit a log without such files has to wait until
@@ -175,7 +190,14 @@ impl Log {
         match self.segments.back() {
             None => self.begin_first_segment(header.base_offset),
             Some(active) if self.is_roll_due(active, &Fill::of(active), header, now_ms)? => {
-                self.roll_at(header.base_offset)
+                // If the segment began behind a gap, a crash could leave a log that ends there without a batch. As the leader's, its
+                // end would never be committed.
+                let does_fit = header.last_offset().0 - self.end_offset.0 <= RELATIVE_MAX;
+                self.roll_at(if does_fit && self.is_below_mark() {
+                    self.end_offset
+                } else {
+                    header.base_offset
+                })
             }
             Some(_) => Ok(()),
         }
@@ -190,7 +212,8 @@ impl Log {
         self.epochs_changed |= self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         // A marker that cannot be read ends its transaction all the same.
         let marker = EndMarker::of(header, payload).unwrap_or_default();
-        let ended = self.producers.replay_with(header, marker, now_ms);
+        let ended =
+            self.producers.replay_after(self.end_offset, header, marker, self.config.copy.mark(), now_ms);
         if header.attributes.is_transactional() {
             self.unstable.note(header, ended);
             if let Some(aborts) = self.segments.back_mut().and_then(|active| active.aborts.as_mut()) {
@@ -290,7 +313,11 @@ impl Log {
             return Ok(header.last_offset().0 - active.base_offset.0 > RELATIVE_MAX);
         }
         let size_bytes = fill.size_bytes + header.size_bytes() as u64;
-        if size_bytes > self.config.segment_bytes.min(RELATIVE_MAX as u64)
+        // One append of copies may span years, and thousands of segments by the topic's settings. Each would keep a file open until
+        // it is synced, and take several syncs.
+        let is_hurried = self.is_below_mark() && self.has_unsynced_segments();
+        let bytes_min = if is_hurried { HURRIED_SEGMENT_BYTES_MIN } else { 0 };
+        if size_bytes > self.config.segment_bytes.clamp(bytes_min, RELATIVE_MAX as u64)
             || header.last_offset().0 - active.base_offset.0 > RELATIVE_MAX
         {
             return Ok(true);
@@ -298,6 +325,9 @@ impl Log {
         let aborts = active.aborts.as_ref().map_or(0, |aborts| aborts.entries.len());
         if header.attributes.is_control() && aborts + fill.batches >= SEGMENT_ABORTS_MAX {
             return Ok(true);
+        }
+        if is_hurried {
+            return Ok(false);
         }
         let age_ms = match fill.first_timestamp {
             Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),

@@ -178,7 +178,8 @@ impl Log {
         let first_dirty = self.cleaned_to.max(self.start_offset);
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
-        if self.segments.back().is_none_or(|active| active.base_offset <= first_dirty) {
+        let is_clean = self.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
+        if is_clean || self.config.copy.is_closed() {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
@@ -228,7 +229,7 @@ impl Log {
         };
         let first = active.first_timestamp.filter(|&first| first >= 0).or(self.begun_ms);
         let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
-        if !compact_enabled || age_ms <= max_compaction_lag_ms {
+        if !compact_enabled || self.config.copy.is_closed() || age_ms <= max_compaction_lag_ms {
             return Ok(false);
         }
         self.roll().map(|()| true)

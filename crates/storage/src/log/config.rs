@@ -41,6 +41,47 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: i64,
     /// `delete.retention.ms`: how long tombstones stay after the cleaning that first reached them.
     pub delete_retention_ms: i64,
+    /// Not a setting, but part of the cluster's metadata. Recovery needs it.
+    pub copy: CopyState,
+}
+
+/// No copied batch ends beyond this offset, so that a log has room to grow after its copy.
+pub const COPIED_OFFSET_MAX: Offset = Offset(1 << 62);
+
+/// Whether a log begins with the batches of another one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CopyState {
+    /// It does not.
+    #[default]
+    None,
+    /// It is being filled with them, and neither retention nor compaction removes any.
+    Closed {
+        /// Tells the run that may append from earlier ones.
+        epoch: i32,
+    },
+    /// The copy has ended.
+    Opened {
+        /// Where it has ended. All producer state is dropped there, since the same ids may be in use in this cluster.
+        mark: Offset,
+    },
+}
+
+impl CopyState {
+    /// The batches below this offset are copies.
+    #[must_use]
+    pub fn mark(self) -> Offset {
+        match self {
+            Self::None => Offset(0),
+            Self::Closed { .. } => Offset(i64::MAX),
+            Self::Opened { mark } => mark.min(COPIED_OFFSET_MAX),
+        }
+    }
+
+    /// Whether the copy is under way.
+    #[must_use]
+    pub fn is_closed(self) -> bool {
+        matches!(self, Self::Closed { .. })
+    }
 }
 
 impl Default for LogConfig {
@@ -61,6 +102,7 @@ impl Default for LogConfig {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3600 * 1000,
+            copy: CopyState::None,
         }
     }
 }

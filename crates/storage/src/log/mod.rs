@@ -23,6 +23,7 @@ mod trim;
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ pub(crate) use clean::{
 };
 pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
 pub use committed::{CommittedRead, READ_ABORTS_MAX};
-pub use config::{DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
+pub use config::{COPIED_OFFSET_MAX, CopyState, DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
 pub use copy::{CopyProgress, LogCopy};
 pub use moving::MoveError;
 pub use read::{
@@ -375,7 +376,22 @@ impl Log {
 
     /// Changes the settings, from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
+        let mark = config.copy.mark();
+        if mark != self.config.copy.mark() && mark == self.end_offset {
+            self.producers.clear();
+        }
         self.config = config;
+    }
+
+    /// Whether the log ends among copied batches, so that its producers are those of another cluster.
+    #[must_use]
+    pub fn is_below_mark(&self) -> bool {
+        self.end_offset < self.config.copy.mark()
+    }
+
+    /// From the log's start to its mark; empty unless it holds copied batches, or is about to.
+    pub(crate) fn copied(&self) -> Range<Offset> {
+        self.start_offset..self.config.copy.mark()
     }
 
     pub(crate) fn files(&self) -> &dyn Files {

@@ -84,7 +84,8 @@ impl Log {
     /// `Io`.
     pub fn recall_uncommitted(&mut self, high_watermark: Offset, now_ms: i64) -> Result<(), LogError> {
         self.unstable = Unstable::above(high_watermark);
-        if !self.producers.has_transactional() {
+        // The producers of copied transactions are not known any more.
+        if !self.producers.has_transactional() && self.copied().is_empty() {
             return Ok(());
         }
         self.unstable.unseen_end = high_watermark.min(self.end_offset);

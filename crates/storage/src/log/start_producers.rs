@@ -34,7 +34,9 @@ impl Log {
     /// `NoSpace`, `Io`: they were not taken. `Failed`.
     pub fn adopt_producers(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
         let is_blank = self.start_offset == self.end_offset && self.producers.is_empty();
-        if !is_blank || planted(Bug::DeletedProducersUnknown) {
+        // The leader may have answered before it knew the mark.
+        let is_at_mark = self.end_offset > Offset(0) && self.end_offset == self.config.copy.mark();
+        if !is_blank || is_at_mark || planted(Bug::DeletedProducersUnknown) {
             return Ok(());
         }
         self.keep_start()?;

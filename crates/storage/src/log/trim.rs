@@ -105,7 +105,7 @@ impl Log {
             self.roll_if_room()?;
         }
         let mut removed = self.remove_below_start(now_ms)?;
-        if self.config.delete_enabled {
+        if self.config.delete_enabled && !self.config.copy.is_closed() {
             let excess = self.excess_count(high_watermark);
             removed.extend(self.remove_oldest(excess, now_ms)?);
             let expired = self.expired_count(now_ms, high_watermark)?;
@@ -219,6 +219,9 @@ impl Log {
 
     fn set_start(&mut self, start: Offset) {
         self.start_offset = start;
+        if self.is_below_mark() {
+            self.producers.end_transactions_below(start);
+        }
         self.epochs_changed |= self.epochs.truncate_from_start(start);
         self.is_changed = true;
     }

@@ -12,7 +12,7 @@ use crate::files::{Entry, Files};
 use crate::log::{Log, LogError, is_passing};
 use crate::planted::{Bug, planted};
 use crate::producers::{
-    CompletedTransaction, ProducerStates, SnapshotError, snapshot_file_name, snapshot_offset,
+    CompletedTransaction, ProducerStates, Replay, SnapshotError, snapshot_file_name, snapshot_offset,
 };
 
 /// The producer state for a log that will be cut at `end`, which is a batch boundary, and `end` itself if there is a snapshot for
@@ -77,17 +77,18 @@ fn producers_at(
     now_ms: i64,
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
     let first = first_base(log);
-    let (mut producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
+    let (producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
     let from = found.unwrap_or(first);
+    let mut replay = Replay::new(producers, from, &log.copied());
     let read_from = read_from.min(from);
     if read_from < end {
         each_header(log, read_from, end, |header, marker| {
             if header.base_offset >= from {
-                producers.replay_with(header, marker, now_ms);
+                replay.take(header, marker, now_ms);
             }
         })?;
     }
-    Ok((producers, found))
+    Ok((replay.finish(end), found))
 }
 
 /// Calls `take` with each transactional batch and marker up to `end`, and with the transaction that it ends. Begins at the last
@@ -100,11 +101,13 @@ pub(crate) fn replay_transactions(
     mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
 ) -> Result<(), LogError> {
     let (first, mut offsets) = (first_base(log), snapshot_offsets(&list(log)?));
-    let (mut producers, found) =
+    let (producers, found) =
         newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
-    each_header(log, found.unwrap_or(first), end, |header, marker| {
+    let from = found.unwrap_or(first);
+    let mut replay = Replay::new(producers, from, &log.copied());
+    each_header(log, from, end, |header, marker| {
         if header.attributes.is_transactional() {
-            take(header, producers.replay_with(header, marker, now_ms));
+            take(header, replay.take(header, marker, now_ms));
         }
     })
 }
