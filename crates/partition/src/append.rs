@@ -99,7 +99,7 @@ impl Partition {
     ///
     /// # Errors
     /// Not the leader, too few replicas for acks=all, a sequence gap or stale epoch of an idempotent producer, no space, a failed log.
-    /// `InvalidTxnState` for a transactional batch or a marker.
+    /// `InvalidTxnState` for a transactional batch or a marker; `Closed`.
     pub fn append_as_leader(
         self: &Arc<Self>,
         header: &BatchHeader,
@@ -166,6 +166,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
         let epoch = Self::check_appending(inner, acks)?;
+        self.begin_writing(inner, epoch, now_ms)?;
         let is_behind_refused = inner.refused.is_behind(header, now_ms);
         let log = self.log(inner, now_ms)?;
         let log_start_offset = log.start_offset();

@@ -91,6 +91,17 @@ pub enum PartitionError {
     /// DeleteRecords on a topic that is compacted only, which promises the last value of every key (KIP-107).
     #[error("cleanup.policy does not allow deleting records")]
     CompactedOnly,
+    /// A client's write to a topic into which another one is being copied.
+    #[error(
+        "the topic is read-only while it is being copied: `ottla migrate --finish` opens it, as does the end of `ottla migrate` or `ottla restore`"
+    )]
+    Closed,
+    /// Copied batches of a run that a later one has replaced, or for a topic that is open.
+    #[error("{0}")]
+    CopyFenced(String),
+    /// Copied batches that this log cannot hold.
+    #[error("{0}")]
+    InvalidCopy(String),
     /// The file system is full. Reads continue; writes resume when there is room.
     #[error("no space left on the log directory's device")]
     NoSpace,
@@ -126,7 +137,9 @@ impl PartitionError {
             Self::TransactionDeferred(_) => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::Internal => ErrorCode::InvalidTopicException,
-            Self::CompactedOnly => ErrorCode::PolicyViolation,
+            Self::CompactedOnly | Self::Closed => ErrorCode::PolicyViolation,
+            Self::CopyFenced(_) => ErrorCode::ProducerFenced,
+            Self::InvalidCopy(_) => ErrorCode::InvalidRecord,
             Self::TooLarge(_) => ErrorCode::RecordListTooLarge,
             Self::NoSpace | Self::Storage(_) | Self::Failed(_) => ErrorCode::KafkaStorageError,
         }

@@ -1,8 +1,13 @@
 //! One replica of one partition, synchronous: the log joined with the replica state machine. Determines the order of append, sync,
 //! acknowledge and truncate. Independent of the network and of the async runtime.
 
+// The name by which the replicas in `tests/pair` know this crate.
+#[cfg(test)]
+extern crate self as ottla_partition;
+
 pub mod append;
 pub mod clean;
+pub mod copied;
 pub mod damage;
 pub mod error;
 pub mod flush;

@@ -10,7 +10,7 @@ use ottla_cluster::replica::{Durability, Following, Leadership, Progress, Propos
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::flusher::FlushState;
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{CopyState, Log, LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
 use crate::append::is_disk_error;
@@ -183,6 +183,10 @@ pub(crate) struct Inner {
     pub(crate) replica: Replica,
     pub(crate) waiters: PartitionWaiters,
     pub(crate) settings: Arc<TopicSettings>,
+    /// See [`Partition::set_copy`].
+    pub(crate) copy: CopyState,
+    /// The epoch in which this replica led when it got the mark.
+    pub(crate) opened_in_epoch: Option<LeaderEpoch>,
     /// When the oldest bytes were appended that no sync covers yet.
     pub(crate) unsynced_since_ms: Option<i64>,
     /// Bytes that were appended since the last sync began.
@@ -303,6 +307,8 @@ impl Partition {
             replica,
             waiters: PartitionWaiters::default(),
             settings,
+            copy: CopyState::None,
+            opened_in_epoch: None,
             unsynced_since_ms: None,
             refused: RefusedBatches::default(),
             markers: RecentMarkers::default(),
@@ -415,7 +421,7 @@ impl Partition {
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
         let may_cut = inner.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::Cut } else { OnDamage::Refuse };
-        let mut opened = self.opener.open_log(&self.key, &inner.settings.log, on_damage, now_ms)?;
+        let mut opened = self.opener.open_log(&self.key, &inner.log_config(), on_damage, now_ms)?;
         if opened.report.damage.is_some() {
             // Otherwise the next opening would take what was cut here for lost.
             let lowered = opened.directory.lower_recovery_point(&self.name(), opened.log.end_offset());
@@ -519,10 +525,11 @@ impl Partition {
         if before == Durability::Replicated && settings.durability == Durability::Durable {
             self.observer.wants_flush(self, SyncUrgency::Later);
         }
-        if let Slot::Open(log) = &mut inner.log {
-            log.set_config(settings.log.clone());
-        }
         inner.settings = settings;
+        let config = inner.log_config();
+        if let Slot::Open(log) = &mut inner.log {
+            log.set_config(config);
+        }
         inner.release();
     }
 

@@ -362,13 +362,14 @@ impl Partition {
     /// Raises the log's start to `offset`, or to the high watermark for -1 (DeleteRecords). Returns the new start.
     ///
     /// # Errors
-    /// An internal or compacted topic, not the leader, an offset above the high watermark or below 0, a failed log.
+    /// An internal, compacted or closed topic, not the leader, an offset above the high watermark or below 0, a failed log.
     pub fn delete_records(self: &Arc<Self>, offset: Offset, now_ms: i64) -> Result<Offset, PartitionError> {
         if INTERNAL_TOPICS.contains(&&*self.key().topic) {
             return Err(PartitionError::Internal);
         }
         let mut inner = self.lock();
-        Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        let epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        inner.check_open(epoch)?;
         let settings = &inner.settings.log;
         if settings.compact_enabled && !settings.delete_enabled {
             return Err(PartitionError::CompactedOnly);

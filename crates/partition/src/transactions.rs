@@ -116,8 +116,9 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         let mut inner = self.lock();
         let leader_epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        inner.check_open(leader_epoch)?;
         let log = self.log(&mut inner, now_ms)?;
-        if let Some(known) = log.producers().get(producer.id) {
+        if let Some(known) = log.producers().get(producer.id).filter(|_| !log.is_below_mark()) {
             check_epoch(&known, producer.epoch)?;
             if is_open_at(&known, producer.epoch) {
                 return Ok(None);
@@ -185,7 +186,8 @@ impl Partition {
     }
 
     /// Appends a marker, also if its transaction has no batches here or has ended already. It is tried even if the disk counts as
-    /// full, since readers wait for it. Wait for it with [`Partition::committed`].
+    /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition has no batches of this cluster's
+    /// transactions, and writes nothing.
     ///
     /// # Errors
     /// Those of any append with acks=all; `InvalidProducerEpoch`, `CoordinatorFenced`.
@@ -208,7 +210,11 @@ impl Partition {
         );
         let header = BatchHeader::parse(&batch).expect("it was just built");
         let mut inner = self.lock_syncing();
+        if inner.copy.is_closed() {
+            return self.skip_marker(&mut inner, producer.id, ends_epoch, now_ms);
+        }
         let epoch = Self::check_appending(&inner, Acks::All)?;
+        self.begin_writing(&mut inner, epoch, now_ms)?;
         if let Some(known) = self.log(&mut inner, now_ms)?.producers().get(producer.id) {
             check_epoch(&known, producer.epoch)?;
             if known.coordinator_epoch > coordinator_epoch {
@@ -228,23 +234,47 @@ impl Partition {
         Ok(appended)
     }
 
-    /// The producers that this leader knows, by id.
+    fn skip_marker(
+        &self,
+        inner: &mut Inner,
+        producer_id: ProducerId,
+        ends_epoch: i16,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
+        let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log_start_offset, offset, at) = (log.start_offset(), log.end_offset(), replica.high_watermark());
+        // A guard from before the partition was closed must not hold when it is open again.
+        inner.markers.note(RecentMarker { offset, at_ms: now_ms, producer_id, ends_epoch });
+        Ok(Appended {
+            base_offset: at,
+            next_offset: at,
+            epoch,
+            is_committed: true,
+            log_start_offset,
+            duplicate_of: None,
+        })
+    }
+
+    /// The producers that this leader knows, by id. Those of copied batches are left out: no coordinator here knows them, so that their
+    /// transactions would seem to hang.
     ///
     /// # Errors
     /// Not the leader, a failed log.
     pub fn active_producers(self: &Arc<Self>, now_ms: i64) -> Result<Vec<ProducerView>, PartitionError> {
         let mut inner = self.lock();
         Self::check_serving(&inner, LeaderEpoch::NONE)?;
-        Ok(self.log(&mut inner, now_ms)?.producers().iter().collect())
+        let log = self.log(&mut inner, now_ms)?;
+        Ok(if log.is_below_mark() { Vec::new() } else { log.producers().iter().collect() })
     }
 
-    /// `None` unless this replica leads and has an open transaction. Does not open the log.
+    /// `None` unless this replica leads and has an open transaction that is not a copied one. Does not open the log.
     #[must_use]
     pub fn open_transactions(&self, now_ms: i64) -> Option<OpenTransactions> {
         let mut inner = self.lock();
         inner.replica.leadership()?;
         let high_watermark = inner.replica.high_watermark();
-        let log = inner.open_log()?;
+        let log = inner.open_log().filter(|log| !log.is_below_mark())?;
         let oldest_ms = now_ms.saturating_sub(log.producers().first_open_ms()?).max(0);
         let unstable_records = (high_watermark.0 - log.last_stable_offset(high_watermark).0).max(0);
         Some(OpenTransactions { unstable_records, oldest_ms })

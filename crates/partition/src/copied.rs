@@ -1,0 +1,270 @@
+//! A partition that is filled with the batches of another log, at their own offsets. It is closed to all other writers meanwhile, and
+//! then opened with a mark: see [`CopyState`].
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
+pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
+use ottla_storage::log::{LogConfig, LogError};
+use ottla_storage::producers::{EndMarker, PRODUCERS_MAX};
+
+use crate::append::{Acks, Appended};
+use crate::error::PartitionError;
+use crate::guard::SyncingGuard;
+use crate::partition::{Inner, Partition, SyncUrgency};
+
+/// Whole batches of another log, with correct checksums and ascending offsets.
+#[derive(Debug)]
+pub struct CopiedBatches<'a>(Vec<Batch<'a>>);
+
+/// What a copy has achieved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopiedBounds {
+    /// First offset of the log.
+    pub log_start_offset: Offset,
+    /// Where the log ended after the append. All below is committed.
+    pub log_end_offset: Offset,
+    /// Where the oldest transaction begins that has no committed marker, at least the log's start.
+    pub first_open_offset: Option<Offset>,
+}
+
+impl<'a> CopiedBatches<'a> {
+    /// Reads all bytes, so call it before any lock is taken. Decompresses no records.
+    ///
+    /// # Errors
+    /// `Corrupt` for checksums and framing, `InvalidCopy` for what no log can hold.
+    pub fn verify(records: &'a [u8]) -> Result<Self, PartitionError> {
+        let (mut walk, mut batches, mut end) = (Batches::new(records).verifying(), Vec::new(), Offset(0));
+        for batch in &mut walk {
+            let batch = batch.map_err(|error| PartitionError::Corrupt(format!("invalid batch: {error}")))?;
+            if let Some(why) = fault_of(&batch, end) {
+                let offset = batch.header().base_offset;
+                return Err(PartitionError::InvalidCopy(format!("the batch at offset {offset} {why}")));
+            }
+            end = batch.header().next_offset();
+            batches.push(batch);
+        }
+        if !walk.rest().is_empty() {
+            return Err(PartitionError::Corrupt("the last batch is incomplete".to_owned()));
+        }
+        Ok(Self(batches))
+    }
+}
+
+/// Why a batch cannot follow one that ends at `end`.
+fn fault_of(batch: &Batch<'_>, end: Offset) -> Option<String> {
+    let header = batch.header();
+    let offsets = i64::from(header.last_offset_delta) + 1;
+    if header.base_offset < end {
+        return Some(format!("begins below offset {end}"));
+    }
+    if header.base_offset.0.saturating_add(offsets) > COPIED_OFFSET_MAX.0 {
+        return Some(format!("ends beyond offset {COPIED_OFFSET_MAX}"));
+    }
+    if offsets < 1 || !(0..=offsets).contains(&i64::from(header.records_count)) {
+        return Some(format!("has {} records at {offsets} offsets", header.records_count));
+    }
+    if let Err(error) = header.attributes.compression() {
+        return Some(format!("cannot be read: {error}"));
+    }
+    if header.attributes.is_control() && !header.attributes.is_transactional() {
+        return Some("is a control batch outside of a transaction".to_owned());
+    }
+    // Recovery would take it for damage.
+    EndMarker::of(header, batch.payload()).err().map(|error| format!("has an invalid marker: {error}"))
+}
+
+impl Inner {
+    /// The topic's settings for the log, with this partition's part in a copy.
+    pub(crate) fn log_config(&self) -> LogConfig {
+        LogConfig { copy: self.copy, ..self.settings.log.clone() }
+    }
+
+    /// Fails unless clients may write in the leadership of `epoch`.
+    pub(crate) fn check_open(&self, epoch: LeaderEpoch) -> Result<(), PartitionError> {
+        match self.copy {
+            CopyState::Closed { .. } => Err(PartitionError::Closed),
+            CopyState::Opened { .. } if self.opened_in_epoch == Some(epoch) => Err(PartitionError::NotLeader),
+            CopyState::None | CopyState::Opened { .. } => Ok(()),
+        }
+    }
+
+    fn check_copy_epoch(&self, asked: i32) -> Result<(), PartitionError> {
+        match self.copy {
+            CopyState::Closed { epoch } if epoch == asked => Ok(()),
+            CopyState::Closed { epoch } if epoch > asked => Err(PartitionError::CopyFenced(format!(
+                "copy epoch {asked} is older than {epoch}: another run has taken the topic over"
+            ))),
+            CopyState::Opened { .. } => {
+                Err(PartitionError::CopyFenced("the copy has ended, and the topic is open".to_owned()))
+            }
+            // The claim is on its way here.
+            CopyState::None | CopyState::Closed { .. } => Err(PartitionError::NotLeader),
+        }
+    }
+}
+
+impl Partition {
+    /// Sets the partition's part in a copy: before its log is opened, since recovery needs the mark, and before [`Partition::lead`] or
+    /// [`Partition::follow`] of the same metadata. A leader that gets a mark takes writes from its next epoch on: followers of this one
+    /// may not know the mark, and would keep the producers of the copy.
+    pub fn set_copy(&self, copy: CopyState) {
+        let mut inner = self.lock();
+        if inner.copy == copy {
+            return;
+        }
+        inner.copy = copy;
+        let has_mark = matches!(copy, CopyState::Opened { mark } if mark > Offset(0));
+        inner.opened_in_epoch = inner.replica.leadership().filter(|_| has_mark).map(|led| led.epoch);
+        let config = inner.log_config();
+        if let Some(log) = inner.open_log() {
+            log.set_config(config);
+        }
+    }
+
+    /// Appends the batches that the log lacks, as with acks=all. They are all that the other log has from offset `from` on. The result
+    /// ends where the log does, even if nothing was new: wait for it with [`Partition::committed`], then call
+    /// [`Partition::finish_copied`].
+    ///
+    /// # Errors
+    /// Those of any append, after which some batches may be in the log. `CopyFenced`; `NotLeader` also if the copy's epoch is not
+    /// known here yet; `OutOfOrderSequence` if the log ends below `from`; `InvalidCopy` if it ends inside of a batch.
+    pub fn append_copied(
+        self: &Arc<Self>,
+        copy_epoch: i32,
+        from: Offset,
+        batches: &CopiedBatches<'_>,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
+        let inner = &mut self.lock_syncing();
+        inner.check_copy_epoch(copy_epoch)?;
+        let epoch = Self::check_appending(inner, Acks::All)?;
+        let log = self.log(inner, now_ms)?;
+        let end = log.end_offset();
+        if from > end {
+            let why = format!("the batches follow offset {from}, but the log ends at {end}");
+            return Err(PartitionError::OutOfOrderSequence(why));
+        }
+        let new = &batches.0[batches.0.partition_point(|batch| batch.header().next_offset() <= end)..];
+        let base_offset = new.first().map_or(end, |first| first.header().base_offset);
+        if base_offset < end {
+            let why = format!("the log ends at offset {end}, inside of the batch at offset {base_offset}");
+            return Err(PartitionError::InvalidCopy(why));
+        }
+        // Open transactions are never forgotten to make room.
+        if log.producers().open_count() >= PRODUCERS_MAX && !new.is_empty() {
+            return Err(PartitionError::InvalidCopy(format!("{PRODUCERS_MAX} transactions are open")));
+        }
+        if !new.is_empty() {
+            self.write_at_offsets(inner, new, epoch, now_ms)?;
+        }
+        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log_start_offset, next_offset) = (log.start_offset(), log.end_offset());
+        let is_committed = replica.high_watermark() >= next_offset;
+        Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
+    }
+
+    /// Deletes the records below `log_start`, durably and whatever the cleanup policy is, once `appended` is committed. Not earlier:
+    /// a follower would begin anew at that start, which may lie inside of a batch that it never gets.
+    ///
+    /// # Errors
+    /// `NotLeader`, `CopyFenced`, `Storage`, a failed log.
+    pub fn finish_copied(
+        self: &Arc<Self>,
+        copy_epoch: i32,
+        appended: &Appended,
+        log_start: Offset,
+        now_ms: i64,
+    ) -> Result<CopiedBounds, PartitionError> {
+        let inner = &mut self.lock();
+        inner.check_copy_epoch(copy_epoch)?;
+        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        if !inner.replica.has_led_since(appended.epoch) {
+            return Err(PartitionError::NotLeader);
+        }
+        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        let (log_end_offset, high_watermark) = (appended.next_offset, replica.high_watermark());
+        let start = log_start.min(log_end_offset).min(high_watermark);
+        if start > log.start_offset() {
+            self.waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
+        }
+        let log = self.log(inner, now_ms)?;
+        let stable = log.last_stable_offset(high_watermark);
+        let first_open_offset = (stable < log_end_offset).then_some(stable);
+        Ok(CopiedBounds { log_start_offset: log.start_offset(), log_end_offset, first_open_offset })
+    }
+
+    fn delete_copied(&self, inner: &mut Inner, start: Offset, now_ms: i64) -> Result<(), PartitionError> {
+        inner.check_online()?;
+        // First, since the log forgets the transactions below its start: their records must not come back after a crash.
+        if let Some(directory) = &inner.directory {
+            let raised = directory.raise_log_start(&self.name(), start);
+            raised
+                .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
+        }
+        let log = self.log(inner, now_ms)?;
+        let advanced = log.advance_start_offset(start, now_ms);
+        log.start_was_written(start);
+        inner.waiters.release_followers();
+        advanced.map(drop).map_err(|error| self.write_error(inner, error))
+    }
+
+    /// Fails unless clients may write, and makes sure that they do so at or above the mark. A log ends below it if the end of the copy
+    /// was lost, as by an unclean election. What was written there would meet the producers of the copy, and be forgotten with them.
+    pub(crate) fn begin_writing(
+        self: &Arc<Self>,
+        inner: &mut SyncingGuard<'_>,
+        epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        inner.check_open(epoch)?;
+        if inner.copy == CopyState::None || !self.log(inner, now_ms)?.is_below_mark() {
+            return Ok(());
+        }
+        let base_offset = inner.copy.mark().plus(-1);
+        let empty = emptied(&BatchHeader { base_offset, last_offset_delta: 0, ..BatchHeader::default() });
+        self.write_at_offsets(inner, &[Batch::from_parts(empty, &[])], epoch, now_ms)
+    }
+
+    fn write_at_offsets(
+        self: &Arc<Self>,
+        inner: &mut SyncingGuard<'_>,
+        batches: &[Batch<'_>],
+        epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        inner.check_room()?;
+        // The checksum does not cover the epoch.
+        let stamped: Vec<_> = batches
+            .iter()
+            .map(|batch| {
+                let header = BatchHeader { partition_leader_epoch: epoch, ..batch.header().clone() };
+                Batch::from_parts(header, batch.payload())
+            })
+            .collect();
+        let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
+        let log = self.log(inner, now_ms)?;
+        let before = log.end_offset();
+        let written = self.writing(|| log.append_fetched(&stamped, before, now_ms));
+        let end = log.end_offset();
+        if let (Err(LogError::NoSpace), Some(directory)) = (&written, &inner.directory) {
+            self.observer.no_room(directory, size_bytes);
+        }
+        let written = written.map_err(|error| self.write_error(inner, error));
+        // Also after an error: the first batches may be in the log.
+        if end > before {
+            if before == Offset(0) {
+                // The directory is new: the first sync also brings its topic id to disk.
+                inner.want_sync(SyncUrgency::Later);
+            }
+            inner.unsynced_bytes += size_bytes as u64;
+            inner.waiters.release_ended(end);
+            self.after_progress(inner, true, now_ms);
+        }
+        written
+    }
+}

@@ -1,0 +1,248 @@
+#[path = "../../tests/pair/node.rs"]
+#[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
+mod node;
+
+use ottla_cluster::transactions::{Marker, Producer, TransactionVersion};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::ids::ProducerId;
+use ottla_protocol::records::{Builder, Compression, HEADER_BYTES};
+use ottla_storage::files::faulty::FaultyFiles;
+
+use super::*;
+use crate::read::ReadFrom;
+use node::{LIMITS, NOW, Node, pair};
+
+const EPOCH: i32 = 3;
+const CLOSED: CopyState = CopyState::Closed { epoch: EPOCH };
+const ID: ProducerId = ProducerId(1);
+
+/// The batch as another cluster has stored it.
+fn at(offset: i64, batch: &[u8]) -> Vec<u8> {
+    let header = BatchHeader::parse(batch).unwrap();
+    let header =
+        BatchHeader { base_offset: Offset(offset), partition_leader_epoch: LeaderEpoch(77), ..header };
+    [&header.encode()[..], &batch[HEADER_BYTES..]].concat()
+}
+
+fn built(mut builder: Builder, offset: i64, count: usize) -> Vec<u8> {
+    for _ in 0..count {
+        builder.append(1, Some(b"k"), Some(b"v"), &[]).unwrap();
+    }
+    at(offset, &builder.finish().unwrap())
+}
+
+fn plain(offset: i64, count: usize) -> Vec<u8> {
+    built(Builder::new(Compression::None), offset, count)
+}
+
+fn transactional(offset: i64, epoch: i16) -> Vec<u8> {
+    built(Builder::new(Compression::None).producer(ID, epoch, 0).transactional(), offset, 1)
+}
+
+fn abort(offset: i64, epoch: i16) -> Vec<u8> {
+    at(offset, &EndMarker { coordinator_epoch: 50, is_abort: true }.to_batch(ID, epoch, 1))
+}
+
+fn code<T>(outcome: Result<T, PartitionError>) -> Option<ErrorCode> {
+    outcome.err().map(|error| error.code())
+}
+
+fn closed(log: LogConfig) -> Node {
+    let node = Node::on(1, FaultyFiles::new(), log);
+    node.partition.set_copy(CLOSED);
+    node.lead(0, 0, &[1], 1);
+    node
+}
+
+fn closed_pair() -> (Node, Node) {
+    let (leader, follower) = pair();
+    leader.partition.set_copy(CLOSED);
+    follower.partition.set_copy(CLOSED);
+    (leader, follower)
+}
+
+fn replicate(leader: &Node, follower: &Node) {
+    leader.partition.flush_now();
+    for _ in 0..2 {
+        leader.catch_up(follower);
+        follower.partition.flush_now();
+        leader.hear(follower);
+    }
+}
+
+impl Node {
+    fn copy(&self, from: i64, batches: &[Vec<u8>]) -> Result<Appended, PartitionError> {
+        self.partition.append_copied(EPOCH, Offset(from), &CopiedBatches::verify(&batches.concat())?, NOW)
+    }
+
+    fn finish(&self, appended: &Appended, start: i64) -> (i64, i64, Option<i64>) {
+        let bounds = self.partition.finish_copied(EPOCH, appended, Offset(start), NOW).unwrap();
+        (bounds.log_start_offset.0, bounds.log_end_offset.0, bounds.first_open_offset.map(|first| first.0))
+    }
+
+    fn open_at(&self, mark: i64) {
+        self.partition.set_copy(CopyState::Opened { mark: Offset(mark) });
+    }
+
+    /// The first batch of a producer of this cluster that has the id of the copied one.
+    fn begin_own(&self) -> Result<Appended, PartitionError> {
+        let producer = Producer { id: ID, epoch: 0 };
+        let guard = self.partition.begin_verification(producer, TransactionVersion::V1, 0, NOW)?;
+        let batch = transactional(0, 0);
+        self.partition.append_transactional(
+            &BatchHeader::parse(&batch).unwrap(),
+            &batch[HEADER_BYTES..],
+            guard,
+            NOW,
+        )
+    }
+
+    fn commit_own(&self) -> Result<Appended, PartitionError> {
+        let (producer, version) = (Producer { id: ID, epoch: 0 }, TransactionVersion::V1);
+        self.partition
+            .append_marker(&Marker { producer, is_commit: true, coordinator_epoch: 0, version }, NOW)
+    }
+
+    fn aborted(&self) -> Vec<(i64, i64)> {
+        let read = self.partition.read_committed(Offset(0), LIMITS, ReadFrom::AnyReplica, NOW).unwrap();
+        read.aborted.iter().map(|one| (one.first_offset.0, one.last_offset.0)).collect()
+    }
+}
+
+#[test]
+fn a_closed_partition_takes_only_copies_and_removes_none() {
+    let node = closed(LogConfig { compact_enabled: true, max_compaction_lag_ms: 1, ..LogConfig::default() });
+    let appended = node.copy(0, &[plain(0, 2), transactional(2, 9)]).unwrap();
+    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.flush_now();
+    assert_eq!(node.finish(&appended, -1), (0, 3, Some(2)));
+    let refused = Some(ErrorCode::PolicyViolation);
+    assert_eq!(code(node.try_append(1, ProducerId::NONE, -1, -1)), refused);
+    assert_eq!(code(node.begin_own()), refused);
+    assert_eq!(code(node.partition.delete_records(Offset(1), NOW)), refused);
+    assert!(node.commit_own().unwrap().is_committed);
+    assert_eq!(node.partition.active_producers(NOW).unwrap(), []);
+    assert_eq!(node.partition.open_transactions(NOW), None);
+    let is_due = || node.partition.log_to_clean(NOW).unwrap().unwrap().is_due();
+    node.copy(3, &[abort(3, 9)]).unwrap();
+    node.partition.flush_now();
+    node.partition.maintain(NOW).unwrap();
+    assert_eq!((node.bounds(), is_due()), ((0, 4), false));
+    node.open_at(4);
+    assert!(is_due());
+    node.partition.maintain(NOW).unwrap();
+    assert_eq!(node.bounds(), (4, 4));
+}
+
+#[test]
+fn known_batches_are_skipped_and_wrong_ones_change_nothing() {
+    let node = closed(LogConfig::default());
+    node.copy(0, &[plain(0, 2)]).unwrap();
+    assert_eq!(node.copy(0, &[plain(0, 2), plain(5, 2)]).unwrap().next_offset, Offset(7));
+    assert_eq!(node.copy(0, &[]).unwrap().next_offset, Offset(7));
+    assert_eq!(code(node.copy(8, &[plain(8, 1)])), Some(ErrorCode::OutOfOrderSequenceNumber));
+    let (mut flipped, mut short) = (plain(8, 1), plain(8, 1));
+    flipped[HEADER_BYTES + 3] ^= 1;
+    short.pop();
+    for corrupt in [flipped, short, vec![0; 5]] {
+        assert_eq!(code(node.copy(7, &[plain(7, 1), corrupt])), Some(ErrorCode::CorruptMessage));
+    }
+    let control = built(Builder::new(Compression::None).control(), 7, 1);
+    let (straddling, descending) = (vec![plain(6, 2)], vec![plain(9, 2), plain(10, 1)]);
+    let far = [-1, i64::MAX, COPIED_OFFSET_MAX.0].map(|offset| vec![plain(offset, 1)]);
+    for invalid in [straddling, descending, vec![control]].into_iter().chain(far) {
+        assert_eq!(code(node.copy(7, &invalid)), Some(ErrorCode::InvalidRecord));
+    }
+    for (copy, expected) in [
+        (CopyState::None, ErrorCode::NotLeaderOrFollower),
+        (CopyState::Closed { epoch: EPOCH - 1 }, ErrorCode::NotLeaderOrFollower),
+        (CopyState::Closed { epoch: EPOCH + 1 }, ErrorCode::ProducerFenced),
+        (CopyState::Opened { mark: Offset(7) }, ErrorCode::ProducerFenced),
+    ] {
+        node.partition.set_copy(copy);
+        assert_eq!(code(node.copy(7, &[plain(7, 1)])), Some(expected));
+    }
+    assert_eq!(node.bounds(), (0, 7));
+}
+
+#[test]
+fn copies_far_from_0_are_committed_like_other_batches_and_survive_a_crash() {
+    for first in [0, 1000, 5 << 31, COPIED_OFFSET_MAX.0 - (8 << 31)] {
+        let (leader, follower) = closed_pair();
+        let end = first + (3 << 31) + 1;
+        let appended = leader.copy(0, &[plain(first, 3), plain(first + 9, 1), plain(end - 1, 1)]).unwrap();
+        leader.partition.flush_now();
+        assert!(!leader.partition.is_committed(appended.next_offset, appended.epoch).unwrap());
+        replicate(&leader, &follower);
+        assert_eq!(leader.high_watermark(), end);
+        assert_eq!(leader.finish(&appended, first + 1), (first + 1, end, None));
+        replicate(&leader, &follower);
+        for node in [leader.crashed(), follower.crashed()] {
+            node.partition.set_copy(CLOSED);
+            node.lead(1, 1, &[node.id], 1);
+            let bounds = node.partition.bounds(LeaderEpoch(1), NOW).unwrap();
+            assert_eq!((node.bounds(), bounds.start_epoch), ((first + 1, end), LeaderEpoch(0)));
+            assert!(
+                node.partition.read(Offset(first + 3), LIMITS, LeaderEpoch(1), NOW).unwrap().slice.is_some()
+            );
+        }
+    }
+}
+
+#[test]
+fn the_start_of_a_compacted_copy_rises_to_at_most_its_end_and_ends_transactions() {
+    let node = closed(LogConfig { compact_enabled: true, delete_enabled: false, ..LogConfig::default() });
+    let appended = node.copy(0, &[transactional(0, 9), plain(10, 2)]).unwrap();
+    assert_eq!(node.finish(&appended, 10).0, 0, "nothing is committed");
+    node.partition.flush_now();
+    assert_eq!(node.finish(&appended, 0), (0, 12, Some(0)));
+    assert_eq!(node.finish(&appended, 10), (10, 12, None));
+    assert_eq!(node.finish(&appended, i64::MAX), (12, 12, None));
+}
+
+#[test]
+fn a_producer_with_a_copied_id_is_new_on_every_replica() {
+    // With epoch 0 its batch would be a duplicate, with 9 it would be fenced.
+    for source_epoch in [0, 9] {
+        let (leader, follower) = closed_pair();
+        leader.copy(0, &[transactional(0, source_epoch)]).unwrap();
+        replicate(&leader, &follower);
+        leader.copy(1, &[abort(1, source_epoch)]).unwrap();
+        leader.open_at(2);
+        assert_eq!(
+            code(leader.begin_own()),
+            Some(ErrorCode::NotLeaderOrFollower),
+            "followers may lack the mark"
+        );
+        leader.lead(1, 1, &[1, 2], 2);
+        follower.open_at(2);
+        follower.follow(1, 1);
+        let own = leader.begin_own().unwrap();
+        assert_eq!((own.base_offset, own.duplicate_of), (Offset(2), None));
+        replicate(&leader, &follower);
+        let crashed = leader.crashed();
+        crashed.open_at(2);
+        for node in [follower, crashed] {
+            node.lead(2, 2, &[node.id], 1);
+            assert_eq!(node.begin_own().unwrap().base_offset, Offset(2), "this is a duplicate");
+            node.commit_own().unwrap();
+            node.partition.flush_now();
+            assert_eq!(node.aborted(), [(0, 1)]);
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_has_lost_the_end_of_the_copy_continues_at_the_mark() {
+    let (leader, follower) = closed_pair();
+    leader.copy(0, &[transactional(0, 9)]).unwrap();
+    leader.open_at(10);
+    follower.open_at(10);
+    leader.lead(1, 1, &[1, 2], 2);
+    follower.follow(1, 1);
+    assert_eq!(leader.begin_own().unwrap().base_offset, Offset(10));
+    leader.commit_own().unwrap();
+    replicate(&leader, &follower);
+    let stable = follower.partition.bounds(ReadFrom::AnyReplica, NOW).unwrap().last_stable_offset;
+    assert_eq!((stable, leader.file()), (Offset(12), follower.file()));
+}
