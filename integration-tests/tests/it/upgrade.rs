@@ -1,5 +1,5 @@
 //! Data directories of earlier versions open as they are, and what is written next is still there after another start. Once the level is
-//! finalized, they take transactions and quotas.
+//! finalized, they take transactions, quotas and copies.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,9 +7,13 @@ use std::process::Command;
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, reference_data, verdict, wait_until};
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
 };
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::ids::Uuid;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -41,6 +45,23 @@ pub fn set_quota(bootstrap: &str) -> Result<String, String> {
 fn assert_has_quota(bootstrap: &str) {
     let listed = ottla(bootstrap, &["quota", "list", "alice"]).expect("a list");
     assert!(listed.contains("3MiB/s"), "{listed}");
+}
+
+/// Closes a topic for a copy, or takes it over, and returns the copy's epoch.
+fn claim(broker: &Broker, topic_id: Uuid) -> Result<i32, ErrorCode> {
+    let topics = vec![WantedCopy { topic_id, origin: "elsewhere".into(), ..Default::default() }];
+    let request = AlterCopiesRequest { action: 1, topics, ..Default::default() };
+    let reply: AlterCopiesResponse = Connection::open(broker.address()).ask(&request, 0);
+    let code = ErrorCode::from_code(reply.error_code).expect("a known code");
+    reply.topics.first().map(|copy| copy.copy_epoch).ok_or(code)
+}
+
+fn create_topic(broker: &Broker, name: &str) -> Uuid {
+    let topic =
+        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let reply: CreateTopicsResponse = Connection::open(broker.address()).ask(&request, 7);
+    reply.topics[0].topic_id
 }
 
 /// Changes quotas with long names until there is a snapshot of the metadata, which is written after 20 MiB of records.
@@ -119,6 +140,7 @@ fn opens(end: &str) {
             assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
             let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
             assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
+            assert_eq!(claim(&broker, Uuid::ZERO), Err(ErrorCode::UnsupportedVersion));
             finalize(&broker.bootstrap()).expect("finalized");
             set_quota(&broker.bootstrap()).expect("a quota");
             assert_serves_transactions(&broker.bootstrap(), "orders");
@@ -127,13 +149,17 @@ fn opens(end: &str) {
             reference_data::check(broker.address(), has_groups, 2);
             assert_shows_the_committed(&broker.bootstrap(), "orders");
             assert_has_quota(&broker.bootstrap());
+            let copied = create_topic(&broker, "copied");
+            assert_eq!(claim(&broker, copied), Ok(1));
             if (day, end) == (RELEASED, "killed") {
                 let snapshot = cause_snapshot(&broker, &place.path().join(end).join("__cluster_metadata-0"));
                 let dumped =
                     ottla(&broker.bootstrap(), &["dump", "file", snapshot.to_str().expect("a path")]);
                 let dumped = dumped.expect("a snapshot");
                 assert!(dumped.contains("ClientQuotaRecord") && dumped.contains("alice"));
+                assert!(dumped.contains("TopicCopyRecord") && dumped.contains("elsewhere"));
                 broker.restart();
+                assert_eq!(claim(&broker, copied), Ok(2));
                 assert_has_quota(&broker.bootstrap());
             }
         });
