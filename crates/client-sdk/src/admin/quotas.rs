@@ -167,6 +167,14 @@ pub struct Quota {
     pub value: f64,
 }
 
+impl Quota {
+    /// Describes a quota, without setting it.
+    #[must_use]
+    pub fn new(entity: QuotaEntity, key: QuotaKey, value: f64) -> Quota {
+        Quota { entity, key, value }
+    }
+}
+
 fn refused(what: String, code: i16, message: Option<&Str>) -> Result<(), Error> {
     check(code, |code| Error::Refused { what, code, message: message.map(ToString::to_string) })
 }

@@ -1,0 +1,211 @@
+//! Finds the chunks that a backup can build on. What cannot be trusted is copied again, so that no state of the place or of the source
+//! keeps backups from being made.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::records::Batches;
+
+use super::chunk::{self, Chunk};
+use super::history::History;
+use super::manifest::Manifest;
+use super::{now_ms, setting_ms};
+use crate::ends::Source;
+use crate::error::Error;
+use crate::model::{Bounds, Catalog, Partition};
+use crate::report::Note;
+
+/// Kafka's default.
+const DELETE_RETENTION_MS: i64 = 86_400_000;
+/// Of the topics that a note names.
+const NAMES_MAX: usize = 10;
+
+/// What was at a place when a run began.
+pub(super) struct Past {
+    pub history: History,
+    last: Option<Last>,
+    /// On later manifests than the `last` one.
+    damage: Vec<Note>,
+}
+
+/// What matters of the last manifest that can be read.
+struct Last {
+    number: u64,
+    time_ms: i64,
+    cluster_id: String,
+    topics: Vec<String>,
+    /// By the directory of a partition: where it ended, and its last chunk.
+    ends: BTreeMap<String, (i64, Option<Chunk>)>,
+}
+
+impl Last {
+    fn new(manifest: Manifest) -> Self {
+        let logs = manifest.topics.iter().flat_map(|stored| stored.each_log());
+        let ends = logs.map(|(partition, log)| {
+            (chunk::directory(partition), (log.cut.tail_end(), log.chunks.last().copied()))
+        });
+        Self {
+            ends: ends.collect(),
+            number: manifest.number,
+            time_ms: manifest.time_ms,
+            cluster_id: manifest.cluster_id,
+            topics: manifest.topics.into_iter().map(|stored| stored.topic.name).collect(),
+        }
+    }
+}
+
+/// What the last batch of a chain says about the source.
+#[derive(PartialEq)]
+enum Seam {
+    Same,
+    Other,
+    /// The source has deleted it, and so all of the chain.
+    Gone,
+}
+
+impl Past {
+    pub(super) async fn read(history: History) -> Result<Self, Error> {
+        let (mut last, mut damage) = (None, Vec::new());
+        for number in history.finished().rev() {
+            match history.manifest(number).await {
+                Ok(manifest) => {
+                    last = Some(Last::new(manifest));
+                    break;
+                }
+                Err(Error::Damaged(files)) => damage.push(Note::new(
+                    format!("backup {number}"),
+                    format!("it cannot be restored: {}", files.join(", ")),
+                    "the new backup does not need that file; check it with `ottla backup --verify`",
+                )),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Self { history, last, damage })
+    }
+
+    /// Refuses another cluster, and tells what the last backup has and this one will not.
+    pub(super) fn admit(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+        let mut notes = self.damage.clone();
+        let Some(last) = &self.last else { return Ok(notes) };
+        if last.cluster_id != catalog.cluster_id {
+            return Err(Error::Refused(format!(
+                "{} has backups of cluster {}, and this is cluster {}: give each cluster a place of its own",
+                self.history.place, last.cluster_id, catalog.cluster_id
+            )));
+        }
+        let is_kept =
+            |name: &str| catalog.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
+        let left: Vec<&str> = last.topics.iter().map(String::as_str).filter(|name| !is_kept(name)).collect();
+        if !left.is_empty() {
+            let more = if left.len() > NAMES_MAX { ", ..." } else { "" };
+            notes.push(Note::new(
+                format!("backup {}", last.number),
+                format!(
+                    "it has topics that are now deleted or not selected, and not in the new backup: {}{more}",
+                    left[..left.len().min(NAMES_MAX)].join(", ")
+                ),
+                format!("to get them back, restore with --backup {}", last.number),
+            ));
+        }
+        Ok(notes)
+    }
+
+    /// The chunks that are kept of a partition whose log in the source has these bounds.
+    pub(super) async fn chain(
+        &self,
+        source: &impl Source,
+        partition: Partition<'_>,
+        bounds: Bounds,
+    ) -> Result<(Vec<Chunk>, Vec<Note>), Error> {
+        let note = |problem: &str, advice: &str| Note::new(format!("partition {partition}"), problem, advice);
+        let (place, directory) = (&self.history.place, chunk::directory(partition));
+        let mut chain =
+            chunk::newest_chain(&place.list(&directory).await?, bounds.start, self.history.next_number());
+        let seam = self.seam(source, partition, bounds, &mut chain).await?;
+        let end = chain.last().map_or(bounds.start, |chunk| chunk.next);
+        let (last_end, last_chunk) =
+            self.last.as_ref().and_then(|last| last.ends.get(&directory).copied()).unzip();
+
+        let mut notes = Vec::new();
+        if let Some(last_end) = last_end.filter(|last_end| *last_end < bounds.start) {
+            let problem =
+                format!("offsets {last_end} to {} were deleted before a backup had them", bounds.start - 1);
+            notes.push(note(&problem, "back up more often than the topic's retention deletes records"));
+        }
+        // The cleaner changes the batches of a compacted log all the time.
+        if seam == Seam::Other && (end > bounds.end || !partition.topic.is_compacted()) {
+            notes.push(note(
+                "it no longer has the records that were backed up, as after a truncation, and is copied anew",
+                "earlier backups keep what it had; restore them with --backup",
+            ));
+        } else if last_end.is_some_and(|last_end| end < last_end) {
+            notes.push(note(
+                &format!(
+                    "files in {directory} are missing or damaged, so it is copied again from offset {end}"
+                ),
+                "earlier backups may be damaged; check them with `ottla backup --verify --backup NUMBER`",
+            ));
+        }
+        if seam != Seam::Same
+            || end < bounds.end && self.may_miss_tombstones(partition, &chain, last_chunk.flatten())
+        {
+            chain.clear();
+        }
+        Ok((chain, notes))
+    }
+
+    /// Also drops the damaged chunks at the end of the chain.
+    async fn seam(
+        &self,
+        source: &impl Source,
+        partition: Partition<'_>,
+        bounds: Bounds,
+        chain: &mut Vec<Chunk>,
+    ) -> Result<Seam, Error> {
+        if chain.last().is_some_and(|chunk| chunk.next > bounds.end) {
+            return Ok(Seam::Other);
+        }
+        while let Some(at) = chain.iter().rposition(|chunk| chunk.bytes > 0) {
+            let Ok(batches) = chain[at].load(&self.history.place, partition).await? else {
+                chain.truncate(at);
+                continue;
+            };
+            let Some(ours) = Batches::new(&batches).flatten().last().map(|batch| batch.header().clone())
+            else {
+                break;
+            };
+            drop(batches);
+            let (from, until) = (ours.base_offset.0.max(bounds.start), ours.next_offset().0);
+            if from >= until || until > bounds.end {
+                break;
+            }
+            let run = source.read(partition, from, until).await?;
+            let theirs = Batches::new(&run.batches).flatten().next();
+            return Ok(match theirs.map(|batch| (batch.header().base_offset, batch.header().crc)) {
+                Some(theirs) if theirs == (ours.base_offset, ours.crc) => Seam::Same,
+                _ if run.log_start >= until => Seam::Gone,
+                _ => Seam::Other,
+            });
+        }
+        Ok(Seam::Gone)
+    }
+
+    /// Whether the cleaner may have removed a tombstone or a marker since the chain got the records that it concerns.
+    fn may_miss_tombstones(
+        &self,
+        partition: Partition<'_>,
+        chain: &[Chunk],
+        last_chunk: Option<Chunk>,
+    ) -> bool {
+        let read_ms = match (&self.last, last_chunk) {
+            (Some(last), Some(chunk)) if chain.contains(&chunk) => last.time_ms,
+            // Of a finished backup only the manifest tells the time: that of a file is lost when it is copied.
+            _ => {
+                let traces = chain.first().and_then(|chunk| self.history.backups.get(&chunk.backup));
+                traces.filter(|traces| !traces.is_finished).map_or(0, |traces| traces.begun_ms)
+            }
+        };
+        let retention_ms = setting_ms(partition.topic, "delete.retention.ms").unwrap_or(DELETE_RETENTION_MS);
+        // A tenth is left for this run.
+        partition.topic.is_compacted() && now_ms().saturating_sub(read_ms) >= retention_ms - retention_ms / 10
+    }
+}

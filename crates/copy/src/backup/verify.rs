@@ -1,0 +1,145 @@
+//! Tells which backups a place has, and whether one is whole.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt as _, stream};
+
+use super::PARALLEL_MAX;
+use super::history::History;
+use super::manifest::{Manifest, StoredTopic};
+use super::place::Place;
+use crate::error::Error;
+use crate::model::Partition;
+use crate::report::{Observer, Progress, Stage};
+
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+
+/// One backup at a place.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listed {
+    pub number: u64,
+    pub condition: Condition,
+    /// When it was begun, in ms since 1970; 0 if that is not known.
+    pub time_ms: i64,
+    /// This and what follows is only known of a complete one.
+    pub cluster_id: String,
+    pub topics: Vec<String>,
+    pub groups: usize,
+    /// Of all its records, those that it shares with other backups included.
+    pub bytes: u64,
+}
+
+/// What the manifest of a backup tells. Only [`verify`] looks at the records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    Complete,
+    /// It was interrupted, or still runs.
+    #[default]
+    Unfinished,
+    /// With the reason: damage, or a newer version.
+    Unreadable(String),
+}
+
+impl Condition {
+    /// One word for it.
+    #[must_use]
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Condition::Complete => "complete",
+            Condition::Unfinished => "unfinished",
+            Condition::Unreadable(_) => "unreadable",
+        }
+    }
+}
+
+impl Listed {
+    fn complete(manifest: &Manifest) -> Self {
+        let logs = manifest.topics.iter().flat_map(|stored| &stored.logs);
+        Self {
+            number: manifest.number,
+            condition: Condition::Complete,
+            time_ms: manifest.time_ms,
+            cluster_id: manifest.cluster_id.clone(),
+            topics: manifest.topics.iter().map(|stored| stored.topic.name.clone()).collect(),
+            groups: manifest.positions.iter().map(|position| &position.group).collect::<BTreeSet<_>>().len(),
+            bytes: logs.map(|log| log.bytes()).sum(),
+        }
+    }
+}
+
+/// The backups at a place, oldest first.
+///
+/// # Errors
+/// [`Error::NotFound`] if there is none; those of the place.
+pub async fn list(place: &Place) -> Result<Vec<Listed>, Error> {
+    let history = History::read_some(place).await?;
+    let mut all = Vec::new();
+    for (&number, traces) in &history.backups {
+        let other = |condition| Listed { number, condition, time_ms: traces.begun_ms, ..Listed::default() };
+        if !traces.is_finished {
+            all.push(other(Condition::Unfinished));
+            continue;
+        }
+        all.push(match history.manifest(number).await {
+            Ok(manifest) => Listed::complete(&manifest),
+            Err(Error::Damaged(files)) => other(Condition::Unreadable(files.join(", "))),
+            Err(Error::Refused(why)) => other(Condition::Unreadable(why)),
+            Err(error) => return Err(error),
+        });
+    }
+    Ok(all)
+}
+
+/// Reads and checks all files of the backup with this number, or of the last one that was finished.
+///
+/// # Errors
+/// [`Error::Damaged`] names all that are damaged or missing. [`Error::NotFound`] if there is no such backup, or it was not finished.
+pub async fn verify(place: &Place, backup: Option<u64>, observer: &dyn Observer) -> Result<Listed, Error> {
+    let history = History::read_some(place).await?;
+    let number = history.choose(backup)?;
+    if let Some(note) = history.unfinished_note(number).filter(|_| backup.is_none()) {
+        observer.note(&note);
+    }
+    let manifest = history.manifest(number).await?;
+    read_all(place, &manifest.topics, observer, |_, _| {}).await?;
+    Ok(Listed::complete(&manifest))
+}
+
+/// Shows `visit` the batches of each chunk that is whole, in order, and fails at the end if others are not.
+pub(super) async fn read_all(
+    place: &Place,
+    topics: &[StoredTopic],
+    observer: &dyn Observer,
+    mut visit: impl FnMut(Partition<'_>, &[u8]),
+) -> Result<(), Error> {
+    let chunks = || {
+        let logs = topics.iter().flat_map(StoredTopic::each_log);
+        logs.flat_map(|(partition, log)| log.chunks.iter().map(move |chunk| (partition, *chunk)))
+    };
+    let bytes_total: u64 = chunks().map(|(_, chunk)| chunk.bytes).sum();
+    let offsets_left =
+        chunks().map(|(_, chunk)| chunk.next.abs_diff(chunk.from)).fold(0, u64::saturating_add);
+    let mut progress = Progress { stage: Stage::Verifying, bytes: 0, offsets_left, time_left: None };
+    observer.progress(&progress);
+
+    let (began, mut told, mut damage) = (Instant::now(), Instant::now(), Vec::new());
+    let loads = stream::iter(chunks())
+        .map(|(partition, chunk)| async move { (partition, chunk, chunk.load(place, partition).await) });
+    let mut loads = loads.buffered(PARALLEL_MAX);
+    while let Some((partition, chunk, loaded)) = loads.next().await {
+        match loaded? {
+            Ok(batches) => visit(partition, &batches),
+            Err(line) => damage.push(line),
+        }
+        progress.bytes += chunk.bytes;
+        progress.offsets_left = progress.offsets_left.saturating_sub(chunk.next.abs_diff(chunk.from));
+        if told.elapsed() >= PROGRESS_EVERY {
+            let share_left = (bytes_total - progress.bytes) as f64 / progress.bytes as f64;
+            progress.time_left = Duration::try_from_secs_f64(began.elapsed().as_secs_f64() * share_left).ok();
+            observer.progress(&progress);
+            told = Instant::now();
+        }
+    }
+    if damage.is_empty() { Ok(()) } else { Err(Error::Damaged(damage)) }
+}
