@@ -1,5 +1,6 @@
 //! Tests against real broker processes, one module per subject.
 
+mod backup;
 #[path = "../../../crates/transport/tests/it/certificates.rs"]
 #[allow(
     dead_code,
@@ -25,6 +26,7 @@ mod kafka_tools;
 mod listeners;
 mod logins;
 mod metrics;
+mod migrate;
 mod proxy;
 mod python_clients;
 mod rd;
