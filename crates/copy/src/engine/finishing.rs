@@ -1,0 +1,212 @@
+//! The steps of a copy that ends: up to a cut, the comparison, the positions, the tails, and the opening.
+//!
+//! Until the sink keeps the cuts, the next run may choose later ones. From then on it only has to write the tails and to open, so that
+//! everything else comes before.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::Link;
+use super::comparison::{Stretch, compare, differs};
+use super::ledger::{Ledger, count_groups};
+use super::transfer::{Job, transfer};
+use crate::cut;
+use crate::ends::{Sink, Source};
+use crate::error::Error;
+use crate::model::{Bounds, ByPartition, Cut, Position, Topic};
+use crate::options::{Mode, Options};
+use crate::report::{Note, Stage};
+
+/// How often a cut is chosen, while the source gets new partitions or, for `Finish`, new records.
+const CUTS_MAX: usize = 4;
+/// For so long nothing may be written to a source that counts as no longer written.
+const QUIET_MIN: Duration = Duration::from_secs(1);
+const NAMED_MAX: usize = 10;
+
+/// Counts what would be copied as if it had been. Returns the number of groups.
+pub(super) async fn rehearse<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    ledger: &Ledger,
+) -> Result<usize, Error> {
+    let positions = ledger.positions(link).await?;
+    let bounds = match link.source.cuts() {
+        Some(cuts) => bounds_of(&cuts, Cut::tail_end),
+        None => live_bounds(link, &ledger.copying).await?,
+    };
+    for job in
+        ledger.jobs_up_to::<K>(&bounds)?.iter().chain(&tails::<K>(ledger, &ledger.cut, &ledger.kept_cuts))
+    {
+        let work = job.work();
+        job.log.copied_offsets.set(work.offsets);
+        job.log.copied_bytes.set(if job.log.has_size() { work.bytes.round() as u64 } else { 0 });
+    }
+    Ok(count_groups(&positions))
+}
+
+/// Returns the number of groups.
+pub(super) async fn finish<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    ledger: &mut Ledger,
+    mode: Mode,
+    options: &Options,
+) -> Result<usize, Error> {
+    let (mut positions, mut cuts) = match link.source.cuts() {
+        Some(mut cuts) => {
+            cuts.retain(|name, _| ledger.copying.binary_search_by(|topic| topic.name.cmp(name)).is_ok());
+            let positions = ledger.positions(link).await?;
+            copy_and_compare(link, ledger, &cuts, options).await?;
+            (positions, cuts)
+        }
+        None => reach_cut(link, ledger, mode, options).await?,
+    };
+    for position in &mut positions {
+        let cut = cuts.get(&position.topic).and_then(|cuts| cuts.get(position.partition as usize));
+        position.offset = cut.map_or(position.offset, |cut| position.offset.min(cut.end));
+    }
+    ledger.limit(&mut positions);
+    link.notes.tell(link.sink.commit(&positions, true).await?);
+
+    if cuts.values().flatten().any(|cut| !cut.tail.is_empty()) {
+        link.sink.keep_cuts(&cuts).await?;
+    }
+    cuts.extend(ledger.kept_cuts.clone());
+    let topics = [&ledger.copying[..], &ledger.cut[..]].concat();
+    copy(link, &tails::<K>(ledger, &topics, &cuts)).await?;
+    let mut notes = Vec::new();
+    if !K::IS_CONTINUED && link.source.cuts().is_none() {
+        let bounds = live_bounds(link, &topics).await?;
+        notes.extend(topics.iter().filter_map(|topic| note_of_more(topic, &cuts, &bounds)));
+    }
+    link.sink.finish(&cuts).await?;
+    link.notes.tell(notes);
+    Ok(count_groups(&positions))
+}
+
+/// Copies a live source up to a cut. The positions are from before it.
+async fn reach_cut<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    ledger: &mut Ledger,
+    mode: Mode,
+    options: &Options,
+) -> Result<(Vec<Position>, ByPartition<Cut>), Error> {
+    // The bulk comes first, so that the cut is a recent one.
+    copy(link, &ledger.jobs_up_to::<K>(&live_bounds(link, &ledger.copying).await?)?).await?;
+    let mut moved = Vec::new();
+    for attempt in 1..=CUTS_MAX {
+        let mut positions = ledger.positions(link).await?;
+        let mut cuts = ByPartition::new();
+        if !ledger.copying.is_empty() {
+            cuts = cut::of_live(link, &ledger.copying, options.wait_max).await?;
+        }
+        let chosen = Instant::now();
+        copy_and_compare(link, ledger, &cuts, options).await?;
+        if mode == Mode::Once && attempt == CUTS_MAX {
+            return Ok((positions, cuts));
+        }
+        moved.clear();
+        if mode == Mode::Finish && !cuts.is_empty() {
+            sleep_until(chosen + QUIET_MIN).await;
+            positions = ledger.positions(link).await?;
+            let bounds = link.source.bounds(&ledger.copying).await?;
+            let partitions = ledger.copying.iter().flat_map(Topic::each_partition);
+            let written = partitions.filter(|partition| partition.of(&bounds).end != partition.of(&cuts).end);
+            moved.extend(written.map(|partition| partition.to_string()));
+        }
+        // A transaction may have batches in a partition that was added before the cut.
+        moved.extend(ledger.admit(link, link.source.catalog().await?).await?);
+        if moved.is_empty() {
+            return Ok((positions, cuts));
+        }
+    }
+    let more = moved.len().saturating_sub(NAMED_MAX);
+    moved.truncate(NAMED_MAX);
+    moved.extend((more > 0).then(|| format!("and {more} more")));
+    Err(Error::Refused(format!(
+        "the source is still being written ({}), so that the topics stay closed: stop the producers and run the command again, or go on with --follow",
+        moved.join(", ")
+    )))
+}
+
+async fn copy_and_compare<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    ledger: &Ledger,
+    cuts: &ByPartition<Cut>,
+    options: &Options,
+) -> Result<(), Error> {
+    copy(link, &ledger.jobs_up_to::<K>(&bounds_of(cuts, |cut| cut.end))?).await?;
+    if K::IS_CONTINUED || ledger.copying.is_empty() {
+        return Ok(());
+    }
+    link.meter.enter(Stage::Comparing);
+    let mut stretches = Vec::new();
+    for (topic, held) in ledger.copying.iter().zip(ledger.inspect(link).await?) {
+        for partition in topic.each_partition() {
+            let (log, cut) = (partition.of(&ledger.logs), partition.of(cuts));
+            let Bounds { start, end, .. } = held.get(partition.index as usize).copied().unwrap_or_default();
+            if end != cut.end || start < cut.start {
+                // A later run may be at work.
+                if let Some(name) = link.sink.taken().await?.pop() {
+                    return Err(Error::TakenOver(name));
+                }
+                let what =
+                    format!("has offsets {start} to {end}, but should have {} to {}", cut.start, cut.end);
+                return Err(differs::<K>(partition, &what));
+            }
+            // What this run has copied, the sink has verified by checksums.
+            let inherited_end = if options.is_quick { 0 } else { log.inherited_end.take() };
+            for (from, until) in [(start, inherited_end), (inherited_end.max(start).max(end - 1), end)] {
+                stretches.extend((from < until).then_some(Stretch { partition, log, from, until }));
+            }
+        }
+    }
+    link.meter.begin(Stage::Comparing, stretches.iter().map(|all| all.log.work(all.from, all.until)).sum());
+    compare(link, &stretches).await
+}
+
+async fn copy<S: Source, K: Sink>(link: &Link<'_, S, K>, jobs: &[Job<'_>]) -> Result<(), Error> {
+    if !jobs.is_empty() {
+        link.meter.begin(Stage::Copying, jobs.iter().map(Job::work).sum());
+    }
+    transfer(link, jobs, None).await
+}
+
+fn tails<'a, K: Sink>(ledger: &'a Ledger, topics: &'a [Topic], cuts: &'a ByPartition<Cut>) -> Vec<Job<'a>> {
+    let jobs = topics.iter().flat_map(Topic::each_partition).map(|partition| {
+        let (log, cut) = (partition.of(&ledger.logs), partition.of(cuts));
+        Job {
+            partition,
+            log,
+            start: cut.start,
+            until: cut.tail_end(),
+            only: (!K::IS_CONTINUED).then_some(cut),
+        }
+    });
+    jobs.filter(Job::is_due).collect()
+}
+
+async fn live_bounds<S: Source, K>(
+    link: &Link<'_, S, K>,
+    topics: &[Topic],
+) -> Result<ByPartition<Bounds>, Error> {
+    if topics.is_empty() { Ok(ByPartition::new()) } else { link.source.bounds(topics).await }
+}
+
+fn bounds_of(cuts: &ByPartition<Cut>, end_of: fn(&Cut) -> i64) -> ByPartition<Bounds> {
+    let bounds = |cut: &Cut| Bounds { start: cut.start, stable: end_of(cut), end: end_of(cut) };
+    cuts.iter().map(|(name, cuts)| (name.clone(), cuts.iter().map(bounds).collect())).collect()
+}
+
+fn note_of_more(topic: &Topic, cuts: &ByPartition<Cut>, bounds: &ByPartition<Bounds>) -> Option<Note> {
+    let partition =
+        topic.each_partition().find(|partition| partition.of(bounds).end > partition.of(cuts).end)?;
+    Some(Note::new(
+        format!("topic {}", topic.name),
+        format!(
+            "the source was still being written: the copy of {partition} is complete up to offset {}, the source goes up to {}",
+            partition.of(cuts).end,
+            partition.of(bounds).end
+        ),
+        "to get all records, delete the topic on the target, copy it with --follow, stop the producers, and end with --finish",
+    ))
+}

@@ -1,0 +1,392 @@
+//! What a run knows of the sink: which topics it works on, and how far each partition has come. A topic gets in only after all that
+//! could refuse it was looked at.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::Instant;
+
+use super::Link;
+use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare};
+use super::meter::Work;
+use super::transfer::Job;
+use crate::ends::{Held, Sink, Source};
+use crate::error::Error;
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Topic};
+use crate::options::Mode;
+use crate::report::{Note, Summary, TopicSummary};
+
+/// One partition of the sink.
+#[derive(Default)]
+pub(super) struct Log {
+    pub start: Cell<i64>,
+    pub end: Cell<i64>,
+    /// What lies below was copied by earlier runs, and is not compared yet.
+    pub inherited_end: Cell<i64>,
+    /// When it last got something.
+    pub served: Cell<Option<Instant>>,
+    pub copied_offsets: Cell<u64>,
+    pub copied_bytes: Cell<u64>,
+    /// An estimate, if the source tells sizes.
+    bytes_per_offset: Cell<Option<f64>>,
+}
+
+impl Log {
+    fn of(bounds: &Bounds) -> Self {
+        let log = Self::default();
+        log.reset(bounds);
+        log.inherited_end.set(bounds.end);
+        log
+    }
+
+    fn reset(&self, bounds: &Bounds) {
+        self.start.set(bounds.start);
+        self.end.set(bounds.end);
+    }
+
+    pub(super) fn work(&self, from: i64, until: i64) -> Work {
+        let offsets = u64::try_from(until.saturating_sub(from)).unwrap_or(0);
+        Work { offsets, bytes: offsets as f64 * self.bytes_per_offset.get().unwrap_or(1.0) }
+    }
+
+    pub(super) fn has_size(&self) -> bool {
+        self.bytes_per_offset.get().is_some()
+    }
+}
+
+pub(super) struct Ledger {
+    mode: Mode,
+    is_dry_run: bool,
+    /// As the sink has last got it.
+    catalog: Option<Catalog>,
+    /// The topics whose cuts are not chosen yet.
+    pub copying: Vec<Topic>,
+    /// Those whose cuts an earlier run has chosen, and the cuts.
+    pub cut: Vec<Topic>,
+    pub kept_cuts: ByPartition<Cut>,
+    /// Those that an earlier run has opened.
+    pub finished: BTreeSet<String>,
+    /// Those that were deleted on the source, or taken over, while they were followed.
+    left: BTreeSet<String>,
+    /// The origins of the deleted ones. One that is seen again was only unknown to a broker for a while.
+    deleted: BTreeMap<String, String>,
+    /// Of all these.
+    pub logs: ByPartition<Log>,
+}
+
+impl Ledger {
+    pub(super) fn new(mode: Mode, is_dry_run: bool) -> Self {
+        Self {
+            mode,
+            is_dry_run,
+            catalog: None,
+            copying: Vec::new(),
+            cut: Vec::new(),
+            kept_cuts: ByPartition::new(),
+            finished: BTreeSet::new(),
+            left: BTreeSet::new(),
+            deleted: BTreeMap::new(),
+            logs: ByPartition::new(),
+        }
+    }
+
+    /// Has the sink prepared for the catalog, if that has changed. Returns the topics that are new or have more partitions.
+    pub(super) async fn admit<S: Source, K: Sink>(
+        &mut self,
+        link: &Link<'_, S, K>,
+        mut catalog: Catalog,
+    ) -> Result<Vec<String>, Error> {
+        link.notes.tell(catalog.notes.iter().cloned());
+        for topic in &catalog.topics {
+            if self.deleted.get(&topic.name) == Some(&topic.origin) {
+                self.deleted.remove(&topic.name);
+                self.left.remove(&topic.name);
+                self.logs.remove(&topic.name);
+            }
+        }
+        catalog.topics.retain(|topic| !self.left.contains(&topic.name));
+        for known in self.copying.iter().chain(&self.cut) {
+            let found = catalog.topics.binary_search_by(|topic| topic.name.cmp(&known.name));
+            let topic = found.ok().map(|index| &catalog.topics[index]);
+            if topic.is_none_or(|topic| topic.origin != known.origin) {
+                return Err(Error::Replaced(known.name.clone()));
+            }
+            // A broker that has not heard of new partitions yet.
+            if let Ok(index) = found {
+                catalog.topics[index].partitions = catalog.topics[index].partitions.max(known.partitions);
+            }
+        }
+        let is_same = |old: &Catalog| {
+            (&old.topics, &old.acls, &old.quotas) == (&catalog.topics, &catalog.acls, &catalog.quotas)
+        };
+        if self.catalog.as_ref().is_some_and(is_same) {
+            return Ok(Vec::new());
+        }
+        let (mut held, mut notes) = link.sink.inspect(&catalog).await?;
+        let new = catalog.topics.iter().zip(&held).filter(|(topic, _)| !self.logs.contains_key(&topic.name));
+        let (new_topics, new_held): (Vec<Topic>, Vec<Held>) =
+            new.map(|(topic, held)| (topic.clone(), held.clone())).unzip();
+        let bounds = self.check(link, &new_topics, &new_held).await?;
+        if !self.is_dry_run {
+            link.notes.tell(notes);
+            (held, notes) = link.sink.prepare(&catalog).await?;
+        }
+        link.notes.tell(notes);
+        let grown = self.enter(&catalog.topics, held)?;
+        self.catalog = Some(catalog);
+        if !new_topics.is_empty() {
+            self.weigh(&bounds, &link.source.sizes(&new_topics).await);
+        }
+        Ok(grown)
+    }
+
+    /// Fails if what the sink holds cannot be continued. Changes nothing, and returns the source's bounds.
+    async fn check<S: Source, K: Sink>(
+        &self,
+        link: &Link<'_, S, K>,
+        topics: &[Topic],
+        held: &[Held],
+    ) -> Result<ByPartition<Bounds>, Error> {
+        if topics.is_empty() {
+            return Ok(ByPartition::new());
+        }
+        let bounds = link.source.bounds(topics).await?;
+        let fixed = link.source.cuts();
+        let end_of = |partition: Partition<'_>| match &fixed {
+            Some(cuts) => partition.of(cuts).tail_end(),
+            None => partition.of(&bounds).end,
+        };
+        // An earlier run was interrupted while it opened the topics.
+        let is_finishing = held.iter().any(|held| matches!(held, Held::Cut(..)));
+        let unmeasured = Log::default();
+        let (mut seams, mut undecided) = (Vec::new(), Vec::new());
+        for (topic, held) in topics.iter().zip(held) {
+            let (logs, cuts) = match held {
+                Held::Part(logs) => (logs, &[][..]),
+                Held::Cut(logs, cuts) => {
+                    self.check_cut(topic, cuts, fixed.as_ref())?;
+                    (logs, &cuts[..])
+                }
+                Held::Opened { ends, is_written } => {
+                    let end_at = |index: i32| ends.get(index as usize).copied().unwrap_or(0);
+                    let other = topic
+                        .each_partition()
+                        .find(|partition| end_of(*partition) != end_at(partition.index));
+                    let other =
+                        other.map(|partition| (partition, end_at(partition.index), end_of(partition)));
+                    let is_strict = self.mode == Mode::Once && !is_finishing;
+                    link.notes.tell(check_opened(topic, *is_written, other, is_strict)?);
+                    continue;
+                }
+            };
+            for (partition, log) in topic.each_partition().zip(logs) {
+                let cut = cuts.get(partition.index as usize);
+                check_not_ahead::<K>(partition, cut.map_or(log.end, Cut::tail_end), end_of(partition))?;
+                // A tail has gaps.
+                let cut = cut.or(fixed.as_ref().map(|cuts| partition.of(cuts)));
+                if cuts.is_empty() && !K::IS_CONTINUED {
+                    check_not_ahead::<K>(partition, log.end, cut.map_or(i64::MAX, |cut| cut.end))?;
+                }
+                let until = cut.map_or(log.end, |cut| cut.end.min(log.end));
+                let start = log.start.max(partition.of(&bounds).start);
+                if start < until {
+                    seams.push(Stretch { partition, log: &unmeasured, from: until - 1, until });
+                }
+                if !K::IS_CONTINUED && log.stable.max(start) < log.end {
+                    undecided.push(Stretch {
+                        partition,
+                        log: &unmeasured,
+                        from: log.stable.max(start),
+                        until: log.end,
+                    });
+                }
+            }
+        }
+        compare(link, &seams).await?;
+        for stretch in &undecided {
+            check_markers_remain(link, stretch).await?;
+        }
+        Ok(bounds)
+    }
+
+    fn check_cut(&self, topic: &Topic, cuts: &[Cut], fixed: Option<&ByPartition<Cut>>) -> Result<(), Error> {
+        let name = &topic.name;
+        if self.mode == Mode::Follow {
+            return Err(Error::Refused(format!(
+                "an earlier run has begun to finish topic {name}, which cannot be followed after that: run the command without --follow to open it, or delete it on the target to copy it again"
+            )));
+        }
+        let is_same = |(ours, theirs): (&Cut, &Cut)| (ours.end, &ours.tail) == (theirs.end, &theirs.tail);
+        if fixed.is_some_and(|fixed| !fixed[name].iter().zip(cuts).all(is_same)) {
+            return Err(Error::Refused(format!(
+                "an earlier run has begun to finish topic {name} at another point: repeat that run, or delete the topic on the target"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Of partitions that it has already, this run knows better than `held` how far they are.
+    fn enter(&mut self, topics: &[Topic], held: Vec<Held>) -> Result<Vec<String>, Error> {
+        let mut grown = Vec::new();
+        let was_copying = |name: &String| self.copying.binary_search_by(|topic| topic.name.cmp(name)).is_ok();
+        if let Some((topic, _)) = topics
+            .iter()
+            .zip(&held)
+            .find(|(topic, held)| !matches!(held, Held::Part(_)) && was_copying(&topic.name))
+        {
+            return Err(Error::TakenOver(topic.name.clone()));
+        }
+        self.copying.clear();
+        self.cut.clear();
+        for (topic, held) in topics.iter().zip(held) {
+            let count = topic.partitions as usize;
+            let logs = self.logs.entry(topic.name.clone()).or_default();
+            let bounds = match held {
+                Held::Part(bounds) => {
+                    grown.extend((logs.len() < count).then(|| topic.name.clone()));
+                    self.copying.push(topic.clone());
+                    bounds
+                }
+                Held::Cut(bounds, mut cuts) => {
+                    // Partitions that the source has got since are beyond the cut.
+                    cuts.resize(count, Cut::default());
+                    self.kept_cuts.insert(topic.name.clone(), cuts);
+                    self.cut.push(topic.clone());
+                    bounds
+                }
+                Held::Opened { .. } => {
+                    self.kept_cuts.remove(&topic.name);
+                    self.finished.insert(topic.name.clone());
+                    Vec::new()
+                }
+            };
+            logs.extend((logs.len()..count).map(|index| bounds.get(index).map(Log::of).unwrap_or_default()));
+        }
+        Ok(grown)
+    }
+
+    fn weigh(&self, bounds: &ByPartition<Bounds>, sizes: &ByPartition<u64>) {
+        for (name, sizes) in sizes {
+            let (Some(logs), Some(bounds)) = (self.logs.get(name), bounds.get(name)) else { continue };
+            for ((log, bounds), &size) in logs.iter().zip(bounds).zip(sizes) {
+                if size > 0 && bounds.start < bounds.end {
+                    log.bytes_per_offset.set(Some(size as f64 / (bounds.end - bounds.start) as f64));
+                }
+            }
+        }
+    }
+
+    /// Asks the sink how far it is, after writes whose outcome is unknown, and checks that the source still continues it.
+    pub(super) async fn recover<S: Source, K: Sink>(&self, link: &Link<'_, S, K>) -> Result<(), Error> {
+        let held = self.inspect(link).await?;
+        for (topic, bounds) in self.copying.iter().zip(&held) {
+            self.logs[&topic.name].iter().zip(bounds).for_each(|(log, bounds)| log.reset(bounds));
+        }
+        let held: Vec<Held> = held.into_iter().map(Held::Part).collect();
+        self.check(link, &self.copying, &held).await.map(drop)
+    }
+
+    /// The sink's bounds of the topics that are being copied.
+    pub(super) async fn inspect<S, K: Sink>(&self, link: &Link<'_, S, K>) -> Result<Vec<Vec<Bounds>>, Error> {
+        let cluster_id = self.catalog.as_ref().map(|catalog| catalog.cluster_id.clone()).unwrap_or_default();
+        let catalog = Catalog { cluster_id, topics: self.copying.clone(), ..Catalog::default() };
+        let (held, _) = link.sink.inspect(&catalog).await?;
+        (self.copying.iter().zip(held))
+            .map(|(topic, held)| match held {
+                Held::Part(bounds) => Ok(bounds),
+                Held::Cut(..) | Held::Opened { .. } => Err(Error::TakenOver(topic.name.clone())),
+            })
+            .collect()
+    }
+
+    /// Stops following a topic. Returns whether it was followed.
+    pub(super) fn leave(&mut self, name: &str) -> bool {
+        let count = self.copying.len();
+        self.copying.retain(|topic| topic.name != name);
+        self.catalog.iter_mut().for_each(|catalog| catalog.topics.retain(|topic| topic.name != name));
+        self.left.insert(name.to_owned());
+        self.copying.len() < count
+    }
+
+    /// Stops following a topic for as long as the source does not have it.
+    pub(super) fn leave_deleted(&mut self, name: &str) {
+        let topic = self.copying.iter().find(|topic| topic.name == name);
+        self.deleted.extend(topic.map(|topic| (topic.name.clone(), topic.origin.clone())));
+        self.leave(name);
+    }
+
+    /// What is due to take the topics that are being copied up to these bounds, with the most work first.
+    pub(super) fn jobs_up_to<K: Sink>(&self, bounds: &ByPartition<Bounds>) -> Result<Vec<Job<'_>>, Error> {
+        let mut jobs = Vec::new();
+        for partition in self.copying.iter().flat_map(Topic::each_partition) {
+            let (log, bounds) = (partition.of(&self.logs), partition.of(bounds));
+            check_not_ahead::<K>(partition, log.end.get(), bounds.end)?;
+            let job = Job { partition, log, start: bounds.start, until: bounds.end, only: None };
+            jobs.extend(job.is_due().then_some(job));
+        }
+        jobs.sort_by(|a, b| b.work().bytes.total_cmp(&a.work().bytes));
+        Ok(jobs)
+    }
+
+    /// The positions in the topics that are being copied.
+    pub(super) async fn positions<S: Source, K>(
+        &self,
+        link: &Link<'_, S, K>,
+    ) -> Result<Vec<Position>, Error> {
+        if self.copying.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (positions, notes) = link.source.positions(&self.copying).await?;
+        link.notes.tell(notes);
+        Ok(positions)
+    }
+
+    /// Takes positions back to what the sink has.
+    pub(super) fn limit(&self, positions: &mut Vec<Position>) {
+        positions.retain_mut(|position| {
+            let log = self.logs.get(&position.topic).and_then(|logs| logs.get(position.partition as usize));
+            log.inspect(|log| position.offset = position.offset.min(log.end.get())).is_some()
+        });
+    }
+
+    pub(super) fn summary(&self, groups: usize, notes: Vec<Note>) -> Summary {
+        let topics = self.logs.iter().map(|(name, logs)| TopicSummary {
+            name: name.clone(),
+            partitions: logs.len() as i32,
+            offsets: logs.iter().map(|log| log.copied_offsets.get()).sum(),
+            bytes: logs.iter().map(|log| log.copied_bytes.get()).sum(),
+            was_finished: self.finished.contains(name),
+        });
+        let (acls, quotas) = self.catalog.as_ref().map_or((0, 0), |all| (all.acls.len(), all.quotas.len()));
+        Summary { topics: topics.collect(), groups, acls, quotas, notes }
+    }
+}
+
+pub(super) fn count_groups<'a>(positions: impl IntoIterator<Item = &'a Position>) -> usize {
+    positions.into_iter().map(|position| &position.group).collect::<BTreeSet<_>>().len()
+}
+
+/// Nothing more is copied into a topic that was opened. `other` is a partition whose copy ended elsewhere than the source does, with
+/// both ends.
+fn check_opened(
+    topic: &Topic,
+    is_written: bool,
+    other: Option<(Partition<'_>, i64, i64)>,
+    is_strict: bool,
+) -> Result<Option<Note>, Error> {
+    let name = &topic.name;
+    let advice = "leave the topic out, or delete it on the target to copy it again";
+    let problem = match other {
+        Some((partition, end, source_end)) => format!(
+            "an earlier run has finished it, with {partition} up to offset {end}, but the source goes up to {source_end}"
+        ),
+        None if is_written && is_strict => {
+            "an earlier run has finished it, and clients have written to it on the target since".to_owned()
+        }
+        None => return Ok(None),
+    };
+    if is_strict {
+        return Err(Error::Refused(format!("topic {name}: {problem}: {advice}")));
+    }
+    Ok(Some(Note::new(format!("topic {name}"), problem, advice)))
+}

@@ -1,0 +1,75 @@
+//! Copies between any two ends, in one task, and knows nothing of clusters or files.
+//!
+//! It keeps nothing between runs: the sink tells how far a copy has come, so that a run may end at any point. `ledger` has that for one
+//! run. `finishing` and `following` have the order of steps, `transfer` and `comparison` do them.
+
+mod comparison;
+mod finishing;
+mod following;
+mod ledger;
+mod meter;
+mod notes;
+mod rate;
+#[cfg(test)]
+pub(crate) mod tests;
+mod transfer;
+
+use self::ledger::Ledger;
+use self::meter::Meter;
+use self::notes::Notes;
+use self::rate::Rate;
+use crate::ends::{Sink, Source};
+use crate::error::Error;
+use crate::model::{Partition, Run};
+use crate::options::{Mode, Options};
+use crate::report::{Observer, Summary};
+
+/// Each has a run being read, one in its channel, and what the sink holds.
+pub(crate) const PARTITIONS_AT_ONCE: usize = 8;
+
+/// Both ends, and what all steps between them share.
+pub(crate) struct Link<'a, S, K> {
+    pub source: &'a S,
+    sink: &'a K,
+    rate: Rate,
+    pub meter: Meter<'a>,
+    pub notes: Notes<'a>,
+}
+
+impl<S: Source, K> Link<'_, S, K> {
+    /// Reads the source within the rate limit.
+    pub(crate) async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
+        let _turn = self.rate.turn().await;
+        let run = self.source.read(partition, from, until).await?;
+        self.rate.pay(run.batches.len()).await;
+        Ok(run)
+    }
+}
+
+pub(crate) async fn run<S: Source, K: Sink>(
+    source: &S,
+    sink: &K,
+    mode: Mode,
+    options: &Options,
+    observer: &dyn Observer,
+) -> Result<Summary, Error> {
+    let rate = Rate::new(options.bytes_per_second);
+    let link = Link { source, sink, rate, meter: Meter::new(observer), notes: Notes::new(observer) };
+    let steps = async {
+        let mut ledger = Ledger::new(mode, options.is_dry_run);
+        ledger.admit(&link, source.catalog().await?).await?;
+        let groups = match mode {
+            _ if options.is_dry_run => finishing::rehearse(&link, &ledger).await?,
+            Mode::Follow => following::follow(&link, &mut ledger).await?,
+            Mode::Once | Mode::Finish => finishing::finish(&link, &mut ledger, mode, options).await?,
+        };
+        link.meter.report();
+        Ok(ledger.summary(groups, link.notes.all()))
+    };
+    // Neither is polled again after the other has ended.
+    tokio::select! {
+        biased;
+        never = link.meter.keep_reporting() => match never {},
+        summary = steps => summary,
+    }
+}

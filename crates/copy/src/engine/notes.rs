@@ -1,0 +1,37 @@
+//! Tells each note once, however often an end repeats it.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use crate::report::{Note, Observer};
+
+/// After so many, one more says that the rest is not told.
+const NOTES_MAX: usize = 100_000;
+
+pub(crate) struct Notes<'a> {
+    observer: &'a dyn Observer,
+    told: RefCell<BTreeSet<Note>>,
+}
+
+impl<'a> Notes<'a> {
+    pub(super) fn new(observer: &'a dyn Observer) -> Self {
+        Self { observer, told: RefCell::default() }
+    }
+
+    pub(crate) fn tell(&self, notes: impl IntoIterator<Item = Note>) {
+        let mut told = self.told.borrow_mut();
+        for mut note in notes {
+            if told.len() >= NOTES_MAX && !told.contains(&note) {
+                let problem = format!("only the first {NOTES_MAX} are shown");
+                note = Note::new("notes", problem, "take fewer topics and groups at a time to see all");
+            }
+            if told.insert(note.clone()) {
+                self.observer.note(&note);
+            }
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<Note> {
+        self.told.borrow().iter().cloned().collect()
+    }
+}

@@ -1,0 +1,320 @@
+//! Scripts for each way to run.
+
+use std::cell::RefCell;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use ottla_protocol::records::{DecompressLimit, HEADER_BYTES, Retained};
+use tokio::time::Instant;
+
+use super::logs::Entry::{Abort, Commit, Data, Plain};
+use super::logs::{Entry, MemoryLog, header};
+use super::memory::{Heard, MemorySink, MemorySource, Stored, options, position, run};
+use super::support::simulate;
+use crate::error::Error;
+use crate::options::{Mode, Options};
+use crate::report::{Stage, Summary};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn log(entries: &[Entry]) -> MemoryLog {
+    let mut log = MemoryLog::default();
+    for entry in entries {
+        log.push(*entry, 1000);
+    }
+    log
+}
+
+fn source<'a>(topics: &[(&str, &[MemoryLog])]) -> MemorySource<'a> {
+    let logs = topics.iter().map(|(name, logs)| ((*name).to_owned(), logs.to_vec())).collect();
+    MemorySource { logs: RefCell::new(logs), ..MemorySource::default() }
+}
+
+fn edit<T>(source: &MemorySource<'_>, index: usize, change: impl FnOnce(&mut MemoryLog) -> T) -> T {
+    change(&mut source.logs.borrow_mut().get_mut("a").unwrap()[index])
+}
+
+fn sink(stored: &RefCell<Stored>) -> MemorySink<'_> {
+    MemorySink::new(stored)
+}
+
+async fn copy(source: &MemorySource<'_>, stored: &RefCell<Stored>, mode: Mode) -> Result<Summary, Error> {
+    run(source, &sink(stored), mode, &options(), &Heard::default()).await
+}
+
+/// Follows while the script runs, and is then dropped as if killed.
+async fn follow(
+    source: &MemorySource<'_>,
+    sink: &MemorySink<'_>,
+    heard: &Heard,
+    script: impl Future<Output = ()>,
+) {
+    let options = options();
+    tokio::select! {
+        ended = run(source, sink, Mode::Follow, &options, heard) => panic!("{ended:?}"),
+        () = script => {}
+    }
+}
+
+async fn followed(source: &MemorySource<'_>) -> RefCell<Stored> {
+    let stored = RefCell::default();
+    follow(source, &sink(&stored), &Heard::default(), simulate(SECOND)).await;
+    stored
+}
+
+async fn check_refused(source: &MemorySource<'_>, stored: &RefCell<Stored>, mode: Mode, words: &str) {
+    let before = stored.borrow().clone();
+    let error = copy(source, stored, mode).await.unwrap_err().to_string();
+    assert!(error.contains(words), "{error}");
+    assert_eq!(*stored.borrow(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn starts_gaps_and_positions_are_copied_after_a_dry_run_has_changed_nothing() {
+    let mut logs = vec![log(&[Plain(9); 4]); 3];
+    logs[0].trim(3);
+    logs[1].trim(8);
+    logs[2].batches.retain(|offset, _| *offset == 2);
+    let source = source(&[("a", &logs), ("b", &[MemoryLog::default()])]);
+    *source.positions.borrow_mut() = vec![position("a", 0, 5), position("a", 1, 99)];
+    let (stored, heard) = (RefCell::default(), Heard::default());
+    let dry = Options { is_dry_run: true, ..options() };
+    let planned = run(&source, &sink(&stored), Mode::Once, &dry, &heard).await.unwrap();
+    assert_eq!(*stored.borrow(), Stored::default());
+
+    let heard = Heard::default();
+    let done = run(&source, &sink(&stored), Mode::Once, &options(), &heard).await.unwrap();
+    assert_eq!(planned, done);
+    assert_eq!((done.topics[0].offsets, done.groups, heard.notes.borrow().len()), (13, 1, 2));
+    assert_eq!(stored.borrow().logs, *source.logs.borrow());
+    assert!(stored.borrow().positions.values().eq(&[5, 8]));
+    assert_eq!(stored.borrow().opened.len(), 2);
+    assert!(copy(&source, &stored, Mode::Once).await.unwrap().topics.iter().all(|topic| topic.was_finished));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_cluster_is_copied_and_followed_until_it_has_topics() {
+    let (source, stored) = (source(&[]), RefCell::default());
+    for mode in [Mode::Once, Mode::Finish] {
+        assert_eq!(copy(&source, &stored, mode).await.unwrap().topics, []);
+    }
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(SECOND).await;
+        source.logs.borrow_mut().insert("a".to_owned(), vec![log(&[Plain(1)])]);
+        simulate(11 * SECOND).await;
+    })
+    .await;
+    assert_eq!(stored.borrow().logs, *source.logs.borrow());
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_come_before_any_change() {
+    let source = source(&[("a", &[log(&[Plain(1); 3])])]);
+    let stored = followed(&source).await;
+    source.logs.borrow_mut().insert("new".to_owned(), vec![log(&[Plain(1)])]);
+    edit(&source, 0, |all| *all = log(&[Plain(1); 2]));
+    check_refused(&source, &stored, Mode::Once, "a-0 goes up to offset 6, but the source only up to 4").await;
+    edit(&source, 0, |all| *all = log(&[Plain(1), Plain(1), Plain(2), Plain(1)]));
+    check_refused(&source, &stored, Mode::Follow, "a-0 has other records than the source at offset 4").await;
+
+    edit(&source, 0, |all| *all = log(&[Plain(1); 3]));
+    copy(&source, &stored, Mode::Finish).await.unwrap();
+    stored.borrow_mut().written.insert("a".to_owned());
+    check_refused(&source, &stored, Mode::Once, "clients have written").await;
+    edit(&source, 0, |log| log.push(Plain(1), 0));
+    check_refused(&source, &stored, Mode::Once, "up to offset 6, but the source goes up to 8").await;
+    for mode in [Mode::Follow, Mode::Finish] {
+        let notes = copy(&source, &stored, mode).await.unwrap().notes;
+        assert!(notes.iter().any(|note| note.problem.contains("the source goes up to 8")), "{notes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_comparison_finds_what_earlier_runs_got_wrong_unless_it_is_quick() {
+    for is_compacted in [false, true] {
+        let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[Plain(1); 9])])]) };
+        let stored = followed(&source).await;
+        let whole = stored.borrow().clone();
+        stored.borrow_mut().logs.get_mut("a").unwrap()[0].batches.remove(&6);
+        let error = copy(&source, &stored, Mode::Finish).await.unwrap_err();
+        assert!(matches!(&error, Error::Differs(text) if text.contains("at offset 6")), "{error}");
+
+        *stored.borrow_mut() = whole;
+        edit(&source, 0, |all| all.batches.insert(2, log(&[Plain(1), Plain(2)]).batches[&2].clone()));
+        let error = copy(&source, &stored, Mode::Finish).await.unwrap_err();
+        assert!(matches!(&error, Error::Differs(text) if text.contains("at offset 2")), "{error}");
+        assert!(stored.borrow().opened.is_empty());
+        let quick = Options { is_quick: true, ..options() };
+        run(&source, &sink(&stored), Mode::Finish, &quick, &Heard::default()).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_comparison_tolerates_retention_and_only_in_compacted_topics_the_cleaner() {
+    for is_compacted in [false, true] {
+        let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[Plain(1); 30])])]) };
+        let stored = followed(&source).await;
+        edit(&source, 0, |log| {
+            log.batches.remove(&50);
+            log.empty(52);
+            let batch = &log.batches[&58];
+            let payload = &batch[HEADER_BYTES..];
+            let kept =
+                Retained::read(&header(batch), payload, DecompressLimit::STORED, |one| one.key.is_none());
+            let (header, payload) = kept.unwrap().encode(Some(5)).unwrap();
+            log.batches.insert(58, [&header.encode()[..], &payload].concat().into());
+        });
+        *source.step.borrow_mut() = Some(Box::new(|logs| {
+            let log = &mut logs.get_mut("a").unwrap()[0];
+            log.trim((log.start + 3).min(45));
+        }));
+        assert_eq!(copy(&source, &stored, Mode::Finish).await.is_ok(), is_compacted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_whose_marker_the_cleaner_may_have_removed_is_not_continued() {
+    let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Data(7, 0), Plain(1)])])]) };
+    let stored = followed(&source).await;
+    let marker = edit(&source, 0, |log| log.push(Abort(7, 0), 1000));
+    copy(&source, &RefCell::new(stored.borrow().clone()), Mode::Once).await.unwrap();
+    edit(&source, 0, |log| {
+        log.batches.remove(&0);
+        log.empty(marker);
+    });
+    check_refused(&source, &stored, Mode::Once, "has an open transaction at offset 0").await;
+    copy(&source, &RefCell::default(), Mode::Once).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_is_named_and_waited_for() {
+    let source = source(&[("a", &[log(&[Plain(1), Data(7, 0)]), log(&[])])]);
+    let (stored, heard, began) = (RefCell::default(), Heard::default(), Instant::now());
+    let error = run(&source, &sink(&stored), Mode::Once, &options(), &heard).await.unwrap_err().to_string();
+    assert!(error.contains("producer 7 in a-0 from offset 2") && error.contains("--wait"), "{error}");
+    assert_eq!(began.elapsed().as_secs(), 60);
+    assert_eq!(
+        heard.notes.borrow().iter().filter(|note| note.problem.contains("producer 7 in a-0")).count(),
+        1
+    );
+    assert_eq!(heard.progress.borrow().last().unwrap().1.stage, Stage::Waiting);
+
+    let (summary, ()) = tokio::join!(copy(&source, &stored, Mode::Once), async {
+        simulate(SECOND).await;
+        edit(&source, 1, |log| [Plain(1), Data(7, 0)].map(|entry| log.push(entry, 0)));
+        edit(&source, 0, |log| log.push(Commit(7, 0), 5000));
+        simulate(SECOND / 2).await;
+        edit(&source, 1, |log| [Commit(7, 0), Data(7, 0)].map(|entry| log.push(entry, 5500)));
+    });
+    assert!(summary.unwrap().notes.iter().any(|note| note.problem.contains("still being written")));
+    assert!(stored.borrow().logs["a"][1].batches.keys().eq(&[2, 4]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn finish_refuses_a_source_that_is_written_and_takes_what_was_added_last() {
+    let (source, stored) = (source(&[("a", &[log(&[]), log(&[])])]), RefCell::default());
+    let (refused, ()) = tokio::join!(copy(&source, &stored, Mode::Finish), async {
+        for _ in 0..20 {
+            edit(&source, 1, |log| log.push(Plain(1), 0));
+            simulate(SECOND / 2).await;
+        }
+    });
+    assert!(refused.unwrap_err().to_string().contains("still being written (a-1)"));
+    assert!(stored.borrow().opened.is_empty());
+
+    let (finished, ()) = tokio::join!(copy(&source, &stored, Mode::Finish), async {
+        simulate(SECOND / 2).await;
+        source.logs.borrow_mut().insert("b".to_owned(), vec![log(&[Plain(1)])]);
+        source.logs.borrow_mut().get_mut("a").unwrap().push(log(&[Plain(2)]));
+        source.positions.borrow_mut().push(position("a", 2, 2));
+    });
+    finished.unwrap();
+    assert_eq!(stored.borrow().logs, *source.logs.borrow());
+    assert_eq!((stored.borrow().opened.len(), stored.borrow().positions.len()), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rate_holds_from_the_first_second_and_the_time_left_is_told() {
+    let (large, small) = (log(&[Plain(20_000); 50]), log(&[Plain(2000); 500]));
+    let logs = [large.clone(), small.clone(), large, small];
+    let source = MemorySource { more_batches: 1000, ..source(&[("a", &logs)]) };
+    let limited = Options { bytes_per_second: NonZeroU64::new(200_000), ..options() };
+    let (stored, heard, began) = (RefCell::default(), Heard::default(), Instant::now());
+    let sink = sink(&stored);
+    let (summary, ()) = tokio::join!(run(&source, &sink, Mode::Once, &limited, &heard), async {
+        simulate(SECOND).await;
+        let stored = stored.borrow();
+        let bytes: usize =
+            stored.logs["a"].iter().flat_map(|log| log.batches.values()).map(|one| one.len()).sum();
+        assert!((150_000..=200_000).contains(&bytes), "{bytes}");
+        assert!(source.read_bytes.get() < 1_100_000, "one read at a time");
+    });
+    let seconds = summary.unwrap().topics[0].bytes as f64 / 200_000.0;
+    assert!((seconds..seconds + 0.5).contains(&began.elapsed().as_secs_f64()));
+    let progress = heard.progress.borrow();
+    for (at, progress) in progress.iter().filter(|(at, _)| (3..19).contains(&(*at - began).as_secs())) {
+        let foretold = (*at - began + progress.time_left.unwrap()).as_secs_f64();
+        assert!((foretold - seconds).abs() < 1.0, "{foretold} for {seconds}");
+    }
+    assert_eq!(progress.last().unwrap().1.offsets_left, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn huge_partitions_hold_up_neither_others_nor_positions_nor_the_lag() {
+    let mut logs = vec![log(&[Plain(1); 200]); 9];
+    logs.push(log(&[]));
+    let source = MemorySource { read_time: SECOND / 2, ..source(&[("a", &logs)]) };
+    *source.positions.borrow_mut() = vec![position("a", 0, 400)];
+    let (stored, heard) = (RefCell::default(), Heard::default());
+    follow(&source, &sink(&stored), &heard, async {
+        simulate(SECOND).await;
+        assert_eq!(heard.progress.borrow().last().unwrap().1.offsets_left, 3600);
+        edit(&source, 9, |log| log.push(Plain(1), 0));
+        edit(&source, 0, |log| [Plain(1); 500].map(|entry| log.push(entry, 0)));
+        simulate(4 * SECOND).await;
+    })
+    .await;
+    let stored = stored.borrow();
+    assert!(stored.logs["a"].iter().all(|log| log.end > 0));
+    assert!(stored.positions.values().all(|offset| *offset > 0) && stored.positions.len() == 1);
+    assert!(heard.progress.borrow().last().unwrap().1.offsets_left > 4400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn following_commits_changes_rides_out_outages_and_ends_when_it_is_taken_over() {
+    let source = source(&[("a", &[log(&[Plain(1); 3]), log(&[Plain(1)])]), ("b", &[log(&[])])]);
+    *source.positions.borrow_mut() = vec![position("a", 0, 2), position("a", 1, 2)];
+    let (stored, heard, options) = (RefCell::<Stored>::default(), Heard::default(), options());
+    let sink = sink(&stored);
+    let (summary, ()) = tokio::join!(run(&source, &sink, Mode::Follow, &options, &heard), async {
+        simulate(5 * SECOND).await;
+        source.positions.borrow_mut()[0].offset = 4;
+        simulate(5 * SECOND).await;
+        assert_eq!(stored.borrow().committed_count, 3);
+        simulate(55 * SECOND).await;
+        assert_eq!(stored.borrow().committed_count, 5);
+
+        source.is_down.set(true);
+        edit(&source, 0, |log| [Plain(1); 3].map(|entry| log.push(entry, 0)));
+        simulate(20 * SECOND).await;
+        source.is_down.set(false);
+        source.logs.borrow_mut().remove("b");
+        for steps in 0..8 {
+            sink.steps_left.set(Some(steps));
+            edit(&source, 1, |log| [Plain(1); 4].map(|entry| log.push(entry, 0)));
+            simulate(3 * SECOND).await;
+        }
+        edit(&source, 0, |log| log.trim(3));
+        simulate(3 * SECOND).await;
+        assert_eq!(stored.borrow().logs["a"], source.logs.borrow()["a"]);
+        assert_eq!(heard.progress.borrow().last().unwrap().1.offsets_left, 0);
+        // It was only unknown for a while.
+        source.logs.borrow_mut().insert("b".to_owned(), vec![log(&[Plain(1)])]);
+        simulate(11 * SECOND).await;
+        assert_eq!(stored.borrow().logs, *source.logs.borrow());
+        copy(&source, &stored, Mode::Finish).await.unwrap();
+    });
+    let subjects: Vec<String> = summary.unwrap().notes.into_iter().map(|note| note.subject).collect();
+    assert_eq!(subjects, ["group hidden", "the source", "the target", "topic b", "user alice"]);
+    assert_eq!(heard.notes.borrow().len(), 5);
+}

@@ -1,0 +1,151 @@
+//! Moves batches: for each partition a reader and a writer, joined by a short channel. Only tails and rate limits make it look into a run.
+
+use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_protocol::records::Batches;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::ledger::Log;
+use super::meter::Work;
+use super::{Link, PARTITIONS_AT_ONCE};
+use crate::ends::{Sink, Source};
+use crate::error::Error;
+use crate::model::{Cut, Partition, Run};
+
+/// Takes one partition of the sink further.
+pub(super) struct Job<'a> {
+    pub partition: Partition<'a>,
+    pub log: &'a Log,
+    /// The start of the source's log.
+    pub start: i64,
+    pub until: i64,
+    /// If only what belongs to this cut is copied.
+    pub only: Option<&'a Cut>,
+}
+
+impl Job<'_> {
+    pub(super) fn is_due(&self) -> bool {
+        let end = self.log.end.get();
+        end < self.until || self.log.start.get() < self.start.min(end)
+    }
+
+    pub(super) fn work(&self) -> Work {
+        self.log.work(self.log.end.get().max(self.start), self.until)
+    }
+}
+
+/// Does the jobs in their order. After the deadline no read begins.
+pub(super) async fn transfer<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    jobs: &[Job<'_>],
+    deadline: Option<Instant>,
+) -> Result<(), Error> {
+    stream::iter(jobs.iter().take_while(|_| !is_over(deadline)))
+        .map(Ok)
+        .try_for_each_concurrent(PARTITIONS_AT_ONCE, |job| async move {
+            let (sender, receiver) = mpsc::channel(1);
+            let written = link.sink.write(job.partition, job.log.end.get(), receiver);
+            let (sent, ()) = tokio::try_join!(feed(link, job, sender, deadline), written)?;
+            let log = job.log;
+            if sent.end > log.end.get() || sent.start > log.start.get() {
+                log.served.set(Some(Instant::now()));
+            }
+            log.copied_offsets.update(|sum| sum + sent.offsets);
+            log.copied_bytes.update(|sum| sum + sent.bytes);
+            log.start.set(sent.start);
+            log.end.set(sent.end);
+            Ok(())
+        })
+        .await
+}
+
+fn is_over(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| Instant::now() >= deadline)
+}
+
+struct Sent {
+    start: i64,
+    end: i64,
+    offsets: u64,
+    bytes: u64,
+}
+
+async fn feed<S: Source, K>(
+    link: &Link<'_, S, K>,
+    job: &Job<'_>,
+    sender: mpsc::Sender<Run>,
+    deadline: Option<Instant>,
+) -> Result<Sent, Error> {
+    let mut sent = Sent { start: job.log.start.get(), end: job.log.end.get(), offsets: 0, bytes: 0 };
+    let until = job.until.max(sent.end);
+    let mut at = sent.end.max(job.start).min(until);
+    loop {
+        let _turn = link.rate.turn().await;
+        if is_over(deadline) {
+            return Ok(sent);
+        }
+        let mut run =
+            if at < until { link.source.read(job.partition, at, until).await? } else { Run::default() };
+        run.next = run.next.clamp(at, until);
+        run.log_start = run.log_start.max(job.start).max(sent.start);
+        loop {
+            let mut piece = split_off(&mut run, link.rate.piece_bytes());
+            link.rate.pay(piece.batches.len()).await;
+            if let Some(cut) = job.only {
+                piece.batches = only_of(cut, &piece.batches);
+            }
+            let work = job.log.work(at, piece.next);
+            link.meter.copied(work, piece.batches.len());
+            sent.offsets += job.log.work(at.max(piece.log_start), piece.next).offsets;
+            at = piece.next;
+            // A gap is passed on with what follows it: a log's start may lie within a batch, and the sink cannot end there.
+            if !piece.batches.is_empty() || at == until {
+                sent.bytes += piece.batches.len() as u64;
+                (sent.start, sent.end) = (piece.log_start, piece.next);
+                if sender.send(piece).await.is_err() {
+                    // The writer has failed, and says why.
+                    return Ok(sent);
+                }
+            }
+            if run.batches.is_empty() {
+                break;
+            }
+        }
+        if at == until {
+            return Ok(sent);
+        }
+    }
+}
+
+/// Takes the first batches of a run: at least one, and more up to `bytes_max`.
+fn split_off(run: &mut Run, bytes_max: usize) -> Run {
+    let (mut bytes, mut next) = (run.batches.len(), run.next);
+    if bytes > bytes_max {
+        let mut size = 0;
+        for batch in Batches::new(&run.batches).flatten() {
+            if size > 0 && size + batch.header().size_bytes() > bytes_max {
+                bytes = size;
+                break;
+            }
+            size += batch.header().size_bytes();
+            next = batch.header().next_offset().0;
+        }
+        if bytes == run.batches.len() {
+            next = run.next;
+        }
+    }
+    Run { batches: run.batches.split_to(bytes), next, log_start: run.log_start.min(next) }
+}
+
+fn only_of(cut: &Cut, batches: &[u8]) -> Bytes {
+    let (mut kept, mut position) = (BytesMut::new(), 0);
+    for batch in Batches::new(batches).flatten() {
+        let size = batch.header().size_bytes();
+        if cut.has(batch.header()) {
+            kept.extend_from_slice(&batches[position..position + size]);
+        }
+        position += size;
+    }
+    kept.freeze()
+}

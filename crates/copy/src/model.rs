@@ -1,0 +1,135 @@
+//! What a copy carries from a source to a sink.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_client_sdk::{Acl, Quota};
+use ottla_protocol::records::BatchHeader;
+use serde::{Deserialize, Serialize};
+
+use crate::report::Note;
+
+/// Everything of a source but records and positions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalog {
+    /// The cluster that the records were written to.
+    pub cluster_id: String,
+    /// Ordered by name.
+    pub topics: Vec<Topic>,
+    pub acls: Vec<Acl>,
+    pub quotas: Vec<Quota>,
+    /// What could not be read.
+    pub notes: Vec<Note>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Topic {
+    pub name: String,
+    /// `CLUSTER_ID/TOPIC_ID` where the records were read: tells the topic from an earlier one of its name. Brokers that have no topic
+    /// ids give `CLUSTER_ID/NAME`.
+    pub origin: String,
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// All settings that are in effect.
+    pub settings: BTreeMap<String, Setting>,
+}
+
+impl Topic {
+    pub(crate) fn is_compacted(&self) -> bool {
+        let policy = self.settings.get("cleanup.policy");
+        policy.is_some_and(|policy| policy.value.split(',').any(|word| word.trim() == "compact"))
+    }
+
+    pub(crate) fn each_partition(&self) -> impl Iterator<Item = Partition<'_>> {
+        (0..self.partitions).map(|index| Partition { topic: self, index })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Setting {
+    pub value: String,
+    /// Whether it is set on the topic. Otherwise the broker supplies it.
+    pub is_own: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Partition<'a> {
+    pub topic: &'a Topic,
+    pub index: i32,
+}
+
+impl Partition<'_> {
+    /// Its value among those of all partitions of its topic.
+    pub(crate) fn of<T>(self, values: &ByPartition<T>) -> &T {
+        &values[&self.topic.name][self.index as usize]
+    }
+}
+
+impl std::fmt::Display for Partition<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic.name, self.index)
+    }
+}
+
+/// A value for each partition, by the name of its topic and its index.
+pub(crate) type ByPartition<T> = BTreeMap<String, Vec<T>>;
+
+/// Where a log begins and ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    pub start: i64,
+    /// The last stable offset.
+    pub stable: i64,
+    /// The high watermark.
+    pub end: i64,
+}
+
+/// Whole batches with valid checksums. They are all that the log has from the offset that was asked for up to `next`. The first one may
+/// begin before that offset.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Run {
+    /// Empty if the log has nothing there.
+    pub batches: Bytes,
+    /// Where to read on.
+    pub next: i64,
+    /// The start of the log. If it has passed the offset that was asked for, the run begins there.
+    pub log_start: i64,
+}
+
+/// Where a copy of one partition ends.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cut {
+    pub start: i64,
+    /// All batches below belong to the copy.
+    pub end: i64,
+    /// From `end` on, only the transactions that cross the cut do: of each producer, the transactional batches up to its marker at this
+    /// offset.
+    pub tail: BTreeMap<i64, i64>,
+}
+
+impl Cut {
+    /// The offset after the last batch of the copy.
+    pub(crate) fn tail_end(&self) -> i64 {
+        self.tail.values().map(|marker| marker + 1).fold(self.end, i64::max)
+    }
+
+    /// Whether the batch belongs to the copy.
+    pub(crate) fn has(&self, header: &BatchHeader) -> bool {
+        let offset = header.base_offset.0;
+        let marker = self.tail.get(&header.producer_id.0);
+        offset < self.end
+            || header.attributes.is_transactional() && marker.is_some_and(|marker| offset <= *marker)
+    }
+}
+
+/// Where a group goes on reading a partition. It has no leader epoch, since the target stamps its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub group: String,
+    /// Whether it is the start offset of a share group.
+    pub is_share: bool,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub metadata: String,
+}
