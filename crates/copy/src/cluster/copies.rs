@@ -1,0 +1,108 @@
+//! Asks the target's controller to describe, claim and open copies.
+
+use bytes::Bytes;
+use ottla_client_sdk::internals::{ask_controller, check};
+use ottla_client_sdk::{Client, Error as ClientError, ErrorCode};
+use ottla_protocol::generated::alter_copies::{
+    AlterCopiesRequest, AlterCopiesResponse, DescribedCopy, WantedCopy,
+};
+
+use crate::error::Error;
+use crate::model::Cut;
+
+const VERSIONS: (i16, i16) = (0, 0);
+/// The controller's limit for one request.
+const TOPICS_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Describe = 0,
+    Claim = 1,
+    Note = 2,
+    Open = 3,
+    Release = 4,
+}
+
+/// Returns the copies in the order of `topics`. They are changed all at once, unless they are too many for one request.
+pub(super) async fn alter(
+    client: &Client,
+    action: Action,
+    mut topics: &[WantedCopy],
+) -> Result<Vec<DescribedCopy>, ClientError> {
+    let refused = |code, message| ClientError::Refused { what: "AlterCopies".to_owned(), code, message };
+    let checked = |response: &AlterCopiesResponse| {
+        let message = response.error_message.as_ref();
+        check(response.error_code, |code| refused(code, message.map(ToString::to_string)))
+    };
+    // The controller knows all topics: one that it does not know will not appear.
+    let judge = |response: &AlterCopiesResponse| match checked(response) {
+        Err(error) if error.code() != Some(ErrorCode::UnknownTopicId) => Err(error),
+        _ => Ok(()),
+    };
+    let (mut described, mut count_max) = (Vec::with_capacity(topics.len()), TOPICS_MAX);
+    // Even without topics, since the answer tells whether the cluster takes copies.
+    loop {
+        let (some, rest) = topics.split_at(count_max.min(topics.len()));
+        let request =
+            AlterCopiesRequest { action: action as i8, topics: some.to_vec(), ..Default::default() };
+        match ask_controller(client, &request, VERSIONS, judge).await {
+            Err(error) if error.code() == Some(ErrorCode::MessageTooLarge) && some.len() > 1 => {
+                count_max = some.len() / 2;
+                continue;
+            }
+            Err(error) => return Err(error),
+            Ok(response) => {
+                checked(&response)?;
+                if response.topics.len() != some.len() {
+                    return Err(refused(ErrorCode::UnknownServerError, None));
+                }
+                described.extend(response.topics);
+            }
+        }
+        topics = rest;
+        if topics.is_empty() {
+            return Ok(described);
+        }
+    }
+}
+
+/// Says why a cluster takes no copies, if that is what `error` means.
+pub(super) async fn explain(client: &Client, error: ClientError) -> Error {
+    if matches!(error, ClientError::Unsupported { .. }) {
+        let features = client.admin().describe_features().await.unwrap_or_default();
+        let is_ottla = features.iter().any(|feature| feature.name == "ottla.version");
+        return Error::Refused(String::from(match is_ottla {
+            true => {
+                "the target is an Ottla that is too old to take copies: upgrade its nodes, and run `ottla cluster upgrade`"
+            }
+            false => {
+                "the target is no Ottla, and only Ottla takes records at their offsets: check its address, or copy with MirrorMaker"
+            }
+        }));
+    }
+    match error {
+        ClientError::Refused { code: ErrorCode::UnsupportedVersion, message: Some(message), .. } => {
+            Error::Refused(format!("the target takes no copies yet: {message}"))
+        }
+        ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. } => Error::Refused(
+            "copying into the target needs the right Alter on the cluster: log in as a user who has it, or ask the operator for it".to_owned(),
+        ),
+        error => Error::Target(error),
+    }
+}
+
+pub(super) fn is_opened(copy: &DescribedCopy) -> bool {
+    !copy.closed && !copy.origin.is_empty()
+}
+
+/// The note that keeps the cuts of a topic. It has no field names, since a topic may have thousands of partitions.
+pub(super) fn note_of(cuts: &[Cut]) -> Bytes {
+    let cuts: Vec<_> = cuts.iter().map(|cut| (cut.start, cut.end, &cut.tail)).collect();
+    serde_json::to_vec(&cuts).expect("numbers can be encoded").into()
+}
+
+/// `None` for a note of another format.
+pub(super) fn cuts_of(note: &[u8]) -> Option<Vec<Cut>> {
+    let cuts: Vec<_> = serde_json::from_slice(note).ok()?;
+    Some(cuts.into_iter().map(|(start, end, tail)| Cut { start, end, tail }).collect())
+}

@@ -1,0 +1,100 @@
+//! Decides what a topic that the target has already means for a copy.
+
+use ottla_protocol::generated::alter_copies::DescribedCopy;
+
+use super::copies::{cuts_of, is_opened};
+use crate::ends::Held;
+use crate::error::Error;
+use crate::model::{Bounds, Topic};
+
+/// Of the topics that a refusal names.
+const NAMED_MAX: usize = 20;
+
+/// `bounds` are those of the target's partitions. The error says why the topic cannot be copied.
+pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>) -> Result<Held, String> {
+    let (name, count) = (&topic.name, topic.each_partition().count());
+    if !copy.origin.is_empty() && copy.origin != topic.origin {
+        return Err(format!("topic {name} is the copy of another topic ({})", copy.origin));
+    }
+    if is_opened(copy) {
+        let mark = |index: usize| copy.end_offsets.get(index).copied().unwrap_or(0);
+        let is_written = bounds.iter().enumerate().any(|(index, bounds)| bounds.end > mark(index));
+        return Ok(Held::Opened { ends: (0..count).map(mark).collect(), is_written });
+    }
+    if !copy.closed && bounds.iter().any(|bounds| bounds.end > 0) {
+        return Err(has_other_records(name));
+    }
+    if bounds.len() > count {
+        // Keys would go to other partitions than their earlier records.
+        return Err(format!("topic {name} has {} partitions instead of {count}", bounds.len()));
+    }
+    bounds.resize(count, Bounds::default());
+    if copy.note.is_empty() {
+        return Ok(Held::Part(bounds));
+    }
+    let mut cuts = cuts_of(&copy.note)
+        .ok_or_else(|| format!("topic {name} was partly copied by another version of this program"))?;
+    cuts.resize_with(count, Default::default);
+    Ok(Held::Cut(bounds, cuts))
+}
+
+pub(super) fn has_other_records(name: &str) -> String {
+    format!("topic {name} has other records")
+}
+
+/// The error for the topics that are in the way.
+pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
+    if reasons.len() > NAMED_MAX {
+        let more = reasons.split_off(NAMED_MAX).len();
+        reasons.push(format!("and {more} more"));
+    }
+    Error::Refused(format!(
+        "on the target, {}: leave such a topic out, delete it there, or restore it under another name",
+        reasons.join("; ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::copies::note_of;
+    use crate::model::Cut;
+
+    fn ending(ends: &[i64]) -> Vec<Bounds> {
+        ends.iter().map(|end| Bounds { start: 0, stable: *end, end: *end }).collect()
+    }
+
+    fn check(copy: &DescribedCopy, ends: &[i64]) -> Result<Held, String> {
+        let topic = Topic { name: "t".into(), origin: "c/1".into(), partitions: 2, ..Topic::default() };
+        held(&topic, copy, ending(ends))
+    }
+
+    fn closed() -> DescribedCopy {
+        DescribedCopy { origin: "c/1".into(), closed: true, ..DescribedCopy::default() }
+    }
+
+    #[test]
+    fn only_an_empty_topic_or_a_copy_of_the_same_one_is_continued() {
+        let (plain, other) = (DescribedCopy::default(), DescribedCopy { origin: "c/2".into(), ..closed() });
+        assert_eq!(check(&plain, &[0]), Ok(Held::Part(ending(&[0, 0]))));
+        assert_eq!(check(&closed(), &[7]), Ok(Held::Part(ending(&[7, 0]))));
+        assert_eq!(check(&plain, &[0, 1]).unwrap_err(), "topic t has other records");
+        assert_eq!(check(&plain, &[0, 0, 0]).unwrap_err(), "topic t has 3 partitions instead of 2");
+        assert_eq!(check(&other, &[0, 0]).unwrap_err(), "topic t is the copy of another topic (c/2)");
+    }
+
+    #[test]
+    fn kept_cuts_are_found_again() {
+        let cut = Cut { start: 1, end: 7, tail: [(1000, 12)].into() };
+        let copy = DescribedCopy { note: note_of(std::slice::from_ref(&cut)), ..closed() };
+        assert_eq!(check(&copy, &[9]), Ok(Held::Cut(ending(&[9, 0]), vec![cut, Cut::default()])));
+        assert!(check(&DescribedCopy { note: "{}".into(), ..closed() }, &[9]).is_err());
+    }
+
+    #[test]
+    fn a_write_to_any_partition_of_an_opened_topic_is_seen() {
+        let opened = DescribedCopy { closed: false, end_offsets: vec![7], ..closed() };
+        assert_eq!(check(&opened, &[7]), Ok(Held::Opened { ends: vec![7, 0], is_written: false }));
+        assert_eq!(check(&opened, &[7, 0, 1]), Ok(Held::Opened { ends: vec![7, 0], is_written: true }));
+    }
+}

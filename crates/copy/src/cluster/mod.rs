@@ -1,0 +1,18 @@
+//! A cluster as either end of a copy.
+
+mod access;
+mod append;
+mod brokers;
+mod catalog;
+mod copies;
+mod fetch;
+#[cfg(test)]
+mod fixtures;
+mod held;
+mod positions;
+mod settings;
+mod sink;
+mod source;
+
+pub(crate) use sink::ClusterSink;
+pub(crate) use source::ClusterSource;

@@ -1,0 +1,104 @@
+//! A running Kafka or Ottla as the source of a copy. It gets no request that changes anything.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client_sdk::internals::Attempts;
+use ottla_client_sdk::{Client, ErrorCode, Uuid};
+
+use super::brokers::{Brokers, KnownTopic, Side};
+use super::positions::PositionReader;
+use super::{catalog, fetch};
+use crate::ends::Source;
+use crate::error::Error;
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
+use crate::options::Selection;
+use crate::report::Note;
+
+/// How long a new leader may take to raise its high watermark to that of the old one.
+const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+/// An estimate is not worth a longer wait.
+const SIZES_WAIT_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) struct ClusterSource<'a> {
+    brokers: Brokers,
+    selection: &'a Selection,
+    positions: PositionReader,
+    /// What `bounds` has returned last, by origin.
+    last_bounds: RefCell<BTreeMap<String, Vec<Bounds>>>,
+}
+
+impl<'a> ClusterSource<'a> {
+    pub(crate) fn new(client: &Client, selection: &'a Selection) -> Self {
+        let brokers = Brokers::new(client, Side::Source);
+        Self { brokers, selection, positions: PositionReader::default(), last_bounds: RefCell::default() }
+    }
+
+    fn has_shrunk(&self, topic: &Topic, bounds: &[Bounds]) -> bool {
+        let last = self.last_bounds.borrow();
+        last.get(&topic.origin).into_iter().flatten().zip(bounds).any(|(last, now)| now.end < last.end)
+    }
+}
+
+impl Source for ClusterSource<'_> {
+    async fn catalog(&self) -> Result<Catalog, Error> {
+        catalog::read(&self.brokers.client, self.selection).await
+    }
+
+    async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
+        self.positions.read(&self.brokers.client, self.selection, topics).await
+    }
+
+    async fn bounds(&self, topics: &[Topic]) -> Result<ByPartition<Bounds>, Error> {
+        let known: Vec<_> = topics.iter().map(known).collect();
+        let mut attempts = Attempts::new("looking up offsets", CATCH_UP_MAX);
+        let bounds = loop {
+            let bounds = self.brokers.bounds(&known).await?;
+            let shrunk = topics.iter().zip(&bounds).position(|(topic, now)| self.has_shrunk(topic, now));
+            let Some(at) = shrunk else { break bounds };
+            // If it stays lower, the source has lost records, which the comparison reports.
+            if attempts.pause(known[at].log(0).error(ErrorCode::OffsetNotAvailable, None)).await.is_err() {
+                break bounds;
+            }
+        };
+        let origins = topics.iter().map(|topic| topic.origin.clone());
+        *self.last_bounds.borrow_mut() = origins.zip(bounds.iter().cloned()).collect();
+        Ok(topics.iter().map(|topic| topic.name.clone()).zip(bounds).collect())
+    }
+
+    fn cuts(&self) -> Option<ByPartition<Cut>> {
+        None
+    }
+
+    async fn sizes(&self, topics: &[Topic]) -> ByPartition<u64> {
+        let zeros = |topic: &Topic| (topic.name.clone(), topic.each_partition().map(|_| 0).collect());
+        let mut sizes: ByPartition<u64> = topics.iter().map(zeros).collect();
+        let admin = self.brokers.client.admin();
+        // The user may lack the right to describe the cluster.
+        let Ok(Ok(directories)) =
+            tokio::time::timeout(SIZES_WAIT_MAX, admin.describe_log_directories()).await
+        else {
+            return sizes;
+        };
+        for (place, bytes) in directories.into_iter().flat_map(|directory| directory.replicas) {
+            let of_topic = sizes.get_mut(place.topic.as_str());
+            if let Some(size) = of_topic.and_then(|all| all.get_mut(usize::try_from(place.partition).ok()?)) {
+                *size = u64::try_from(bytes).unwrap_or(0).max(*size);
+            }
+        }
+        sizes
+    }
+
+    async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
+        let tiering = partition.topic.settings.get("remote.storage.enable");
+        let is_tiered = tiering.is_some_and(|setting| setting.value.trim().eq_ignore_ascii_case("true"));
+        fetch::read(&self.brokers, known(partition.topic).log(partition.index), from, until, is_tiered).await
+    }
+}
+
+/// The topic on the cluster that it was read from.
+pub(super) fn known(topic: &Topic) -> KnownTopic<'_> {
+    let id = topic.origin.rsplit('/').next().filter(|id| *id != topic.name).and_then(Uuid::parse);
+    KnownTopic { name: &topic.name, id: id.unwrap_or(Uuid::ZERO), partitions: topic.partitions }
+}
