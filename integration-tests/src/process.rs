@@ -15,18 +15,23 @@ pub fn cpu_s(pid: u32) -> f64 {
 
 /// Resident memory in bytes.
 pub fn rss_bytes(pid: u32) -> u64 {
-    status_kib(pid, "VmRSS:") * 1024
+    status_bytes(pid, "VmRSS:").expect("the process lives")
 }
 
 /// The largest resident memory so far, in bytes.
 pub fn rss_peak_bytes(pid: u32) -> u64 {
-    status_kib(pid, "VmHWM:") * 1024
+    rss_peak_bytes_if_alive(pid).expect("the process lives")
 }
 
-fn status_kib(pid: u32, key: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process lives");
-    let line = status.lines().find_map(|line| line.strip_prefix(key)).expect("the kernel tells it");
-    line.trim().trim_end_matches(" kB").parse().expect("a number of KiB")
+/// Like [`rss_peak_bytes`], for a process that may end at any moment.
+pub fn rss_peak_bytes_if_alive(pid: u32) -> Option<u64> {
+    status_bytes(pid, "VmHWM:")
+}
+
+fn status_bytes(pid: u32, key: &str) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(key))?;
+    Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number of KiB") * 1024)
 }
 
 /// How many file descriptors the process has open.

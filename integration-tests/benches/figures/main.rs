@@ -10,6 +10,7 @@ mod groups;
 mod latency;
 mod load;
 mod loads;
+mod migrate;
 mod partitions;
 mod process;
 mod produce;
@@ -34,7 +35,7 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 10] = [
+const PAGE_PARTS: [Part; 11] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
@@ -43,6 +44,7 @@ const PAGE_PARTS: [Part; 10] = [
     ("transactions", transactions::figures),
     ("groups", groups::figures),
     ("shared", shared::figures),
+    ("migrate", migrate::figures),
     ("process", process::figures),
     ("scale", scale::figures),
 ];

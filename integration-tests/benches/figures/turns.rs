@@ -74,6 +74,10 @@ impl<'a> Pair<'a> {
         &self.sides[0]
     }
 
+    pub fn kafka(&self) -> &Side {
+        &self.sides[1]
+    }
+
     /// Creates a topic on both sides, with a replica on each node.
     pub fn create_topic(&self, name: &str, partitions: i32) {
         for side in &self.sides {
