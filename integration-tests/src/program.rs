@@ -1,7 +1,7 @@
 //! A client program that runs beside a test, takes lines on its input and prints lines.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 /// Dropping it kills the process.
@@ -30,7 +30,12 @@ impl Program {
 
     /// Whether it has not ended.
     pub fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("own child").is_none()
+        self.status().is_none()
+    }
+
+    /// How it has ended; `None` while it runs.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("own child")
     }
 }
 

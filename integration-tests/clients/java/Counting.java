@@ -5,6 +5,7 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
+import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.processor.StandbyUpdateListener;
 import org.apache.kafka.streams.processor.TaskId;
@@ -14,17 +15,12 @@ import org.apache.kafka.streams.state.Stores;
  * Kafka Streams with exactly-once processing. Arguments: BOOTSTRAP INPUT OUTPUT STATE_DIRECTORY KEY=VALUE... Each partition of the input
  * has one key, with the values 0, 1, 2 and so on. They are copied as long as they agree with a count in a state store. Prints
  * `standby PARTITION` when a standby task has read records, and `promoted PARTITION` when one becomes active. Ends with its input.
+ * With `repartition=true`, the records pass through a repartition topic first.
  */
 public final class Counting implements StandbyUpdateListener {
     private Counting() {}
 
     public static void main(String[] arguments) throws Exception {
-        StreamsBuilder builder = new StreamsBuilder();
-        builder.<String, String>stream(arguments[1])
-            .groupByKey()
-            .aggregate(() -> "-1", Counting::next, Materialized.as(Stores.inMemoryKeyValueStore("last")))
-            .toStream()
-            .to(arguments[2]);
         Properties settings = new Properties();
         settings.put("bootstrap.servers", arguments[0]);
         settings.put("application.id", "counting");
@@ -34,6 +30,13 @@ public final class Counting implements StandbyUpdateListener {
         settings.put("processing.guarantee", "exactly_once_v2");
         settings.put("statestore.cache.max.bytes", 0);
         Arrays.stream(arguments).skip(4).map(pair -> pair.split("=", 2)).forEach(pair -> settings.put(pair[0], pair[1]));
+        StreamsBuilder builder = new StreamsBuilder();
+        KStream<String, String> input = builder.stream(arguments[1]);
+        (settings.remove("repartition") == null ? input : input.repartition())
+            .groupByKey()
+            .aggregate(() -> "-1", Counting::next, Materialized.as(Stores.inMemoryKeyValueStore("last")))
+            .toStream()
+            .to(arguments[2]);
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
         streams.setUncaughtExceptionHandler(error -> {
             error.printStackTrace();

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cluster that a command connects to.
-trait ClusterAddress {
+pub trait ClusterAddress {
     fn addresses(&self) -> String;
 }
 
@@ -47,7 +47,7 @@ impl ClusterAddress for String {
     }
 }
 
-fn command(asked: &impl ClusterAddress, arguments: &[&str]) -> Command {
+pub fn command(asked: &impl ClusterAddress, arguments: &[&str]) -> Command {
     let mut command = Command::new(built("ottla"));
     command.args(["--bootstrap", &asked.addresses()]).args(arguments);
     command.env_remove("OTTLA_BOOTSTRAP").env("OTTLA_CONFIG", "/dev/null");
@@ -60,7 +60,7 @@ fn spawn(asked: &impl ClusterAddress, arguments: &[&str]) -> Child {
 }
 
 /// Runs the command and waits for its end.
-fn run_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> Output {
+pub fn run_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> Output {
     let mut child = spawn(asked, arguments);
     let mut stdin = child.stdin.take().expect("piped");
     let input = input.to_vec();
@@ -81,7 +81,7 @@ fn run_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> Ou
     }
 }
 
-fn run(asked: &impl ClusterAddress, arguments: &[&str]) -> Output {
+pub fn run(asked: &impl ClusterAddress, arguments: &[&str]) -> Output {
     run_with(asked, arguments, b"")
 }
 
@@ -110,12 +110,12 @@ fn errors_of(child: &mut Child) -> String {
     errors
 }
 
-fn text(bytes: &[u8]) -> String {
+pub fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
 /// The output of a command, which has to succeed.
-fn said_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> String {
+pub fn said_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> String {
     let output = run_with(asked, arguments, input);
     assert!(output.status.success(), "ottla {arguments:?}: {}", text(&output.stderr));
     text(&output.stdout)
@@ -126,7 +126,7 @@ fn said(asked: &impl ClusterAddress, arguments: &[&str]) -> String {
 }
 
 /// The output as rows of JSON.
-fn rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
+pub fn rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
     let mut with_json = arguments.to_vec();
     with_json.extend(["--output", "json"]);
     said(asked, &with_json).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()

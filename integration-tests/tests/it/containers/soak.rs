@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use ottla_integration_tests::random::Rng;
+
 use super::cluster::Cluster;
 use super::faults::{Fault, FaultCost, FaultRun, FaultTarget};
 use super::{assert_within_limits, engine};
@@ -11,26 +13,13 @@ use super::{assert_within_limits, engine};
 /// Length of a round, after which the results are checked.
 const ROUND_LENGTH: Duration = Duration::from_secs(600);
 
-/// SplitMix64: equal seeds give equal faults.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % bound as u64).expect("below the bound")
-    }
-
-    fn draw(&mut self) -> (Fault, FaultTarget) {
-        let target = match self.below(5) {
-            0 => FaultTarget::Controller,
-            1 => FaultTarget::Voter,
-            index => FaultTarget::Broker(index - 2),
-        };
-        (Fault::ALL[self.below(Fault::ALL.len())], target)
-    }
+fn draw(rng: &mut Rng) -> (Fault, FaultTarget) {
+    let target = match rng.below(5) {
+        0 => FaultTarget::Controller,
+        1 => FaultTarget::Voter,
+        index => FaultTarget::Broker(index - 2),
+    };
+    (Fault::ALL[rng.below(Fault::ALL.len())], target)
 }
 
 #[test]
@@ -50,7 +39,7 @@ fn faults_drawn_at_random() {
         let mut run = FaultRun::begin(&cluster, &format!("soak-{round}"));
         let round_began = Instant::now();
         while began.elapsed() < limit && round_began.elapsed() < ROUND_LENGTH {
-            let (fault, target) = rng.draw();
+            let (fault, target) = draw(&mut rng);
             soak.costs.push(run.inject(fault, target));
         }
         soak.acknowledged += run.end();
