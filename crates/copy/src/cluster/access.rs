@@ -1,0 +1,209 @@
+//! Adds access control entries and quotas to a target. Nothing that it has is removed or changed.
+
+use std::collections::BTreeMap;
+
+use ottla_client_sdk::{
+    self as sdk, Acl, AclFilter, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
+};
+use ottla_protocol::acl::Hosts;
+
+use crate::error::Error;
+use crate::model::Catalog;
+use crate::options::Selection;
+use crate::report::Note;
+
+const ACLS_PER_REQUEST: usize = 500;
+
+/// The notes of [`add`], as far as they can be foreseen. Changes nothing.
+pub(super) async fn check(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+    Ok(Missing::on(&client.admin(), catalog).await?.notes)
+}
+
+pub(super) async fn add(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+    let admin = client.admin();
+    let Missing { acls, quotas, mut notes } = Missing::on(&admin, catalog).await?;
+    for acls in acls.chunks(ACLS_PER_REQUEST) {
+        if refusal(admin.create_acls(acls).await)?.is_none() {
+            continue;
+        }
+        // The error names only the first one.
+        for acl in acls {
+            let refused = refusal(admin.create_acls(std::slice::from_ref(acl)).await)?;
+            notes.extend(refused.map(|why| acl_note(acl, &why)));
+        }
+    }
+    for Quota { entity, key, value, .. } in quotas {
+        let refused = refusal(admin.set_quotas(entity, &[(*key, *value)]).await)?;
+        notes.extend(refused.map(|why| {
+            let problem = format!("{}={value} is not copied: {why}", key.name());
+            Note::new(format!("quota of {entity}"), problem, "set it on the target with `ottla quota set`")
+        }));
+    }
+    Ok(notes)
+}
+
+/// Whether an entry can apply to what is selected. `topics` and `groups` are names that the source has.
+pub(super) fn concerns(acl: &Acl, selection: &Selection, topics: &[&str], groups: &[&str]) -> bool {
+    let (pattern, names) = match acl.resource_type {
+        ResourceType::Topic => (&selection.topics, topics),
+        ResourceType::Group => (&selection.groups, groups),
+        // Any producer or administrator may have to do with the selection.
+        ResourceType::Cluster
+        | ResourceType::TransactionalId
+        | ResourceType::DelegationToken
+        | ResourceType::User => {
+            return true;
+        }
+    };
+    let Some(is_selected) = pattern else { return true };
+    is_selected(&acl.resource)
+        || match acl.pattern_type {
+            PatternType::Literal => acl.resource == "*",
+            PatternType::Prefixed => {
+                names.iter().any(|name| name.starts_with(&acl.resource) && is_selected(name))
+            }
+        }
+}
+
+/// What a target lacks of a catalog.
+#[derive(Default)]
+struct Missing<'a> {
+    acls: Vec<Acl>,
+    quotas: Vec<&'a Quota>,
+    notes: Vec<Note>,
+}
+
+impl<'a> Missing<'a> {
+    async fn on(admin: &Admin, catalog: &'a Catalog) -> Result<Missing<'a>, Error> {
+        let mut missing = Missing::default();
+        if !catalog.acls.is_empty() {
+            match admin.list_acls(&AclFilter::all()).await {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+                    missing.find_acls(&catalog.acls, None);
+                }
+                present => missing.find_acls(&catalog.acls, Some(&present.map_err(Error::Target)?)),
+            }
+        }
+        if !catalog.quotas.is_empty() {
+            match admin.list_quotas(&QuotaEntity::default()).await {
+                Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    missing.notes.push(Note::new(
+                        "quotas",
+                        "they are not copied: the target's user lacks AlterConfigs on the cluster",
+                        "allow that and run the command again, or use `ottla quota set`",
+                    ));
+                }
+                present => missing.find_quotas(&catalog.quotas, &present.map_err(Error::Target)?),
+            }
+        }
+        Ok(missing)
+    }
+
+    /// `present` is sorted, and `None` without an authorizer.
+    fn find_acls(&mut self, wanted: &[Acl], present: Option<&[Acl]>) {
+        let Some(present) = present else {
+            return self.notes.push(Note::new(
+                "access control",
+                "THE TARGET HAS NO AUTHORIZER: every client may read, write and delete everything there, and the source's \
+                 access control entries are not copied",
+                "set authorizer.class.name and super.users on the target, and run the command again before clients write \
+                 there; or say --no-acls",
+            ));
+        };
+        for acl in wanted.iter().filter(|acl| present.binary_search(acl).is_err()) {
+            match Hosts::parse(&acl.host) {
+                Some(_) => self.acls.push(acl.clone()),
+                None => self.notes.push(acl_note(acl, "its host is no address, so it applies to no client")),
+            }
+        }
+        // Denials first, so that nobody may do more than on the source for a moment, or after an interruption.
+        self.acls.sort_by_key(|acl| acl.permission != sdk::Permission::Deny);
+    }
+
+    fn find_quotas(&mut self, wanted: &'a [Quota], present: &[Quota]) {
+        let present: BTreeMap<_, _> =
+            present.iter().map(|quota| ((&quota.entity, quota.key), quota.value)).collect();
+        for quota in wanted {
+            match present.get(&(&quota.entity, quota.key)) {
+                None => self.quotas.push(quota),
+                Some(value) if *value == quota.value => {}
+                Some(value) => self.notes.push(Note::new(
+                    format!("quota of {}", quota.entity),
+                    format!(
+                        "the target keeps its {}={value}, the source has {}",
+                        quota.key.name(),
+                        quota.value
+                    ),
+                    "change it with `ottla quota set`, if the source's is the right one",
+                )),
+            }
+        }
+    }
+}
+
+fn acl_note(acl: &Acl, why: &str) -> Note {
+    Note::new(
+        format!("access control entry \"{acl}\""),
+        format!("it is not copied: {why}"),
+        "add one in its place with `ottla acl add`",
+    )
+}
+
+/// Why the target refuses. If it does not answer, that is an error.
+fn refusal(result: Result<(), sdk::Error>) -> Result<Option<String>, Error> {
+    match result {
+        Ok(()) => Ok(None),
+        Err(sdk::Error::Refused { code, message, .. }) if !code.is_retriable() => {
+            Ok(Some(message.unwrap_or_else(|| code.name().to_owned())))
+        }
+        Err(error) => Err(Error::Target(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_sdk::Operation;
+
+    use super::*;
+
+    fn allow(resource_type: ResourceType, name: &str) -> Acl {
+        Acl::allow("User:a", Operation::Read, resource_type, name)
+    }
+
+    #[test]
+    fn a_selection_takes_the_entries_that_can_concern_it() {
+        let selection = Selection {
+            topics: Some(Box::new(|name| name.starts_with("orders"))),
+            groups: Some(Box::new(|name| name == "billing")),
+            ..Selection::default()
+        };
+        let is_taken = |acl: Acl| concerns(&acl, &selection, &["orders-eu"], &["billing", "shipping"]);
+        let (topic, group) =
+            (|name| allow(ResourceType::Topic, name), |name| allow(ResourceType::Group, name));
+        let taken = [topic("*"), topic("orders-us"), topic("ord").prefixed(), group("bill").prefixed()];
+        assert_eq!(taken.map(is_taken), [true; 4]);
+        let left = [topic("ord"), topic("*").prefixed(), group("shipping"), group("ship").prefixed()];
+        assert_eq!(left.map(is_taken), [false; 4]);
+        assert!(is_taken(allow(ResourceType::TransactionalId, "pay")));
+        assert!(concerns(&topic("absent"), &Selection::default(), &[], &[]));
+    }
+
+    #[test]
+    fn missing_entries_are_added_with_the_denials_first() {
+        let [there, new] = ["a", "b"].map(|name| allow(ResourceType::Topic, name));
+        let denial = Acl::deny("User:a", Operation::Read, ResourceType::Topic, "c");
+        let wanted = [there.clone(), new.clone(), new.clone().from_host("db.example"), denial.clone()];
+        let mut missing = Missing::default();
+        missing.find_acls(&wanted, Some(&[there]));
+        assert_eq!(missing.acls, [denial, new]);
+        assert!(matches!(&missing.notes[..], [note] if note.subject.contains("db.example")));
+    }
+
+    #[test]
+    fn a_target_without_an_authorizer_gets_a_loud_note() {
+        let mut missing = Missing::default();
+        missing.find_acls(&[allow(ResourceType::Topic, "a")], None);
+        assert!(missing.acls.is_empty());
+        assert!(matches!(&missing.notes[..], [note] if note.problem.contains("NO AUTHORIZER")));
+    }
+}

@@ -1,0 +1,324 @@
+//! Reads what a cluster has besides records and positions, and notes what cannot be copied.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::{
+    self as sdk, Acl, AclFilter, Admin, Client, ClusterInfo, ConfigEntry, ErrorCode, Operation, Permission,
+    QuotaEntity, Resource, ResourceType,
+};
+
+use super::{access, settings};
+use crate::error::Error;
+use crate::model::{Catalog, Topic};
+use crate::options::Selection;
+use crate::report::Note;
+
+/// Brokers do not mark all of these as internal. Other names that begin with `__` are those of applications.
+const BROKERS_TOPICS: [&str; 5] = [
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__cluster_metadata",
+    "__remote_log_metadata",
+];
+/// No cluster has this topic. A broker says so only to those who may describe it, and so presumably all topics.
+const ABSENT_TOPIC: &str = "0-absent-topic-of-an-ottla-copy";
+/// Kafka has delegation tokens only with one of these.
+const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
+/// Requests about single topics or groups that are sent at a time.
+pub(super) const REQUESTS_MAX: usize = 16;
+/// An error names at most this many topics.
+const NAMES_MAX: usize = 10;
+
+/// Fails if a selected topic is visible but cannot be read: a copy without it, or without its retention, would lose records.
+pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catalog, Error> {
+    let admin = client.admin();
+    let cluster = admin.describe_cluster().await.map_err(Error::Source)?;
+    let acls = admin.list_acls(&AclFilter::all()).await;
+    let has_authorizer = !acls.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::SecurityDisabled));
+    let users = match &acls {
+        // Users need the same right to be listed, and without it Kafka 4.4 does not answer at all.
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Err(error.clone()),
+        _ => users(&admin).await,
+    };
+
+    let mut visible = admin.list_topics().await.map_err(Error::Source)?;
+    visible.retain(|topic| !topic.is_internal && is_selected(&topic.name, selection));
+    let cluster_id = cluster.id.clone().unwrap_or_default();
+    let topics = topics(client, &cluster_id, &visible).await?;
+    let mut catalog = Catalog { cluster_id, topics, ..Catalog::default() };
+
+    if has_authorizer {
+        refuse_unreadable(&admin, &catalog.topics).await?;
+        let known = acls.as_deref().unwrap_or_default();
+        catalog.notes = hidden_topics(&admin, selection, known, &visible).await.map_err(Error::Source)?;
+    }
+    if has_authorizer && !selection.skips_acls {
+        let advice = "the user needs Describe on the cluster; or say --no-acls, and use `ottla acl add`";
+        catalog.acls = or_note(acls, "access control entries", advice, &mut catalog.notes)?;
+        let groups = match selection.groups {
+            Some(_) => admin.list_groups().await.map_err(Error::Source)?,
+            None => Vec::new(),
+        };
+        let groups: Vec<&str> = groups.iter().map(|group| group.id.as_str()).collect();
+        let topics: Vec<&str> = catalog.topics.iter().map(|topic| topic.name.as_str()).collect();
+        catalog.acls.retain(|acl| access::concerns(acl, selection, &topics, &groups));
+    }
+    if !selection.skips_quotas {
+        let advice =
+            "the user needs DescribeConfigs on the cluster; or say --no-quotas, and use `ottla quota set`";
+        let quotas = admin.list_quotas(&QuotaEntity::default()).await;
+        catalog.quotas = or_note(quotas, "quotas", advice, &mut catalog.notes)?;
+    }
+
+    let left_behind = [
+        ("SCRAM users", "Describe", users),
+        ("settings of groups", "DescribeConfigs", group_settings(&admin, selection).await),
+        ("settings of brokers", "DescribeConfigs", broker_settings(&admin, &cluster).await),
+    ];
+    for (subject, right, notes) in left_behind {
+        let advice =
+            format!("they are never copied; to have them listed, the user needs {right} on the cluster");
+        let notes = or_note(notes, subject, &advice, &mut catalog.notes)?;
+        catalog.notes.extend(notes);
+    }
+    Ok(catalog)
+}
+
+/// See [`Topic::origin`].
+pub(super) fn origin(cluster_id: &str, topic: &sdk::Topic) -> String {
+    match topic.id.is_zero() {
+        true => format!("{cluster_id}/{}", topic.name),
+        false => format!("{cluster_id}/{}", topic.id),
+    }
+}
+
+fn is_selected(name: &str, selection: &Selection) -> bool {
+    !BROKERS_TOPICS.contains(&name) && selection.has_topic(name)
+}
+
+async fn topics(client: &Client, cluster_id: &str, visible: &[sdk::Topic]) -> Result<Vec<Topic>, Error> {
+    let names: Vec<&str> = visible.iter().map(|topic| topic.name.as_str()).collect();
+    let described = settings::describe(client, &names).await.map_err(Error::Source)?;
+    let (mut topics, mut denied) = (Vec::new(), Vec::new());
+    for (topic, settings) in visible.iter().zip(described) {
+        match settings {
+            Ok(Some(settings)) => topics.push(Topic {
+                name: topic.name.to_string(),
+                origin: origin(cluster_id, topic),
+                partitions: topic.partitions_count(),
+                replication_factor: replication_factor(topic),
+                settings,
+            }),
+            // Deleted meanwhile.
+            Ok(None) => {}
+            Err(error) if is_denied(&error) => denied.push(topic.name.as_str()),
+            Err(error) => return Err(Error::Source(error)),
+        }
+    }
+    refuse_without("DescribeConfigs", &denied).map(|()| topics)
+}
+
+/// Partitions that are being moved have more replicas for a while.
+fn replication_factor(topic: &sdk::Topic) -> i16 {
+    let least = topic.partitions.iter().map(|partition| partition.replicas.len()).min();
+    i16::try_from(least.unwrap_or(1).max(1)).unwrap_or(i16::MAX)
+}
+
+async fn refuse_unreadable(admin: &Admin, topics: &[Topic]) -> Result<(), Error> {
+    let asked = stream::iter(topics).map(|topic| admin.topic_authorized_operations(&topic.name));
+    let answers: Vec<_> = asked.buffered(REQUESTS_MAX).collect().await;
+    // Where a broker does not tell, the first fetch will.
+    let lacks_read =
+        |operations: &Vec<Operation>| !operations.is_empty() && !operations.contains(&Operation::Read);
+    let denied = topics.iter().zip(&answers).filter(|(_, answer)| answer.as_ref().is_ok_and(lacks_read));
+    refuse_without("Read", &denied.map(|(topic, _)| topic.name.as_str()).collect::<Vec<_>>())
+}
+
+fn refuse_without(right: &str, topics: &[&str]) -> Result<(), Error> {
+    let names = match topics.len() {
+        0 => return Ok(()),
+        1 => format!("topic {}", topics[0]),
+        2..=NAMES_MAX => format!("the topics {}", topics.join(", ")),
+        count => format!("the topics {} and {} more", topics[..NAMES_MAX].join(", "), count - NAMES_MAX),
+    };
+    Err(Error::Refused(format!(
+        "the source's user lacks the right {right} on {names}: allow Read and DescribeConfigs, or say --exclude-topic"
+    )))
+}
+
+/// Brokers leave out of their metadata what a user may not describe. Their log directories show it, to those who may describe the cluster.
+async fn hidden_topics(
+    admin: &Admin,
+    selection: &Selection,
+    acls: &[Acl],
+    visible: &[sdk::Topic],
+) -> Result<Vec<Note>, sdk::Error> {
+    let is_hidden = async |name: &str| match admin.describe_topic(name).await {
+        Err(error) if error.code().is_none() => Err(error),
+        described => Ok(described.is_err_and(|error| is_denied(&error))),
+    };
+    let denies = |acl: &Acl| acl.resource_type == ResourceType::Topic && acl.permission == Permission::Deny;
+    if !acls.iter().any(denies) && !is_hidden(ABSENT_TOPIC).await? {
+        return Ok(Vec::new());
+    }
+    let directories = match admin.describe_log_directories().await {
+        Err(error) if error.is_retriable() => return Err(error),
+        directories => directories.unwrap_or_default(),
+    };
+    if directories.is_empty() {
+        return Ok(vec![Note::new(
+            "topics",
+            "the source's user may not describe all topics, and those that are hidden are not copied",
+            "allow Describe on all topics; or on the cluster, to have the hidden ones named",
+        )]);
+    }
+    let replicas = directories.iter().flat_map(|directory| &directory.replicas);
+    let mut names: Vec<&str> = replicas.map(|(place, _)| place.topic.as_str()).collect();
+    names.sort_unstable();
+    names.dedup();
+    let mut notes = Vec::new();
+    for name in names {
+        let is_visible = visible.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
+        if !is_visible && is_selected(name, selection) && is_hidden(name).await? {
+            notes.push(Note::new(
+                format!("topic {name}"),
+                "it is not copied: the source's user may not describe it",
+                "allow Read and DescribeConfigs on it, or say --exclude-topic",
+            ));
+        }
+    }
+    Ok(notes)
+}
+
+fn is_denied(error: &sdk::Error) -> bool {
+    error.code() == Some(ErrorCode::TopicAuthorizationFailed)
+}
+
+/// What a cluster refuses to tell is a note. If it does not answer, that is an error.
+fn or_note<T>(
+    read: Result<Vec<T>, sdk::Error>,
+    subject: &str,
+    advice: &str,
+    notes: &mut Vec<Note>,
+) -> Result<Vec<T>, Error> {
+    let (why, advice) = match read {
+        Ok(all) => return Ok(all),
+        Err(sdk::Error::Unsupported { .. }) => {
+            ("it has no API for that", "if the source has any, create them on the target")
+        }
+        Err(error) => match error.code().filter(|_| !error.is_retriable()) {
+            Some(code) => (code.name(), advice),
+            None => return Err(Error::Source(error)),
+        },
+    };
+    notes.push(Note::new(subject, format!("they cannot be read from the source ({why})"), advice));
+    Ok(Vec::new())
+}
+
+async fn users(admin: &Admin) -> Result<Vec<Note>, sdk::Error> {
+    let note = |user: sdk::User| {
+        Note::new(
+            format!("user {}", user.name),
+            "the SCRAM password is not copied, since no broker reveals it",
+            "create the user on the target with `ottla user create NAME`, unless it is there",
+        )
+    };
+    Ok(admin.list_users().await?.into_iter().map(note).collect())
+}
+
+async fn group_settings(admin: &Admin, selection: &Selection) -> Result<Vec<Note>, sdk::Error> {
+    let mut groups = match admin.list_config_resources().await {
+        // Groups have settings since Kafka 4.0, and they can be listed since 4.1.
+        Err(sdk::Error::Unsupported { .. }) => Vec::new(),
+        resources => resources?,
+    };
+    groups.retain(|resource| matches!(resource, Resource::Group(id) if selection.has_group(id)));
+    let notes = stream::iter(&groups).map(async |group| {
+        let advice = "set them on the target with `ottla config set group GROUP KEY=VALUE`";
+        match admin.describe_configs(group).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                let problem = "its settings are not copied, and the user lacks DescribeConfigs to list them";
+                Ok(Some(Note::new(group.to_string(), problem, advice)))
+            }
+            entries => entries.map(|entries| own_settings(group, &entries, advice)),
+        }
+    });
+    let notes: Vec<Option<Note>> = notes.buffered(REQUESTS_MAX).try_collect().await?;
+    Ok(notes.into_iter().flatten().collect())
+}
+
+async fn broker_settings(admin: &Admin, cluster: &ClusterInfo) -> Result<Vec<Note>, sdk::Error> {
+    let advice = "set those that you need on the target with `ottla config set broker all KEY=VALUE`; topics keep their \
+        retention and cleanup without that";
+    let (mut notes, mut has_tokens) = (Vec::new(), false);
+    let brokers = cluster.brokers.iter().map(|broker| Resource::Broker(broker.id));
+    for resource in [Resource::Brokers].into_iter().chain(brokers) {
+        let entries = admin.describe_configs(&resource).await?;
+        has_tokens |=
+            entries.iter().any(|entry| TOKEN_KEYS.contains(&entry.key.as_str()) && !entry.is_default);
+        notes.extend(own_settings(&resource, &entries, advice));
+    }
+    if has_tokens {
+        notes.push(Note::new(
+            "delegation tokens",
+            "the source issues them, and Ottla has none",
+            "let their holders log in with SCRAM (`ottla user create NAME`) or OAUTHBEARER",
+        ));
+    }
+    Ok(notes)
+}
+
+/// A note on what was set for a group or for brokers at run time.
+fn own_settings(resource: &Resource, entries: &[ConfigEntry], advice: &str) -> Option<Note> {
+    let shown = |entry: &ConfigEntry| match (entry.key.as_str(), entry.value.as_deref()) {
+        // Every cluster has this one (KIP-966).
+        ("min.insync.replicas", Some("1")) => None,
+        (key, Some(value)) if !entry.is_sensitive => Some(format!("{key}={value}")),
+        (key, _) => Some(key.to_owned()),
+    };
+    let mut set: Vec<String> = entries.iter().filter(|entry| entry.is_set_here).filter_map(shown).collect();
+    set.sort();
+    let problem = format!("settings are not copied: {}", set.join(", "));
+    (!set.is_empty()).then(|| Note::new(resource.to_string(), problem, advice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_brokers_own_topics_are_left_out() {
+        let names = ["__consumer_offsets", "__remote_log_metadata", "__debezium-heartbeat.db", "_schemas"];
+        assert_eq!(names.map(|name| is_selected(name, &Selection::default())), [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_refusal_is_a_note_and_an_outage_an_error() {
+        let refused = |code| sdk::Error::Refused { what: "quotas".to_owned(), code, message: None };
+        let mut notes = Vec::new();
+        let denied =
+            or_note::<()>(Err(refused(ErrorCode::ClusterAuthorizationFailed)), "quotas", "", &mut notes);
+        assert!(denied.unwrap().is_empty());
+        assert!(or_note::<()>(Err(refused(ErrorCode::NotController)), "quotas", "", &mut notes).is_err());
+        assert!(or_note::<()>(Err(sdk::Error::Closed("client")), "quotas", "", &mut notes).is_err());
+        assert!(
+            matches!(&notes[..], [note] if note.problem.contains("CLUSTER_AUTHORIZATION_FAILED")),
+            "{notes:?}"
+        );
+    }
+
+    #[test]
+    fn settings_of_brokers_are_listed_without_secrets_and_defaults() {
+        let entry = |key: &str, value: &str, is_set_here| {
+            let mut entry = ConfigEntry::default();
+            (entry.key, entry.value) = (key.to_owned(), Some(value.to_owned()));
+            (entry.is_set_here, entry.is_sensitive) = (is_set_here, key.ends_with("password"));
+            entry
+        };
+        let mut entries = vec![entry("min.insync.replicas", "1", true), entry("num.partitions", "3", false)];
+        assert_eq!(own_settings(&Resource::Brokers, &entries, ""), None);
+        entries.extend([entry("ssl.key.password", "secret", true), entry("log.roll.ms", "5", true)]);
+        let note = own_settings(&Resource::Brokers, &entries, "").unwrap();
+        assert_eq!(note.problem, "settings are not copied: log.roll.ms=5, ssl.key.password");
+    }
+}

@@ -1,0 +1,467 @@
+//! Creates topics on a target, and keeps their partitions and settings like those of the source.
+//!
+//! What the target refuses is found out by asking it, so that there is no second list of Ottla's keys here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::{self as sdk, Admin, Client, ConfigChange, ErrorCode, NewTopic, Resource, internals};
+use ottla_protocol::generated::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+};
+
+use super::catalog::REQUESTS_MAX;
+use crate::error::Error;
+use crate::model::{Setting, Topic};
+use crate::report::Note;
+
+type Settings = BTreeMap<String, Setting>;
+type Pairs = Vec<(String, String)>;
+
+/// These decide which records are kept and accepted, so they are copied also where the source's broker supplies them.
+const CARRIED: [&str; 14] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "segment.ms",
+    SEGMENT_BYTES,
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "min.cleanable.dirty.ratio",
+    "message.timestamp.type",
+    TIMESTAMP_LIMITS[0],
+    TIMESTAMP_LIMITS[1],
+    "max.message.bytes",
+    "max.decompressed.message.bytes",
+];
+const SEGMENT_BYTES: &str = "segment.bytes";
+/// Kafka before 4.0 allows less.
+const SEGMENT_BYTES_MIN: i64 = 1 << 20;
+const MIN_INSYNC: &str = "min.insync.replicas";
+/// Kafka before 4.0 has one limit in place of these two (KIP-937).
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+
+const DESCRIBE_CONFIGS_VERSIONS: (i16, i16) = (1, 4);
+/// The type of a resource, and the source of a value, on the wire.
+const TOPIC_RESOURCE: i8 = 2;
+const TOPIC_SOURCE: i8 = 1;
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// The notes that [`align`] would give. Changes nothing.
+pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    let admin = client.admin();
+    for_each(client, topics, async |plan, present| match present {
+        Some(present) => Ok(plan.changes(&admin, &present).await?.1),
+        None => Ok(plan.creatable(&admin, plan.pairs(|_, _| true)).await?.1),
+    })
+    .await
+}
+
+/// Creates the topics that are missing, with their own settings. [`align`] adds those that the target's brokers do not supply.
+pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Error> {
+    let admin = client.admin();
+    let created = for_each(client, topics, async |plan, present| {
+        if present.is_none() {
+            let (own, _) = plan.creatable(&admin, plan.pairs(|_, setting| setting.is_own)).await?;
+            unless(ErrorCode::TopicAlreadyExists, admin.create_topic(&plan.new_topic(&own)).await)?;
+        }
+        Ok(Vec::new())
+    });
+    created.await.map(drop)
+}
+
+/// Gives topics that are closed the partitions and settings of the source.
+pub(super) async fn align(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
+    let admin = client.admin();
+    for_each(client, topics, async |plan, present| {
+        let Topic { name, partitions, .. } = plan.topic;
+        if client.topic(name).await?.partitions_count() < *partitions {
+            // The count may have been an old one.
+            unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await)?;
+        }
+        // If the broker that was asked does not know the new topic yet, everything is set.
+        let (changes, notes) = plan.changes(&admin, &present.unwrap_or_default()).await?;
+        if !changes.is_empty() {
+            admin.alter_configs(&Resource::Topic(name.clone()), &changes).await?;
+        }
+        Ok(notes)
+    })
+    .await
+}
+
+/// The settings in effect for each of these topics; `None` if it does not exist.
+pub(super) async fn describe(
+    client: &Client,
+    names: &[&str],
+) -> Result<Vec<Result<Option<Settings>, sdk::Error>>, sdk::Error> {
+    let mut all = Vec::with_capacity(names.len());
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        let resource = |name: &&str| DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: (*name).into(),
+            configuration_keys: None,
+            ..DescribeConfigsResource::default()
+        };
+        let resources = names.iter().map(resource).collect();
+        let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
+        let judge = |response: &DescribeConfigsResponse| {
+            let mut errors = response.results.iter().filter_map(|result| described(result).err());
+            errors.find(sdk::Error::is_retriable).map_or(Ok(()), Err)
+        };
+        let response = internals::ask_controller(client, &request, DESCRIBE_CONFIGS_VERSIONS, judge).await?;
+        // Kafka answers in another order.
+        for name in names {
+            let result = response.results.iter().find(|result| result.resource_name.as_str() == *name);
+            let (topic, code) = ((*name).to_owned(), ErrorCode::UnknownServerError);
+            all.push(result.map_or(Err(sdk::Error::Topic { topic, code, message: None }), described));
+        }
+    }
+    Ok(all)
+}
+
+fn described(result: &DescribeConfigsResult) -> Result<Option<Settings>, sdk::Error> {
+    if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Ok(None);
+    }
+    internals::check(result.error_code, |code| sdk::Error::Topic {
+        topic: result.resource_name.to_string(),
+        code,
+        message: result.error_message.as_ref().map(ToString::to_string),
+    })?;
+    let settings = result.configs.iter().filter_map(|config| {
+        let (value, is_own) = (config.value.as_ref()?.to_string(), config.config_source == TOPIC_SOURCE);
+        Some((config.name.to_string(), Setting { value, is_own }))
+    });
+    Ok(Some(settings.collect()))
+}
+
+/// Calls `act` with the plan of each topic and with its settings on the target. Returns all notes, each once.
+async fn for_each(
+    client: &Client,
+    topics: &[&Topic],
+    act: impl AsyncFn(&Plan<'_>, Option<Settings>) -> Result<Vec<Note>, sdk::Error>,
+) -> Result<Vec<Note>, Error> {
+    let admin = client.admin();
+    // A broker that is restarting must not cost a topic a replica.
+    let online = admin.describe_cluster().await.map_err(Error::Target)?.brokers;
+    let fenced = admin.list_fenced_brokers().await;
+    let fenced = match fenced {
+        Err(sdk::Error::Unsupported { .. }) => Vec::new(),
+        fenced => fenced.map_err(Error::Target)?,
+    };
+    let brokers: BTreeSet<i32> = online.iter().chain(&fenced).map(|broker| broker.id).collect();
+    let brokers = i16::try_from(brokers.len()).unwrap_or(i16::MAX).max(1);
+
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let present = describe(client, &names).await.map_err(Error::Target)?;
+    let notes = stream::iter(topics.iter().zip(present)).map(async |(topic, present)| {
+        let plan = Plan::new(topic, brokers);
+        let refused = act(&plan, present?).await?;
+        Ok([plan.notes, refused].concat())
+    });
+    let notes: Vec<Vec<Note>> =
+        notes.buffer_unordered(REQUESTS_MAX).try_collect().await.map_err(Error::Target)?;
+    Ok(notes.into_iter().flatten().collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+fn unless(code: ErrorCode, result: Result<(), sdk::Error>) -> Result<(), sdk::Error> {
+    result.or_else(|error| if error.code() == Some(code) { Ok(()) } else { Err(error) })
+}
+
+/// What a topic is to be on the target.
+struct Plan<'a> {
+    topic: &'a Topic,
+    replication_factor: i16,
+    /// One that is not the topic's own is set only if the target would supply another value.
+    settings: Settings,
+    notes: Vec<Note>,
+}
+
+impl<'a> Plan<'a> {
+    fn new(topic: &'a Topic, brokers: i16) -> Plan<'a> {
+        let is_wanted =
+            |(key, setting): &(String, Setting)| setting.is_own || CARRIED.contains(&key.as_str());
+        let mut plan = Plan {
+            topic,
+            replication_factor: topic.replication_factor.min(brokers),
+            settings: topic.settings.clone().into_iter().filter(is_wanted).collect(),
+            notes: Vec::new(),
+        };
+        plan.fit_replicas();
+        plan.translate_old_settings();
+        plan.drop_foreign_settings();
+        plan
+    }
+
+    /// These notes name no topic, since they mostly concern all.
+    fn fit_replicas(&mut self) {
+        let (had, gets) = (self.topic.replication_factor, self.replication_factor);
+        if gets < had {
+            self.notes.push(Note::new(
+                format!("topics with replication factor {had}"),
+                format!("they get {gets}, since the target has no more brokers"),
+                "start all brokers before the copy, or add replicas later with `ottla topic move --replicas COUNT`",
+            ));
+        }
+        if let Some(least) =
+            self.settings.get_mut(MIN_INSYNC).filter(|least| number(least) > Some(gets.into()))
+        {
+            self.notes.push(Note::new(
+                format!("topics with {MIN_INSYNC}={}", least.value),
+                format!("those with replication factor {gets} get {MIN_INSYNC}={gets}"),
+                "raise it with `ottla topic alter TOPIC --config KEY=VALUE` when they have more replicas",
+            ));
+            least.value = gets.to_string();
+        }
+    }
+
+    fn translate_old_settings(&mut self) {
+        if let Some(difference) = self.topic.settings.get(TIMESTAMP_DIFFERENCE) {
+            self.settings.remove(TIMESTAMP_DIFFERENCE);
+            for key in TIMESTAMP_LIMITS {
+                let limit = self.settings.entry(key.to_owned()).or_insert_with(|| difference.clone());
+                if number(limit) == Some(i64::MAX) && number(difference) != Some(i64::MAX) {
+                    limit.clone_from(difference);
+                }
+            }
+        }
+        let is_small = |size: &&mut Setting| number(size).is_some_and(|bytes| bytes < SEGMENT_BYTES_MIN);
+        if let Some(size) = self.settings.get_mut(SEGMENT_BYTES).filter(is_small) {
+            let was = std::mem::replace(&mut size.value, SEGMENT_BYTES_MIN.to_string());
+            self.note(
+                format!("{SEGMENT_BYTES}={was} becomes {SEGMENT_BYTES_MIN}, which is the least"),
+                "lower segment.ms if records have to be cleaned as early as before",
+            );
+        }
+    }
+
+    fn drop_foreign_settings(&mut self) {
+        let throttles = self.take(|key| key.ends_with(".replication.throttled.replicas"));
+        if throttles.iter().any(|(_, replicas)| !replicas.is_empty()) {
+            self.note(
+                "the lists of throttled replicas are not copied, since they name the source's brokers",
+                "nothing to do: `ottla topic move` sets its own throttles",
+            );
+        }
+        let tiering = self.take(|key| key.starts_with("remote.") || key.starts_with("local.retention."));
+        if tiering
+            .iter()
+            .any(|(key, value)| key == "remote.storage.enable" && value.eq_ignore_ascii_case("true"))
+        {
+            self.note(
+                "remote.storage.enable is not copied: there is no tiered storage, so all of its records go to the brokers' disks",
+                "make room for what is in remote storage, too; the estimates of bytes leave that out",
+            );
+        }
+        let vendors = self.take(|key| key.starts_with("confluent."));
+        if !vendors.is_empty() {
+            let pairs: Vec<String> = vendors.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            self.note(
+                format!("Confluent's own settings are not copied: {}", pairs.join(", ")),
+                "check that nothing relies on them: Ottla validates no schemas, and places replicas by broker.rack",
+            );
+        }
+    }
+
+    fn take(&mut self, is_taken: impl Fn(&str) -> bool) -> Pairs {
+        let taken = self.pairs(|key, _| is_taken(key));
+        self.settings.retain(|key, _| !is_taken(key));
+        taken
+    }
+
+    fn note(&mut self, problem: impl Into<String>, advice: &str) {
+        self.notes.push(Note::new(format!("topic {}", self.topic.name), problem, advice));
+    }
+
+    fn pairs(&self, is_wanted: impl Fn(&str, &Setting) -> bool) -> Pairs {
+        let wanted = self.settings.iter().filter(|(key, setting)| is_wanted(key, setting));
+        wanted.map(|(key, setting)| (key.clone(), setting.value.clone())).collect()
+    }
+
+    /// What has to be set on a topic that has these settings.
+    fn lacking(&self, present: &Settings) -> Pairs {
+        self.pairs(|key, wanted| {
+            !present.get(key).is_some_and(|has| is_same(has, wanted) && (has.is_own || !wanted.is_own))
+        })
+    }
+
+    /// The keys that are set on the target, but no longer on the source. Keys that the source lacks are the choice of whoever has created
+    /// the topic on the target, and so is the number of replicas in sync.
+    fn outdated(&self, present: &Settings) -> Vec<String> {
+        let is_outdated = |(key, has): &(&String, &Setting)| {
+            let is_unset = self.topic.settings.get(*key).is_some_and(|source| !source.is_own);
+            has.is_own && is_unset && !self.settings.contains_key(*key) && *key != MIN_INSYNC
+        };
+        present.iter().filter(is_outdated).map(|(key, _)| key.clone()).collect()
+    }
+
+    fn new_topic(&self, settings: &[(String, String)]) -> NewTopic {
+        let topic = NewTopic::new(&self.topic.name).partitions(self.topic.partitions);
+        let topic = topic.replication_factor(self.replication_factor);
+        settings.iter().fold(topic, |topic, (key, value)| topic.config(key, value))
+    }
+
+    async fn creatable(&self, admin: &Admin, settings: Pairs) -> Result<(Pairs, Vec<Note>), sdk::Error> {
+        let validate = async |settings: &[(String, String)]| {
+            let validated = admin.create_topic(&self.new_topic(settings).validate_only(true)).await;
+            unless(ErrorCode::TopicAlreadyExists, validated)
+        };
+        self.accepted(settings, validate).await
+    }
+
+    async fn changes(
+        &self,
+        admin: &Admin,
+        present: &Settings,
+    ) -> Result<(Vec<ConfigChange>, Vec<Note>), sdk::Error> {
+        let set = |settings: &[(String, String)]| -> Vec<ConfigChange> {
+            settings.iter().map(|(key, value)| ConfigChange::Set(key.clone(), value.clone())).collect()
+        };
+        let resource = Resource::Topic(self.topic.name.clone());
+        let validate = async |settings: &[(String, String)]| match settings {
+            [] => Ok(()),
+            _ => admin.validate_configs(&resource, &set(settings)).await,
+        };
+        let (accepted, notes) = self.accepted(self.lacking(present), validate).await?;
+        let resets = self.outdated(present).into_iter().map(ConfigChange::Reset);
+        Ok((resets.chain(set(&accepted)).collect(), notes))
+    }
+
+    /// The settings that the target takes, and a note for each of the others.
+    async fn accepted(
+        &self,
+        settings: Pairs,
+        validate: impl AsyncFn(&[(String, String)]) -> Result<(), sdk::Error>,
+    ) -> Result<(Pairs, Vec<Note>), sdk::Error> {
+        let objection = async |settings: &[(String, String)]| match validate(settings).await {
+            Ok(()) => Ok(None),
+            Err(sdk::Error::Topic { code: ErrorCode::InvalidConfig, message, .. }) => {
+                Ok(Some(message.unwrap_or_default()))
+            }
+            Err(error) => Err(error),
+        };
+        if objection(&settings).await?.is_none() {
+            return Ok((settings, Vec::new()));
+        }
+        let (mut accepted, mut notes) = (Vec::new(), Vec::new());
+        for setting in settings {
+            accepted.push(setting);
+            if let Some(why) = objection(&accepted).await? {
+                let (key, value) = accepted.pop().expect("just pushed");
+                notes.push(Note::new(
+                    format!("topic {}", self.topic.name),
+                    format!("{key}={value} is not copied: {why}"),
+                    "check that nothing relies on it; `ottla config describe topic TOPIC --all` shows what is in effect",
+                ));
+            }
+        }
+        Ok((accepted, notes))
+    }
+}
+
+fn number(setting: &Setting) -> Option<i64> {
+    setting.value.trim().parse().ok()
+}
+
+/// Brokers differ in the order and the blanks of lists.
+fn is_same(one: &Setting, other: &Setting) -> bool {
+    let [one, other] = [one, other].map(|it| it.value.split(',').map(str::trim).collect::<BTreeSet<_>>());
+    one == other
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `KEY=VALUE` is set on the topic, `KEY:VALUE` is supplied by the broker.
+    fn settings(text: &str) -> Settings {
+        let setting = |word: &str| {
+            let (key, value) = word.split_once(['=', ':']).unwrap();
+            (key.to_owned(), Setting { value: value.to_owned(), is_own: word.contains('=') })
+        };
+        text.split_whitespace().map(setting).collect()
+    }
+
+    fn topic(text: &str) -> Topic {
+        Topic { name: "t".to_owned(), replication_factor: 3, settings: settings(text), ..Topic::default() }
+    }
+
+    /// Checks what is changed on a target with three brokers, where `-KEY` is a reset, and a word of each note.
+    #[track_caller]
+    fn check(source: &str, target: &str, changes: &str, noted: &[&str]) {
+        let (topic, present) = (topic(source), settings(target));
+        let plan = Plan::new(&topic, 3);
+        let set = plan.lacking(&present).into_iter().map(|(key, value)| format!("{key}={value}"));
+        let reset = plan.outdated(&present).into_iter().map(|key| format!("-{key}"));
+        assert_eq!(set.chain(reset).collect::<Vec<_>>().join(" "), changes);
+        assert_eq!(plan.notes.len(), noted.len(), "{:?}", plan.notes);
+        assert!(
+            plan.notes.iter().zip(noted).all(|(note, word)| note.problem.contains(word)),
+            "{:?}",
+            plan.notes
+        );
+    }
+
+    #[test]
+    fn own_settings_are_copied_and_supplied_ones_where_they_matter_and_differ() {
+        check("retention.ms=5 flush.ms=7", "retention.ms:5 flush.ms:1", "flush.ms=7 retention.ms=5", &[]);
+        check("retention.ms:-1 flush.ms:7", "retention.ms:5 flush.ms:1", "retention.ms=-1", &[]);
+        check("cleanup.policy:delete,compact unknown.key:1", "cleanup.policy:compact,delete", "", &[]);
+    }
+
+    #[test]
+    fn changes_on_the_source_are_followed() {
+        check("retention.ms=5", "retention.ms=5", "", &[]);
+        check("retention.ms=6", "retention.ms=5", "retention.ms=6", &[]);
+        check("retention.ms:9 flush.ms:9", "retention.ms=5 flush.ms=5", "retention.ms=9 -flush.ms", &[]);
+        check("min.insync.replicas:1", "min.insync.replicas=2 ottla.durability=replicated", "", &[]);
+    }
+
+    #[test]
+    fn settings_of_older_kafka_are_translated() {
+        check("segment.bytes=1000", "", "segment.bytes=1048576", &["segment.bytes=1000"]);
+        let [before, after] = TIMESTAMP_LIMITS;
+        check(&format!("{TIMESTAMP_DIFFERENCE}=5"), "", &format!("{after}=5 {before}=5"), &[]);
+        let both = format!("{TIMESTAMP_DIFFERENCE}:5 {before}=7 {after}:{}", i64::MAX);
+        check(&both, "", &format!("{after}=5 {before}=7"), &[]);
+    }
+
+    #[test]
+    fn what_belongs_to_the_sources_brokers_is_a_note() {
+        let source = "leader.replication.throttled.replicas=* remote.storage.enable=true local.retention.ms=5 \
+            confluent.value.schema.validation=true confluent.tier.enable:false";
+        check(source, "", "", &["throttled", "tiered", ": confluent.value.schema.validation=true"]);
+        check("follower.replication.throttled.replicas= remote.storage.enable=false", "", "", &[]);
+    }
+
+    #[test]
+    fn replicas_are_limited_by_the_brokers() {
+        let topic = topic("min.insync.replicas=2");
+        let fitted = [1, 2, 5].map(|brokers| Plan::new(&topic, brokers));
+        let fitted = fitted
+            .map(|plan| (plan.replication_factor, number(&plan.settings[MIN_INSYNC]), plan.notes.len()));
+        assert_eq!(fitted, [(1, Some(1), 2), (2, Some(2), 1), (3, Some(2), 0)]);
+    }
+
+    #[tokio::test]
+    async fn a_refused_setting_is_a_note_and_another_error_a_failure() {
+        let topic = topic("a=1 b=2 c=3");
+        let plan = Plan::new(&topic, 3);
+        let refusing = async |code| {
+            let validate =
+                async |settings: &[(String, String)]| match settings.iter().any(|(key, _)| key == "b") {
+                    true => {
+                        Err(sdk::Error::Topic { topic: "t".to_owned(), code, message: Some("no".to_owned()) })
+                    }
+                    false => Ok(()),
+                };
+            plan.accepted(plan.pairs(|_, _| true), validate).await
+        };
+        let (accepted, notes) = refusing(ErrorCode::InvalidConfig).await.unwrap();
+        assert_eq!(accepted, plan.pairs(|key, _| key != "b"));
+        assert!(matches!(&notes[..], [note] if note.problem == "b=2 is not copied: no"), "{notes:?}");
+        assert!(refusing(ErrorCode::TopicAuthorizationFailed).await.is_err());
+    }
+}
