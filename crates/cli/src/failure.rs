@@ -46,6 +46,19 @@ impl fmt::Display for Denied {
 
 impl std::error::Error for Denied {}
 
+/// The context of errors that concern the source of a migration, to which the usual options and their hints do not apply.
+#[derive(Debug)]
+pub struct OfSource;
+
+impl fmt::Display for OfSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("cannot read the source")
+    }
+}
+
+const SOURCE_HINT: &str = "  hint: the source's address, login and TLS come only from --from, --from-profile and \
+    --from-command-config; `ottla doctor` checks them as -b, --profile and --command-config";
+
 /// How `user` gets the `operations` on a topic or a group, which is the `kind`.
 pub fn grant(user: Option<&str>, operations: &str, kind: &str, name: &str) -> String {
     let (user, name) = (user.map_or("USER".to_owned(), shell_word), shell_word(name));
@@ -119,6 +132,12 @@ pub fn of_cluster(error: &Error) -> u8 {
 /// Prints an error and a hint.
 pub fn tell(error: &anyhow::Error) {
     remark(&format!("ottla: {}", with_causes(error)));
+    if error.is::<OfSource>() {
+        if !error.is::<NotFound>() {
+            remark(SOURCE_HINT);
+        }
+        return;
+    }
     if let Some(hint) = hint(error) {
         remark(&format!("  hint: {hint}"));
     }

@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod console;
 mod consume;
+mod copy;
 mod doctor;
 mod dump;
 mod ends;
@@ -88,9 +89,16 @@ fn run(options: Options) -> Result<ExitCode> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_all().build()?;
     let code = runtime.block_on(async {
-        // It has to work where no session can start.
-        if let Command::Doctor(args) = options.command {
-            return doctor::run(args, &settings, &mut out).await;
+        match options.command {
+            // It has to work where no session can start.
+            Command::Doctor(args) => return doctor::run(args, &settings, &mut out).await,
+            // These have two clusters, or none.
+            Command::Migrate(args) => {
+                return copy::migrate::run(args, &options.global, &environment, &settings, &mut out).await;
+            }
+            Command::Backup(args) => return copy::backup::run(args, &settings, &mut out).await,
+            Command::Restore(args) => return copy::restore::run(args, &settings, &mut out).await,
+            _ => {}
         }
         let mut session = Session::start(&settings, out).await?;
         let code = against_cluster(options.command, &mut session).await;
@@ -118,7 +126,9 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Bench(args) => bench::run(args.command, session).await,
         Command::Console(args) => console::run(args, session).await,
         Command::Health => cluster::in_one_line(session).await,
-        Command::Doctor(_) => unreachable!("done without a session"),
+        Command::Doctor(_) | Command::Migrate(_) | Command::Backup(_) | Command::Restore(_) => {
+            unreachable!("done without a session")
+        }
         Command::Dump(_) | Command::Profile { .. } | Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("done without a cluster")
         }

@@ -12,6 +12,9 @@ use crate::cluster::ClusterArgs;
 use crate::config::ConfigArgs;
 use crate::console::ConsoleArgs;
 use crate::consume::ConsumeArgs;
+use crate::copy::backup::BackupArgs;
+use crate::copy::migrate::MigrateArgs;
+use crate::copy::restore::RestoreArgs;
 use crate::doctor::DoctorArgs;
 use crate::dump::options::DumpArgs;
 use crate::group::GroupArgs;
@@ -28,11 +31,12 @@ const EXIT_CODES: &str = "Exit codes:
   0  done
   1  done, but a problem was found (health, doctor, security check, dump, transaction hanging),
      or records were refused, or it is unknown whether they were written,
-     or a move was cancelled while the command waited for it
+     or a move was cancelled while the command waited for it,
+     or a backup is damaged, or a copy differs from its source
   2  the command or its input is wrong
   3  something that was named does not exist
-  4  no broker was reached, or not in time
-  5  the cluster refused the request, or does not accept this user
+  4  no broker was reached, or not in time, or the place of a backup cannot be used
+  5  the cluster refused the request, or does not accept this user, or a copy was refused
   130  interrupted before everything was read or acknowledged
 
 Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
@@ -66,7 +70,7 @@ pub struct GlobalArgs {
     /// Output format: text for people, or json with one object per line [default: text]
     #[arg(short, long, global = true, value_enum, hide_possible_values = true)]
     pub output: Option<OutputFormat>,
-    /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s]
+    /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s, during a copy 5m]
     #[arg(long, global = true, value_name = "TIME", value_parser = arguments::duration)]
     pub timeout: Option<Duration>,
     /// Colours: auto (on a terminal), always or never
@@ -124,6 +128,12 @@ pub enum Command {
     Acl(AclArgs),
     /// Lists, sets and deletes quotas of users, client ids and addresses
     Quota(QuotaArgs),
+    /// Copies a running Kafka or Ottla into this cluster: records at their offsets, positions, settings, rights, quotas
+    Migrate(MigrateArgs),
+    /// Backs up a running cluster to a directory or an S3 bucket; lists and verifies backups
+    Backup(BackupArgs),
+    /// Restores a backup, or some of its topics, with every offset
+    Restore(RestoreArgs),
     /// Finds security gaps of a cluster
     Security(CheckArgs),
     /// Measures throughput and latency

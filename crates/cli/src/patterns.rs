@@ -13,6 +13,12 @@ impl Patterns {
     /// # Errors
     /// A text that is no regular expression.
     pub fn parse(texts: &[String]) -> Result<Patterns> {
+        Patterns::of_option("--regex", texts)
+    }
+
+    /// # Errors
+    /// A text that is no regular expression, with the name of the option that has it.
+    pub fn of_option(option: &str, texts: &[String]) -> Result<Patterns> {
         // The names of topics are ASCII.
         let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
         let whole = |text: &String| {
@@ -25,7 +31,8 @@ impl Patterns {
             })
         };
         let patterns = texts.iter().map(whole).collect::<Result<_>>();
-        patterns.map(Patterns).context("--regex takes regular expressions, in which .* is any text")
+        let advice = || format!("{option} takes regular expressions, in which .* is any text");
+        patterns.map(Patterns).with_context(advice)
     }
 
     /// Whether one of them matches.

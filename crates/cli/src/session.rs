@@ -35,14 +35,7 @@ impl Session {
     /// When no broker answers in time, or the login fails.
     pub async fn start(settings: &Settings, out: OutputWriter) -> Result<Session> {
         let options = settings.client()?;
-        let mut connecting = pin!(options.clone().connect());
-        let client = match timeout(SLOW_AFTER, &mut connecting).await {
-            Ok(client) => client?,
-            Err(_late) => {
-                remark("no broker responds yet; retrying");
-                connecting.await?
-            }
-        };
+        let client = connect(options.clone()).await?;
         Ok(Session { client, options, out, timeout: settings.own_timeout })
     }
 
@@ -120,6 +113,19 @@ impl Session {
         }
         failures.end()
     }
+}
+
+/// Connects, and says so if that takes long.
+///
+/// # Errors
+/// When no broker answers in time, or the login fails.
+pub async fn connect(options: ClientOptions) -> Result<Client> {
+    let mut connecting = pin!(options.connect());
+    if let Ok(client) = timeout(SLOW_AFTER, &mut connecting).await {
+        return Ok(client?);
+    }
+    remark("no broker responds yet; retrying");
+    Ok(connecting.await?)
 }
 
 /// Whether somebody at a terminal can answer a question.

@@ -15,7 +15,7 @@ use crate::arguments;
 use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
 use crate::oauth::{ClientCredentials, TokenSource};
-use crate::options::{GlobalArgs, OutputFormat};
+use crate::options::{Color, GlobalArgs, OutputFormat};
 use crate::output::{Column, OutputWriter, remark};
 use crate::platform;
 
@@ -23,6 +23,10 @@ const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The time limit of `ottla health`.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a copy waits for brokers that restart, for one answer of theirs, and for them to learn of a new topic.
+const COPY_CALL_MAX: Duration = Duration::from_secs(300);
+const COPY_REQUEST_MAX: Duration = Duration::from_secs(30);
+const COPY_UNKNOWN_TOPIC_MAX: Duration = Duration::from_secs(5);
 
 /// The configuration file.
 #[derive(Default, Deserialize)]
@@ -328,6 +332,37 @@ impl Settings {
     /// A file that cannot be read; a profile that does not exist.
     pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Settings> {
         let (path, file) = read(environment)?;
+        Settings::with_file(global, environment, path.as_deref(), &file)
+    }
+
+    /// The settings of a migration's source. Other options, the variables and the default profile are the target's: its
+    /// credentials must not reach the source.
+    ///
+    /// # Errors
+    /// The same as for [`Settings::resolve`].
+    pub fn of_source(
+        bootstrap: Option<String>,
+        profile: Option<String>,
+        command_config: Option<PathBuf>,
+        timeout: Option<Duration>,
+        environment: &Environment,
+    ) -> Result<Settings> {
+        let (path, file) = read(environment)?;
+        let file = File { default_profile: None, ..file };
+        // A properties file without addresses does not mean this machine.
+        let nothing =
+            Environment { bootstrap: profile.is_none().then(String::new), ..Environment::default() };
+        let security = SecurityArgs { command_config, ..SecurityArgs::default() };
+        let global = GlobalArgs { bootstrap, profile, output: None, timeout, color: Color::Auto, security };
+        Settings::with_file(&global, &nothing, path.as_deref(), &file)
+    }
+
+    fn with_file(
+        global: &GlobalArgs,
+        environment: &Environment,
+        path: Option<&Path>,
+        file: &File,
+    ) -> Result<Settings> {
         let named =
             global.profile.as_ref().or(environment.profile.as_ref()).or(file.default_profile.as_ref());
         let profile = match named {
@@ -335,7 +370,7 @@ impl Settings {
             Some(name) => file.profiles.get(name).cloned().ok_or_else(|| {
                 let known: Vec<&str> = file.profiles.keys().map(String::as_str).collect();
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                anyhow!("there is no profile {name} in {}: there are {known}", shown(path.as_deref()))
+                anyhow!("there is no profile {name} in {}: there are {known}", shown(path))
             })?,
         };
         let sources = Sources {
@@ -370,6 +405,18 @@ impl Settings {
     /// The same for `ottla health`, which has a shorter default time limit.
     pub fn of_probe(self) -> Settings {
         Settings { timeout: self.own_timeout.unwrap_or(PROBE_TIMEOUT), ..self }
+    }
+
+    /// Lengthens the time limits of `options` for a copy, unless the command line has set one.
+    pub fn patient(&self, options: ClientOptions) -> ClientOptions {
+        if self.said.1.is_some() {
+            return options;
+        }
+        options
+            .connect_max(CONNECT_MAX.max(self.timeout / 3))
+            .request_max(COPY_REQUEST_MAX.max(self.timeout))
+            .call_max(COPY_CALL_MAX.max(self.timeout))
+            .unknown_topic_max(COPY_UNKNOWN_TOPIC_MAX)
     }
 
     /// The options of the client.
@@ -647,6 +694,47 @@ oauth-secret = "of app"
         assert_eq!((settings.bootstrap.as_str(), settings.timeout), (BOOTSTRAP, TIMEOUT));
         assert_eq!(settings.of_probe().timeout, PROBE_TIMEOUT);
         assert_eq!(resolve(&["--timeout", "1m"], &[])?.of_probe().timeout, Duration::from_secs(60));
+        Ok(())
+    }
+
+    #[test]
+    fn the_source_of_a_migration_gets_nothing_of_the_target() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("config.toml");
+        let profiles = "default-profile = 'new'\n[profiles.new]\nuser = 'admin'\npassword = 'x'\ntls = true\n\
+            [profiles.old]\nbootstrap = 'old:1'\nuser = 'reader'";
+        std::fs::write(&path, profiles)?;
+        let set = || Some("new".to_owned());
+        let environment = Environment {
+            config: Some(path.display().to_string()),
+            bootstrap: set(),
+            profile: set(),
+            user: set(),
+            password: set(),
+            oauth_token: set(),
+            ..Environment::default()
+        };
+        let plain = Settings::of_source(Some("old:2".to_owned()), None, None, None, &environment)?;
+        assert_eq!(plain.bootstrap, "old:2");
+        assert!(plain.login.is_none() && plain.tokens.is_none() && plain.encryption.is_none());
+        let named = Settings::of_source(None, Some("old".to_owned()), None, None, &environment)?;
+        assert_eq!(named.bootstrap, "old:1");
+        assert_eq!(named.login.map(|login| (login.user, login.password)), Some(("reader".to_owned(), None)));
+
+        let properties = directory.path().join("client.properties");
+        std::fs::write(&properties, "client.id=old")?;
+        let without_address = Settings::of_source(None, None, Some(properties), None, &environment)?;
+        assert!(without_address.client()?.addresses().is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn only_the_command_line_shortens_the_patience_of_a_copy() -> Result<()> {
+        for (arguments, expected) in [(&[][..], "call_max: 300s"), (&["--timeout", "2s"], "call_max: 2s")] {
+            let settings = resolve(arguments, &[])?;
+            let options = format!("{:?}", settings.patient(settings.client()?));
+            assert!(options.contains(expected), "{options}");
+        }
         Ok(())
     }
 

@@ -205,6 +205,9 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
         "dump",
         "profile",
         "transaction",
+        "migrate",
+        "backup",
+        "restore",
     ];
     let script = text(&run(&["completions", "bash"], "").stdout);
     let directory = tempfile::tempdir().unwrap();

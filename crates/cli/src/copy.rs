@@ -1,0 +1,193 @@
+//! What `migrate`, `backup` and `restore` share: the selection, the connections, and how a run ends. `ottla_copy` does the work.
+
+pub mod backup;
+pub mod migrate;
+mod reporter;
+pub mod restore;
+
+use std::num::NonZeroU64;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use ottla_client_sdk::Client;
+use ottla_copy::{Error, Options, Pattern, Selection};
+
+use crate::arguments;
+use crate::failure::{NOT_FOUND, NotFound, REFUSED, UNHEALTHY, UNREACHABLE};
+use crate::moves::{self, Throttle};
+use crate::output::remark;
+use crate::patterns::Patterns;
+use crate::session;
+use crate::settings::Settings;
+
+/// Kafka aborts a transaction after a minute by default, and takes a while to notice.
+const WAIT: Duration = Duration::from_secs(120);
+
+/// What is copied, and how fast.
+#[derive(Debug, Args)]
+pub struct CopyArgs {
+    /// Only topics whose whole name matches this regular expression; may be repeated
+    #[arg(short, long, value_name = "PATTERN")]
+    topic: Vec<String>,
+    /// Leaves out the topics that match; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    exclude_topic: Vec<String>,
+    /// Only the positions of groups that match; may be repeated
+    #[arg(short, long, value_name = "PATTERN")]
+    group: Vec<String>,
+    /// Leaves out access control entries
+    #[arg(long)]
+    no_acls: bool,
+    /// Leaves out quotas
+    #[arg(long)]
+    no_quotas: bool,
+    /// Reads at most this many bytes per second, for example 10MiB
+    #[arg(long, value_name = "RATE", value_parser = moves::throttle)]
+    rate: Option<Throttle>,
+    /// Only shows what would be copied, and what could not
+    #[arg(short = 'N', long)]
+    dry_run: bool,
+}
+
+impl CopyArgs {
+    /// # Errors
+    /// A pattern that is no regular expression.
+    fn options(&self, wait: Option<Duration>, is_quick: bool) -> Result<Options> {
+        let wanted = Patterns::of_option("--topic", &self.topic)?;
+        let excluded = Patterns::of_option("--exclude-topic", &self.exclude_topic)?;
+        let groups = Patterns::of_option("--group", &self.group)?;
+        let wants_all = self.topic.is_empty();
+        let topics: Pattern =
+            Box::new(move |name| (wants_all || wanted.matches(name)) && !excluded.matches(name));
+        let groups: Pattern = Box::new(move |name| groups.matches(name));
+        let selection = Selection {
+            topics: (!wants_all || !self.exclude_topic.is_empty()).then_some(topics),
+            groups: (!self.group.is_empty()).then_some(groups),
+            skips_acls: self.no_acls,
+            skips_quotas: self.no_quotas,
+        };
+        let rate = self.rate.and_then(|Throttle(rate)| NonZeroU64::new(rate?.unsigned_abs()));
+        Ok(Options {
+            selection,
+            is_dry_run: self.dry_run,
+            bytes_per_second: rate,
+            wait_max: wait.unwrap_or(WAIT),
+            is_quick,
+        })
+    }
+
+    /// The first `--topic` that matches none of these names.
+    fn unmatched(&self, names: &[String]) -> Result<Option<(&str, Patterns)>> {
+        for text in &self.topic {
+            let pattern = Patterns::of_option("--topic", std::slice::from_ref(text))?;
+            if !names.iter().any(|name| pattern.matches(name)) {
+                return Ok(Some((text, pattern)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Refuses a `--topic` that matches no topic of the cluster: a mistyped one would leave records behind.
+    async fn check_topics(&self, source: &Client) -> Result<()> {
+        if self.topic.is_empty() {
+            return Ok(());
+        }
+        let topics = source.admin().list_topics().await?;
+        let names = topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.name.to_string());
+        if let Some((text, _)) = self.unmatched(&names.collect::<Vec<_>>())? {
+            bail!(NotFound(format!(
+                "no topic that this user may describe matches {text}: a pattern has to match the whole name, as in 'orders.*'"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// How long a copy of a running cluster waits for transactions.
+#[derive(Debug, Args)]
+pub struct WaitArgs {
+    /// How long to wait for the outcome of a transaction that is open at the end [default: 2m]
+    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    wait: Option<Duration>,
+}
+
+/// A wrong address fails within the usual time. After that the client waits for brokers that restart.
+async fn connect(settings: &Settings) -> Result<Client> {
+    let options = settings.client()?;
+    session::connect(options.clone()).await?;
+    Ok(settings.patient(options).connect().await?)
+}
+
+/// `None` after Ctrl-C. The work can be dropped at any point, since it survives a kill there as well.
+async fn until_stopped<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        done = Box::pin(work) => Some(done),
+        () = session::stopped() => None,
+    }
+}
+
+/// Prints an error and returns its exit code, or leaves that to `failure` if it is a cluster's.
+fn failed(error: Error) -> Result<ExitCode> {
+    let (code, text) = match &error {
+        Error::Source(_) | Error::Target(_) => return Err(error.into()),
+        Error::Store { source, .. } => {
+            (if error.is_denied_by_store() { REFUSED } else { UNREACHABLE }, format!("{error}: {source}"))
+        }
+        Error::NotFound(_) | Error::Replaced(_) => (NOT_FOUND, error.to_string()),
+        Error::Refused(_) | Error::TakenOver(_) => (REFUSED, error.to_string()),
+        Error::Differs(_) => (UNHEALTHY, error.to_string()),
+        Error::Damaged(files) => {
+            remark("ottla: the backup is damaged:");
+            files.iter().for_each(|file| remark(&format!("  {file}")));
+            return Ok(ExitCode::from(UNHEALTHY));
+        }
+    };
+    remark(&format!("ottla: {text}"));
+    Ok(ExitCode::from(code))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        copy: CopyArgs,
+    }
+
+    fn args(line: &str) -> CopyArgs {
+        Line::try_parse_from(["copy"].into_iter().chain(line.split_whitespace())).unwrap().copy
+    }
+
+    #[test]
+    fn an_exclusion_overrides_a_selection() {
+        let selected = |line| {
+            let matches = args(line).options(None, false).unwrap().selection.topics?;
+            Some(["a", "ab", "b", "__c"].into_iter().filter(|name| matches(name)).collect::<Vec<_>>())
+        };
+        assert_eq!(selected(""), None);
+        assert_eq!(selected("-t a -t _.*"), Some(vec!["a", "__c"]));
+        assert_eq!(selected("--exclude-topic a"), Some(vec!["ab", "b", "__c"]));
+        assert_eq!(selected("-t a.* --exclude-topic .*b"), Some(vec!["a"]));
+    }
+
+    #[test]
+    fn each_pattern_has_to_match_a_topic() {
+        let names = ["orders".to_owned(), "payments".to_owned()];
+        assert!(args("-t orders -t pay.*").unmatched(&names).unwrap().is_none());
+        assert_eq!(args("-t orders -t pay").unmatched(&names).unwrap().unwrap().0, "pay");
+    }
+
+    #[test]
+    fn a_wrong_pattern_names_its_option_and_a_rate_has_a_unit() {
+        let error = args("-g *").options(None, false).map(drop).unwrap_err();
+        assert!(error.to_string().starts_with("--group takes"), "{error}");
+        let rate = args("--rate 2MiB/s").options(None, false).unwrap().bytes_per_second;
+        assert_eq!(rate, NonZeroU64::new(2 << 20));
+    }
+}

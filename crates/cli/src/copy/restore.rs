@@ -1,0 +1,158 @@
+//! `ottla restore`: copies a backup into a cluster.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Args;
+use ottla_copy::{Condition, Error, Listed, Place, Restore};
+
+use super::reporter::Reporter;
+use super::{CopyArgs, connect, failed, until_stopped};
+use crate::arguments::{self, OffsetSpec};
+use crate::config::units;
+use crate::output::OutputWriter;
+use crate::session::interrupted;
+use crate::settings::Settings;
+
+/// Arguments of `restore`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ottla restore /mnt/backups/ottla
+  ottla restore s3://backups/ottla --topic orders --rename orders=orders-before --until 2026-01-31T12:00:00Z
+
+Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged.")]
+pub struct RestoreArgs {
+    /// A directory, or s3://BUCKET/PREFIX
+    place: String,
+    /// The backup with this number, as `ottla backup PLACE --list` shows it [default: the first one after --until, else the last
+    /// complete one]
+    #[arg(long, value_name = "NUMBER")]
+    backup: Option<u64>,
+    /// Only records up to a date (2026-01-31, at 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<i64>,
+    /// Restores a topic under another name; may be repeated
+    #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
+    rename: Vec<(String, String)>,
+    /// Sets this on all restored topics, instead of what the backup has, for example retention.ms=-1; may be repeated
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
+    config: Vec<(String, String)>,
+    /// Compares only the ends of the logs, not all that an interrupted run has copied
+    #[arg(long)]
+    quick: bool,
+    #[command(flatten)]
+    copy: CopyArgs,
+}
+
+fn time(text: &str) -> Result<i64, String> {
+    match arguments::offset_spec(text) {
+        Ok(OffsetSpec::Time(ms)) => Ok(ms),
+        _ => Err(format!(
+            "{text:?} is not a time: say for example 2026-01-31, 2026-01-31T12:00:00Z, @MILLISECONDS or an age such as 5m"
+        )),
+    }
+}
+
+fn rename(text: &str) -> Result<(String, String), String> {
+    let names = arguments::setting(text).ok().filter(|(_, new)| !new.is_empty());
+    names.ok_or_else(|| "say OLD=NEW, with the names of two topics".to_owned())
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Wrong arguments or settings; errors that the cluster returns.
+pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter) -> Result<ExitCode> {
+    let place = Place::parse(&args.place)?;
+    let options = args.copy.options(None, args.quick)?;
+    let restore =
+        Restore { backup: args.backup, until_ms: args.until, renames: args.rename, settings: args.config };
+    if !args.copy.topic.is_empty() {
+        let listed = match ottla_copy::list(&place).await {
+            Ok(listed) => listed,
+            Err(error) => return failed(error),
+        };
+        if let Some(text) = missing_topic(&args.copy, &restore, &listed)? {
+            return failed(Error::NotFound(text));
+        }
+    }
+    let target = connect(settings).await?;
+    let reporter = Reporter::new(out);
+    let done = until_stopped(ottla_copy::restore(&place, &target, &restore, &options, &reporter)).await;
+    reporter.clear();
+    match done {
+        Some(Ok(summary)) => {
+            reporter.summarize(&summary, options.is_dry_run, "the topics are open to clients")
+        }
+        Some(Err(error)) => failed(error),
+        None if options.is_dry_run => Ok(interrupted("nothing was changed")),
+        None => {
+            // An age would be another time by then.
+            let until = restore.until_ms.map(|ms| format!(" with --until @{ms}")).unwrap_or_default();
+            Ok(interrupted(&format!(
+                "the same command{until} goes on where this one was. Before it has ended, clients cannot write to the topics"
+            )))
+        }
+    }
+}
+
+/// Says which `--topic` matches nothing in the backup that is restored. A topic that was deleted by mistake is in an earlier one.
+fn missing_topic(copy: &CopyArgs, restore: &Restore, listed: &[Listed]) -> Result<Option<String>> {
+    let finished = || listed.iter().filter(|one| one.condition != Condition::Unfinished);
+    let chosen = match restore.backup {
+        Some(number) => finished().find(|one| one.number == number),
+        None => finished()
+            .find(|one| restore.until_ms.is_some_and(|until| one.time_ms >= until))
+            .or_else(|| finished().next_back()),
+    };
+    // The restore itself says what is wrong with another one.
+    let Some(chosen) = chosen.filter(|one| one.condition == Condition::Complete) else { return Ok(None) };
+    let Some((text, pattern)) = copy.unmatched(&chosen.topics)? else { return Ok(None) };
+    let advice = match finished().rfind(|one| one.topics.iter().any(|name| pattern.matches(name))) {
+        Some(other) => format!("the last one that has such a topic is --backup {}", other.number),
+        None => "a pattern has to match the whole name, as in 'orders.*'".to_owned(),
+    };
+    Ok(Some(format!("no topic of backup {} matches {text}: {advice}", chosen.number)))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::options::{Command, Options};
+
+    fn args(line: &str) -> Result<RestoreArgs, clap::Error> {
+        let words = ["ottla", "restore", "place"].into_iter().chain(line.split_whitespace());
+        let Command::Restore(args) = Options::try_parse_from(words)?.command else { unreachable!() };
+        Ok(args)
+    }
+
+    #[test]
+    fn until_takes_times_and_no_offsets() {
+        assert_eq!(args("--until 1970-01-02").unwrap().until, Some(86_400_000));
+        assert_eq!(args("--until @5").unwrap().until, Some(5));
+        for wrong in ["--until 1700000000", "--until end", "--rename a", "--rename a=", "--rename =b"] {
+            assert!(args(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_deleted_topic_is_found_in_an_earlier_backup() {
+        let listed = [(1, "orders"), (2, "orders"), (3, "other")].map(|(number, topic)| Listed {
+            number,
+            condition: Condition::Complete,
+            time_ms: 1000 * number.cast_signed(),
+            topics: vec![topic.to_owned()],
+            ..Listed::default()
+        });
+        let missing = |line| {
+            let args = args(line).unwrap();
+            let restore = Restore { backup: args.backup, until_ms: args.until, ..Restore::default() };
+            missing_topic(&args.copy, &restore, &listed).unwrap()
+        };
+        assert!(missing("-t orders").unwrap().ends_with("--backup 2"));
+        assert!(missing("-t order").unwrap().contains("whole name"));
+        assert_eq!([missing("-t orders --backup 1"), missing("-t orders --until @1500")], [None, None]);
+    }
+}
