@@ -89,10 +89,11 @@ const TABLE: &[Row] = &[
     Row { package: "ottla-dump", imports: &["ottla-protocol", "ottla-transport"], never: &[], words: &[] },
     Row {
         package: "ottla",
-        imports: &["ottla-client-sdk", "ottla-console", "ottla-dump", "ottla-protocol"],
+        imports: &["ottla-client-sdk", "ottla-console", "ottla-copy", "ottla-dump", "ottla-protocol"],
         never: &[],
         words: &[],
     },
+    Row { package: "ottla-copy", imports: &["ottla-client-sdk", "ottla-protocol"], never: &[], words: &[] },
     Row {
         package: "ottla-console",
         imports: &["ottla-client-sdk"],

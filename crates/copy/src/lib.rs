@@ -1,0 +1,66 @@
+//! Copies topics at their offsets, with positions, settings, rights and quotas: from a cluster to a cluster or a backup, and back.
+//!
+//! `engine` does the copying, between any two `ends`. `cluster` and `backup` are such ends.
+
+mod backup;
+mod cluster;
+mod cut;
+mod ends;
+mod engine;
+mod error;
+mod model;
+mod options;
+mod report;
+
+use ottla_client_sdk::Client;
+
+use crate::backup::{BackupSink, BackupSource};
+pub use crate::backup::{Condition, Listed, Place, list, verify};
+use crate::cluster::{ClusterSink, ClusterSource};
+pub use crate::error::Error;
+pub use crate::options::{Mode, Options, Pattern, Restore, Selection};
+pub use crate::report::{Note, Observer, Progress, Stage, Summary, TopicSummary};
+
+/// Copies a running Kafka or Ottla to an Ottla.
+///
+/// # Errors
+/// See [`Error`].
+pub async fn migrate(
+    source: &Client,
+    target: &Client,
+    mode: Mode,
+    options: &Options,
+    observer: &dyn Observer,
+) -> Result<Summary, Error> {
+    let source = ClusterSource::new(source, &options.selection);
+    engine::run(&source, &ClusterSink::for_migration(target), mode, options, observer).await
+}
+
+/// Adds a backup of a running cluster to those at `place`.
+///
+/// # Errors
+/// See [`Error`].
+pub async fn backup(
+    source: &Client,
+    place: &Place,
+    options: &Options,
+    observer: &dyn Observer,
+) -> Result<Summary, Error> {
+    let source = ClusterSource::new(source, &options.selection);
+    engine::run(&source, &BackupSink::open(place, &source).await?, Mode::Once, options, observer).await
+}
+
+/// Copies a backup to an Ottla, after all of it that is needed was found whole.
+///
+/// # Errors
+/// See [`Error`].
+pub async fn restore(
+    place: &Place,
+    target: &Client,
+    restore: &Restore,
+    options: &Options,
+    observer: &dyn Observer,
+) -> Result<Summary, Error> {
+    let source = BackupSource::open(place, restore, &options.selection, observer).await?;
+    engine::run(&source, &ClusterSink::new(target), Mode::Once, options, observer).await
+}

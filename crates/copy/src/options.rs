@@ -1,0 +1,65 @@
+//! What the user chooses.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+/// Tells whether a name is wanted.
+pub type Pattern = Box<dyn Fn(&str) -> bool>;
+
+/// What is copied.
+#[derive(Default)]
+pub struct Selection {
+    /// `None` for all but the brokers' own.
+    pub topics: Option<Pattern>,
+    /// `None` for all.
+    pub groups: Option<Pattern>,
+    pub skips_acls: bool,
+    pub skips_quotas: bool,
+}
+
+impl Selection {
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
+        self.topics.as_ref().is_none_or(|matches| matches(name))
+    }
+
+    pub(crate) fn has_group(&self, name: &str) -> bool {
+        self.groups.as_ref().is_none_or(|matches| matches(name))
+    }
+}
+
+/// What every copy can be told.
+pub struct Options {
+    pub selection: Selection,
+    /// Only tells what would be done.
+    pub is_dry_run: bool,
+    /// Limits what is read from the source.
+    pub bytes_per_second: Option<NonZeroU64>,
+    /// How long to wait for the outcome of a transaction that is open at the cut.
+    pub wait_max: Duration,
+    /// Compares only the bounds and the last batches, not all that earlier runs have copied.
+    pub is_quick: bool,
+}
+
+/// How a migration ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Copies up to a cut, and opens the topics, whether or not the source is still written.
+    Once,
+    /// Keeps up until another run takes over.
+    Follow,
+    /// Like `Once`, but refuses to open topics that are still written on the source.
+    Finish,
+}
+
+/// What only a restore can be told.
+#[derive(Clone, Debug, Default)]
+pub struct Restore {
+    /// The number of a backup. `None` for the first one after `until_ms`, else the last complete one.
+    pub backup: Option<u64>,
+    /// Each partition ends before its first batch with a later timestamp, in ms since 1970.
+    pub until_ms: Option<i64>,
+    /// Names in the backup, each with the name that the topic gets.
+    pub renames: Vec<(String, String)>,
+    /// Set on all restored topics, instead of what the backup has.
+    pub settings: Vec<(String, String)>,
+}

@@ -1,0 +1,80 @@
+//! What a copy tells its user.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// Something that was not copied as it is, or that the user has to know.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Note {
+    /// What it is about, such as `topic orders` or `user alice`.
+    pub subject: String,
+    pub problem: String,
+    /// What to do.
+    pub advice: String,
+}
+
+impl Note {
+    pub(crate) fn new(subject: impl Into<String>, problem: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { subject: subject.into(), problem: problem.into(), advice: advice.into() }
+    }
+}
+
+/// What is being done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Reading a backup, to find damage.
+    Verifying,
+    Copying,
+    /// Keeping up with the source.
+    Following,
+    /// Waiting for the outcome of transactions.
+    Waiting,
+    /// Checking that both sides have the same records.
+    Comparing,
+}
+
+/// How far a stage has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    pub stage: Stage,
+    /// Bytes of batches so far.
+    pub bytes: u64,
+    /// Offsets that are left. While following, this is the lag.
+    pub offsets_left: u64,
+    /// `None` until it can be estimated.
+    pub time_left: Option<Duration>,
+}
+
+/// Hears of a copy while it runs.
+pub trait Observer {
+    /// Called at most a few times a second.
+    fn progress(&self, progress: &Progress);
+    /// Called once for each note, as soon as it is known.
+    fn note(&self, note: &Note);
+}
+
+/// What has become of one topic, or would in a dry run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicSummary {
+    pub name: String,
+    pub partitions: i32,
+    /// Offsets that this run has copied.
+    pub offsets: u64,
+    /// Their bytes; an estimate in a dry run.
+    pub bytes: u64,
+    /// Whether an earlier run has finished it.
+    pub was_finished: bool,
+}
+
+/// What a copy has done, or would do in a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub topics: Vec<TopicSummary>,
+    /// Groups with positions in these topics.
+    pub groups: usize,
+    /// Access control entries and quotas of the source.
+    pub acls: usize,
+    pub quotas: usize,
+    pub notes: Vec<Note>,
+}
