@@ -11,16 +11,20 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
-use axum::serve::ListenerExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
+use tower_service::Service as _;
 
 use crate::config::HttpListener;
 use crate::health::{Health, SLOW_AFTER, STUCK_AFTER};
@@ -93,15 +97,24 @@ pub async fn start(listener: HttpListener, content: Content) -> Result<Option<Ht
     let shared = Shared { content, scraping: Arc::default() };
     let mount = Arc::new(OnceLock::new());
     let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mount.clone()));
-    let task = tokio::spawn(async move {
-        // axum tells the peer's address only for its own listeners, which includes a tapped one.
-        let listener = limits::LimitedListener::new(bound).tap_io(|_| {});
-        let served = axum::serve(listener, routes.into_make_service_with_connect_info::<SocketAddr>()).await;
-        if let Err(error) = served {
-            tracing::error!(%error, "the HTTP listener has failed");
-        }
-    });
+    let task = tokio::spawn(serve(limits::LimitedListener::new(bound), routes));
     Ok(Some(HttpServer { address, task, mount }))
+}
+
+/// Serves HTTP/1 only. `axum::serve` adds HTTP/2 whenever another program of the same build uses it, and then the limit of connections
+/// would not limit requests.
+async fn serve(mut listener: limits::LimitedListener, routes: Router) {
+    let mut connections = JoinSet::new();
+    loop {
+        let (stream, peer) = listener.accept().await;
+        while connections.try_join_next().is_some() {}
+        let routes = routes.clone();
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer));
+            routes.clone().call(request)
+        });
+        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+    }
 }
 
 impl HttpServer {
@@ -253,6 +266,16 @@ mod tests {
             assert_eq!(body, text);
         }
         server.stop().await;
+    }
+
+    #[tokio::test]
+    async fn http_2_is_not_served() {
+        let server = start(anywhere(true), content(String::new)).await.unwrap().unwrap();
+        let mut stream = TcpStream::connect(server.address()).await.unwrap();
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+        let first = timeout(Duration::from_secs(60), stream.read_u8()).await.unwrap();
+        // A server of HTTP/2 begins with the length of its settings.
+        assert_ne!(first.ok(), Some(0));
     }
 
     #[tokio::test]

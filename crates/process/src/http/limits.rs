@@ -47,13 +47,8 @@ impl LimitedListener {
     fn with(listener: TcpListener, connections_max: usize, idle_max: Duration) -> LimitedListener {
         LimitedListener { listener, connections: Arc::default(), last: 0, connections_max, idle_max }
     }
-}
 
-impl axum::serve::Listener for LimitedListener {
-    type Io = LimitedStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
+    pub(super) async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
         // axum's `accept` logs errors, and pauses briefly if descriptors run out.
         let (stream, address) = axum::serve::Listener::accept(&mut self.listener).await;
         self.last += 1;
@@ -67,10 +62,6 @@ impl axum::serve::Listener for LimitedListener {
         let idle = Box::pin(tokio::time::sleep(self.idle_max));
         let (number, connections) = (self.last, self.connections.clone());
         (LimitedStream { stream, idle, idle_max: self.idle_max, evicted, number, connections }, address)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
     }
 }
 
@@ -155,13 +146,12 @@ impl AsyncWrite for LimitedStream {
 
 #[cfg(test)]
 mod tests {
-    use axum::serve::Listener;
     use tokio::io::AsyncReadExt;
 
     use super::*;
 
     async fn connected(limited: &mut LimitedListener) -> (LimitedStream, TcpStream) {
-        let client = TcpStream::connect(limited.local_addr().unwrap()).await.unwrap();
+        let client = TcpStream::connect(limited.listener.local_addr().unwrap()).await.unwrap();
         (limited.accept().await.0, client)
     }
 
