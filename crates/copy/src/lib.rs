@@ -62,5 +62,9 @@ pub async fn restore(
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
     let source = BackupSource::open(place, restore, &options.selection, observer).await?;
+    // Of the backup's own settings, one that is refused is only a note.
+    if let Some(topic) = source.topics().first().filter(|_| !restore.settings.is_empty()) {
+        cluster::require_settings(target, topic, &restore.settings).await?;
+    }
     engine::run(&source, &ClusterSink::new(target), Mode::Once, options, observer).await
 }

@@ -243,6 +243,34 @@ fn damage_is_named_before_anything_is_restored_and_parts_can_be_restored() {
 }
 
 #[test]
+fn settings_of_a_restore_are_applied_or_refused_before_anything_is_changed() {
+    let directory = scratch();
+    let user = User::new(&directory);
+    user.run(0, "topic create t", "");
+    user.run(0, "produce t", "kept\n");
+    user.back_up("place");
+    user.run(0, "topic create empty", "");
+    for name in ["missing", "empty"] {
+        for (wrong, why) in [("retention.sm=-1", "retention.sm"), ("retention.ms=never", "never")] {
+            user.hears(5, &format!("restore place --rename t={name} --config {wrong}"), why);
+        }
+    }
+    assert_eq!(user.rows("topic list").len(), 2);
+    assert!(user.records("empty").is_empty());
+
+    for name in ["missing", "empty"] {
+        let restore = format!("restore place --rename t={name}");
+        user.run(0, &format!("{restore} -c retention.ms=5 -c retention.ms=987654321"), "");
+        assert_eq!(user.records(name), user.records("t"));
+        wait_until(TIMEOUT, "the setting", || {
+            let rows = user.rows(&format!("config describe topic {name}"));
+            rows.iter().any(|row| row.to_string().contains("987654321")).then_some(())
+        });
+        user.hears(0, &format!("{restore} -c retention.ms=-1"), "--config is not applied");
+    }
+}
+
+#[test]
 fn a_bucket_takes_backups_and_gives_them_back() {
     let (directory, server) = (scratch(), S3Server::start());
     let (mut source, mut target) = (User::new(&directory), User::new(&directory));

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
-use ottla_copy::{Condition, Error, Listed, Place, Restore};
+use ottla_copy::{Condition, Error, Listed, Note, Place, Restore, Summary};
 
 use super::reporter::Reporter;
 use super::{CopyArgs, connect, failed, until_stopped};
@@ -81,7 +81,10 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     let done = until_stopped(ottla_copy::restore(&place, &target, &restore, &options, &reporter)).await;
     reporter.clear();
     match done {
-        Some(Ok(summary)) => {
+        Some(Ok(mut summary)) => {
+            if !restore.settings.is_empty() {
+                note_unaltered(&mut summary);
+            }
             reporter.summarize(&summary, options.is_dry_run, "the topics are open to clients")
         }
         Some(Err(error)) => failed(error),
@@ -93,6 +96,16 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
                 "the same command{until} goes on where this one was. Before it has ended, clients cannot write to the topics"
             )))
         }
+    }
+}
+
+/// `--config` comes too late for a topic that is open.
+fn note_unaltered(summary: &mut Summary) {
+    let problem = "an earlier run has opened it, so this --config is not applied to it";
+    let advice = "use `ottla topic alter`; if records are gone already, delete the topic and restore again";
+    for topic in summary.topics.iter().filter(|topic| topic.was_finished) {
+        let subject = format!("topic {}", topic.name);
+        summary.notes.push(Note { subject, problem: problem.to_owned(), advice: advice.to_owned() });
     }
 }
 

@@ -97,6 +97,10 @@ impl BackupSource {
         })
     }
 
+    pub(crate) fn topics(&self) -> &[Topic] {
+        &self.catalog.topics
+    }
+
     fn chunks(&self, partition: Partition<'_>) -> &[Chunk] {
         &self.stored[&partition.topic.name].logs[partition.index as usize].chunks
     }
@@ -200,6 +204,12 @@ fn new_names(manifest: &Manifest, renames: &[(String, String)]) -> Result<BTreeM
         };
         if !seen.insert(old) {
             return Err(Error::Refused(format!("topic {old} is renamed twice")));
+        }
+        // A target that lacks one of its own topics so far would create it, with the wrong partitions and cleanup.
+        if new != old && new.starts_with("__") {
+            return Err(Error::Refused(format!(
+                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, as the brokers' own do"
+            )));
         }
         name.clone_from(new);
     }

@@ -14,5 +14,6 @@ mod settings;
 mod sink;
 mod source;
 
+pub(crate) use settings::require as require_settings;
 pub(crate) use sink::ClusterSink;
 pub(crate) use source::ClusterSource;

@@ -59,6 +59,24 @@ pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note
     .await
 }
 
+/// Fails unless the target takes what the user has `asked` for on this topic. Changes nothing.
+pub(crate) async fn require(client: &Client, topic: &Topic, asked: &[(String, String)]) -> Result<(), Error> {
+    let (admin, topics) = (client.admin(), [topic]);
+    // The last value of a key counts.
+    let asked: Pairs = asked.iter().cloned().collect::<BTreeMap<String, String>>().into_iter().collect();
+    let changes: Vec<ConfigChange> =
+        asked.iter().map(|(key, value)| ConfigChange::Set(key.clone(), value.clone())).collect();
+    let checked = for_each(client, &topics, async |plan, present| {
+        if present.is_some() {
+            admin.validate_configs(&Resource::Topic(topic.name.clone()), &changes).await?;
+        } else {
+            admin.create_topic(&plan.new_topic(&asked).validate_only(true)).await?;
+        }
+        Ok(Vec::new())
+    });
+    checked.await.map(drop)
+}
+
 /// Creates the topics that are missing, with their own settings. [`align`] adds those that the target's brokers do not supply.
 pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Error> {
     let admin = client.admin();
