@@ -10,7 +10,10 @@ use super::ledger::Log;
 use super::{Link, PARTITIONS_AT_ONCE};
 use crate::ends::{Sink, Source};
 use crate::error::Error;
-use crate::model::{Partition, Run};
+use crate::model::{Partition, Run, Topic};
+use crate::report::Note;
+
+const OTHER_LEADER: &str = " (if the partition has got another leader on the source, that may only be less compacted: then use --quick)";
 
 /// Offsets of one partition that both ends have.
 pub(super) struct Stretch<'a> {
@@ -47,10 +50,12 @@ async fn compare_one<S: Source, K: Sink>(link: &Link<'_, S, K>, stretch: &Stretc
         let (originals, original_bytes) = between(&original.batches, start, limit);
         let (copies, copy_bytes) = between(&copy.batches, start, limit);
         if let Some(offset) = first_difference(&originals, &copies, partition.topic.is_compacted()) {
-            return Err(differs::<K>(
-                partition,
-                &format!("has other records than the source at offset {offset}"),
-            ));
+            // Replicas are cleaned independently, so that a new leader may still have what the old one had removed.
+            let may_be_cleaned =
+                partition.topic.is_compacted() && until - stretch.from > 1 && link.source.cuts().is_none();
+            let hint = if may_be_cleaned { OTHER_LEADER } else { "" };
+            let what = format!("has other records than the source at offset {offset}{hint}");
+            return Err(differs::<K>(partition, &what));
         }
         original.batches.advance(original_bytes);
         copy.batches.advance(copy_bytes);
@@ -128,9 +133,7 @@ pub(super) async fn check_markers_remain<S: Source, K: Sink>(
     link: &Link<'_, S, K>,
     &Stretch { partition, from, until, .. }: &Stretch<'_>,
 ) -> Result<(), Error> {
-    let retention = partition.topic.settings.get("delete.retention.ms");
-    let retention_ms = retention.and_then(|setting| setting.value.parse::<i64>().ok());
-    let Some(retention_ms) = retention_ms.filter(|_| partition.topic.is_compacted()) else { return Ok(()) };
+    let Some(safe_since_ms) = deletions_remain_since_ms(partition.topic) else { return Ok(()) };
     // By producer: the first offset, and the last batch.
     let mut open = BTreeMap::new();
     let mut at = from;
@@ -146,7 +149,6 @@ pub(super) async fn check_markers_remain<S: Source, K: Sink>(
         }
         at = run.next;
     }
-    let safe_since_ms = jiff::Timestamp::now().as_millisecond().saturating_sub(retention_ms);
     open.retain(|_, (_, last)| last.max_timestamp < safe_since_ms);
     at = from;
     while at < until && !open.is_empty() {
@@ -166,6 +168,30 @@ pub(super) async fn check_markers_remain<S: Source, K: Sink>(
         offset.0
     );
     Err(differs::<K>(partition, &what))
+}
+
+/// Warns if the sink's last batch is so old that the cleaner may have removed tombstones after it. Nothing tells when that batch was
+/// copied, so that this is no reason to refuse.
+pub(super) async fn note_missed_tombstones<S, K: Sink>(
+    link: &Link<'_, S, K>,
+    &Stretch { partition, from, until, .. }: &Stretch<'_>,
+) -> Result<(), Error> {
+    let Some(safe_since_ms) = deletions_remain_since_ms(partition.topic) else { return Ok(()) };
+    let run = link.sink.read_back(partition, from, until).await?;
+    if Batches::new(&run.batches).flatten().all(|batch| batch.header().max_timestamp < safe_since_ms) {
+        link.notes.tell([Note::new(
+            format!("topic {}", partition.topic.name),
+            "its copy goes on after records that are older than its delete.retention.ms: if it has paused for that long, keys that were deleted meanwhile may live on in it",
+            "after such a pause, delete the topic on the target and copy it again; after a shorter one, do nothing",
+        )]);
+    }
+    Ok(())
+}
+
+/// The cleaner has not removed tombstones and markers that were written since then. `None` if it does not clean the topic.
+fn deletions_remain_since_ms(topic: &Topic) -> Option<i64> {
+    let retention_ms: i64 = topic.settings.get("delete.retention.ms")?.value.parse().ok()?;
+    topic.is_compacted().then(|| jiff::Timestamp::now().as_millisecond().saturating_sub(retention_ms))
 }
 
 fn transactional(run: &Run) -> impl Iterator<Item = BatchHeader> {

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Link;
 use super::comparison::{Stretch, compare, differs};
 use super::ledger::{Ledger, count_groups};
 use super::transfer::{Job, transfer};
 use crate::cut;
-use crate::ends::{Sink, Source};
+use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Cut, Position, Topic};
 use crate::options::{Mode, Options};
@@ -42,6 +42,33 @@ pub(super) async fn rehearse<S: Source, K: Sink>(
         job.log.copied_bytes.set(if job.log.has_size() { work.bytes.round() as u64 } else { 0 });
     }
     Ok(count_groups(&positions))
+}
+
+/// Fails if the topics that are still to be copied are written on the source. It takes over nothing, so that a run that follows them
+/// goes on.
+pub(super) async fn check_quiet<S: Source, K: Sink>(link: &Link<'_, S, K>) -> Result<(), Error> {
+    let catalog = link.source.catalog().await?;
+    let (held, _) = link.sink.inspect(&catalog).await?;
+    let uncut = catalog.topics.into_iter().zip(held).filter(|(_, held)| matches!(held, Held::Part(_)));
+    let topics: Vec<Topic> = uncut.map(|(topic, _)| topic).collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let mut bounds = link.source.bounds(&topics).await?;
+    let mut moved = Vec::new();
+    for _ in 0..CUTS_MAX {
+        sleep(QUIET_MIN).await;
+        let later = link.source.bounds(&topics).await?;
+        moved = written(&topics, &bounds, &later);
+        if moved.is_empty() {
+            return Ok(());
+        }
+        bounds = later;
+    }
+    Err(still_written(
+        moved,
+        "nothing was changed, and a running --follow goes on: stop the producers and run the command again",
+    ))
 }
 
 /// Returns the number of groups.
@@ -109,9 +136,7 @@ async fn reach_cut<S: Source, K: Sink>(
             sleep_until(chosen + QUIET_MIN).await;
             positions = ledger.positions(link).await?;
             let bounds = link.source.bounds(&ledger.copying).await?;
-            let partitions = ledger.copying.iter().flat_map(Topic::each_partition);
-            let written = partitions.filter(|partition| partition.of(&bounds).end != partition.of(&cuts).end);
-            moved.extend(written.map(|partition| partition.to_string()));
+            moved = written(&ledger.copying, &bounds_of(&cuts, |cut| cut.end), &bounds);
         }
         // A transaction may have batches in a partition that was added before the cut.
         moved.extend(ledger.admit(link, link.source.catalog().await?).await?);
@@ -119,13 +144,24 @@ async fn reach_cut<S: Source, K: Sink>(
             return Ok((positions, cuts));
         }
     }
+    Err(still_written(
+        moved,
+        "the topics stay closed, and no --follow keeps them up any more: start one again, or stop the producers and run this command again",
+    ))
+}
+
+/// The partitions whose ends have moved.
+fn written(topics: &[Topic], earlier: &ByPartition<Bounds>, later: &ByPartition<Bounds>) -> Vec<String> {
+    let partitions = topics.iter().flat_map(Topic::each_partition);
+    let moved = partitions.filter(|partition| partition.of(earlier).end != partition.of(later).end);
+    moved.map(|partition| partition.to_string()).collect()
+}
+
+fn still_written(mut moved: Vec<String>, outcome: &str) -> Error {
     let more = moved.len().saturating_sub(NAMED_MAX);
     moved.truncate(NAMED_MAX);
     moved.extend((more > 0).then(|| format!("and {more} more")));
-    Err(Error::Refused(format!(
-        "the source is still being written ({}), so that the topics stay closed: stop the producers and run the command again, or go on with --follow",
-        moved.join(", ")
-    )))
+    Error::Refused(format!("the source is still being written ({}), so that {outcome}", moved.join(", ")))
 }
 
 async fn copy_and_compare<S: Source, K: Sink>(

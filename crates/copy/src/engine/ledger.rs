@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 use super::Link;
-use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare};
+use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare, note_missed_tombstones};
 use super::meter::Work;
 use super::transfer::Job;
 use crate::ends::{Held, Sink, Source};
@@ -203,6 +203,11 @@ impl Ledger {
             }
         }
         compare(link, &seams).await?;
+        if !K::IS_CONTINUED && fixed.is_none() {
+            for seam in seams.iter().filter(|seam| seam.until < end_of(seam.partition)) {
+                note_missed_tombstones(link, seam).await?;
+            }
+        }
         for stretch in &undecided {
             check_markers_remain(link, stretch).await?;
         }
@@ -313,6 +318,13 @@ impl Ledger {
         let topic = self.copying.iter().find(|topic| topic.name == name);
         self.deleted.extend(topic.map(|topic| (topic.name.clone(), topic.origin.clone())));
         self.leave(name);
+    }
+
+    /// Goes on as if the source had never had the topic. The next `admit` tells the sink.
+    pub(super) fn forget(&mut self, name: &str) {
+        self.leave(name);
+        self.logs.remove(name);
+        self.catalog = None;
     }
 
     /// What is due to take the topics that are being copied up to these bounds, with the most work first.

@@ -22,10 +22,12 @@ use crate::ends::{Sink, Source};
 use crate::error::Error;
 use crate::model::{Partition, Run};
 use crate::options::{Mode, Options};
-use crate::report::{Observer, Summary};
+use crate::report::{Note, Observer, Summary};
 
 /// Each has a run being read, one in its channel, and what the sink holds.
 pub(crate) const PARTITIONS_AT_ONCE: usize = 8;
+/// A backup ends even if topics come and go all the time: it fails after it has left out so many.
+const DELETED_MAX: usize = 1000;
 
 /// Both ends, and what all steps between them share.
 pub(crate) struct Link<'a, S, K> {
@@ -56,12 +58,23 @@ pub(crate) async fn run<S: Source, K: Sink>(
     let rate = Rate::new(options.bytes_per_second);
     let link = Link { source, sink, rate, meter: Meter::new(observer), notes: Notes::new(observer) };
     let steps = async {
-        let mut ledger = Ledger::new(mode, options.is_dry_run);
-        ledger.admit(&link, source.catalog().await?).await?;
-        let groups = match mode {
-            _ if options.is_dry_run => finishing::rehearse(&link, &ledger).await?,
-            Mode::Follow => following::follow(&link, &mut ledger).await?,
-            Mode::Once | Mode::Finish => finishing::finish(&link, &mut ledger, mode, options).await?,
+        if mode == Mode::Finish && !options.is_dry_run {
+            finishing::check_quiet(&link).await?;
+        }
+        let (mut ledger, mut deleted_count) = (Ledger::new(mode, options.is_dry_run), 0);
+        let groups = loop {
+            match copy_topics(&link, &mut ledger, mode, options).await {
+                Err(Error::Replaced(name)) if K::IS_CONTINUED && deleted_count < DELETED_MAX => {
+                    deleted_count += 1;
+                    ledger.forget(&name);
+                    link.notes.tell([Note::new(
+                        format!("topic {name}"),
+                        "it was deleted on the source while it was copied, and is not in this backup",
+                        "earlier backups keep what they have of it; the next one takes a new topic of that name",
+                    )]);
+                }
+                groups => break groups?,
+            }
         };
         link.meter.report();
         Ok(ledger.summary(groups, link.notes.all()))
@@ -71,5 +84,20 @@ pub(crate) async fn run<S: Source, K: Sink>(
         biased;
         never = link.meter.keep_reporting() => match never {},
         summary = steps => summary,
+    }
+}
+
+/// Returns the number of groups.
+async fn copy_topics<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    ledger: &mut Ledger,
+    mode: Mode,
+    options: &Options,
+) -> Result<usize, Error> {
+    ledger.admit(link, link.source.catalog().await?).await?;
+    match mode {
+        _ if options.is_dry_run => finishing::rehearse(link, ledger).await,
+        Mode::Follow => following::follow(link, ledger).await,
+        Mode::Once | Mode::Finish => finishing::finish(link, ledger, mode, options).await,
     }
 }

@@ -1,5 +1,8 @@
 //! Moves batches: for each partition a reader and a writer, joined by a short channel. Only tails and rate limits make it look into a run.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::records::Batches;
@@ -35,18 +38,30 @@ impl Job<'_> {
     }
 }
 
-/// Does the jobs in their order. After the deadline no read begins.
+/// Does the jobs in their order. After the deadline no read begins. A backup goes on after `Replaced`, so that the jobs of the other
+/// topics are done first.
 pub(super) async fn transfer<S: Source, K: Sink>(
     link: &Link<'_, S, K>,
     jobs: &[Job<'_>],
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
+    let deleted = &RefCell::new(BTreeSet::<String>::new());
     stream::iter(jobs.iter().take_while(|_| !is_over(deadline)))
         .map(Ok)
         .try_for_each_concurrent(PARTITIONS_AT_ONCE, |job| async move {
+            if deleted.borrow().contains(&job.partition.topic.name) {
+                return Ok(());
+            }
             let (sender, receiver) = mpsc::channel(1);
             let written = link.sink.write(job.partition, job.log.end.get(), receiver);
-            let (sent, ()) = tokio::try_join!(feed(link, job, sender, deadline), written)?;
+            let sent = match tokio::try_join!(feed(link, job, sender, deadline), written) {
+                Ok((sent, ())) => sent,
+                Err(Error::Replaced(name)) if K::IS_CONTINUED => {
+                    deleted.borrow_mut().insert(name);
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            };
             let log = job.log;
             if sent.end > log.end.get() || sent.start > log.start.get() {
                 log.served.set(Some(Instant::now()));
@@ -57,7 +72,9 @@ pub(super) async fn transfer<S: Source, K: Sink>(
             log.end.set(sent.end);
             Ok(())
         })
-        .await
+        .await?;
+    let first = deleted.take().pop_first();
+    first.map_or(Ok(()), |name| Err(Error::Replaced(name)))
 }
 
 fn is_over(deadline: Option<Instant>) -> bool {

@@ -6,7 +6,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord};
 use super::logs::{assert_same, await_same_ends, committed, logs};
 use super::writers::{Transactions, Writer, await_markers, await_sent};
 use super::{
-    Running, WAIT_MAX, assert_fails, broker, column, migrate, ottla, positions, produce, try_migrate, words,
+    Running, WAIT_MAX, assert_fails, broker, column, migrate, ottla, positions, produce, topic_names,
+    try_migrate, words,
 };
 use crate::cli::{run, run_with};
 use crate::rd::config;
@@ -69,11 +70,17 @@ fn finishing_is_refused_while_the_source_is_written() {
         producer.send(BaseRecord::<(), _>::to("t").payload(&value)).expect("room in the queue");
         await_sent(&producer);
     });
+    let follower = Running::start(&source, &target, "--follow");
+    wait_until(WAIT_MAX, "the topic on the target", || (!topic_names(&target).is_empty()).then_some(()));
     writer.await_more(10);
     assert_fails(&try_migrate(&source, &target, "--finish"), 5, "still being written (t-0)");
-    assert_closed(&target);
+    writer.await_more(10);
     writer.stop();
+    // The refused run has not ended the one that follows.
+    await_same_ends(&source, &target, "t");
+    assert_closed(&target);
     migrate(&source, &target, "--finish");
+    follower.await_success();
     assert_same(&source, &target, "t");
 }
 

@@ -12,7 +12,7 @@ use super::{Running, SMALL, broker, ottla, positions, produce};
 
 const TOPICS: [&str; 3] = ["bulk", "left", "right"];
 const KILLS_WHILE_FOLLOWING: usize = 12;
-const KILLS_WHILE_FINISHING: usize = 6;
+const KILLS_WHILE_FINISHING: usize = 4;
 /// The exit code of a command that has not reached a cluster in time.
 const UNREACHED: i32 = 4;
 
@@ -69,7 +69,8 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
     drop(follower);
     for _ in 0..KILLS_WHILE_FINISHING {
         let _finisher = Running::start(&source, &target, "--finish");
-        pause(&mut rng, 400);
+        // It watches the source for a second before it takes over, and for another before it opens the topics.
+        pause(&mut rng, 2500);
         if rng.below(3) == 0 {
             kill_brokers(&mut rng, &mut target);
         }

@@ -138,6 +138,7 @@ async fn the_comparison_finds_what_earlier_runs_got_wrong_unless_it_is_quick() {
         stored.borrow_mut().logs.get_mut("a").unwrap()[0].batches.remove(&6);
         let error = copy(&source, &stored, Mode::Finish).await.unwrap_err();
         assert!(matches!(&error, Error::Differs(text) if text.contains("at offset 6")), "{error}");
+        assert_eq!(error.to_string().contains("--quick"), is_compacted);
 
         *stored.borrow_mut() = whole;
         edit(&source, 0, |all| all.batches.insert(2, log(&[Plain(1), Plain(2)]).batches[&2].clone()));
@@ -214,16 +215,18 @@ async fn an_open_transaction_is_named_and_waited_for() {
 async fn finish_refuses_a_source_that_is_written_and_takes_what_was_added_last() {
     let (source, stored) = (source(&[("a", &[log(&[]), log(&[])])]), RefCell::default());
     let (refused, ()) = tokio::join!(copy(&source, &stored, Mode::Finish), async {
+        // The writes begin after it has taken over.
+        simulate(SECOND * 5 / 4).await;
         for _ in 0..20 {
             edit(&source, 1, |log| log.push(Plain(1), 0));
             simulate(SECOND / 2).await;
         }
     });
-    assert!(refused.unwrap_err().to_string().contains("still being written (a-1)"));
+    assert!(refused.unwrap_err().to_string().contains("still being written (a-1), so that the topics stay"));
     assert!(stored.borrow().opened.is_empty());
 
     let (finished, ()) = tokio::join!(copy(&source, &stored, Mode::Finish), async {
-        simulate(SECOND / 2).await;
+        simulate(SECOND * 3 / 2).await;
         source.logs.borrow_mut().insert("b".to_owned(), vec![log(&[Plain(1)])]);
         source.logs.borrow_mut().get_mut("a").unwrap().push(log(&[Plain(2)]));
         source.positions.borrow_mut().push(position("a", 2, 2));
@@ -231,6 +234,59 @@ async fn finish_refuses_a_source_that_is_written_and_takes_what_was_added_last()
     finished.unwrap();
     assert_eq!(stored.borrow().logs, *source.logs.borrow());
     assert_eq!((stored.borrow().opened.len(), stored.borrow().positions.len()), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finish_that_comes_too_early_leaves_the_follower_at_work() {
+    let (source, stored) = (source(&[("a", &[log(&[])])]), RefCell::default());
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(SECOND).await;
+        let (refused, ()) = tokio::join!(copy(&source, &stored, Mode::Finish), async {
+            for _ in 0..20 {
+                edit(&source, 0, |log| log.push(Plain(1), 0));
+                simulate(SECOND / 2).await;
+            }
+        });
+        assert!(refused.unwrap_err().to_string().contains("(a-0), so that nothing was changed"));
+    })
+    .await;
+    assert_eq!(stored.borrow().logs, *source.logs.borrow());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_leaves_out_a_topic_that_is_deleted_at_any_step() {
+    let logs = vec![log(&[Plain(1); 5]); 2];
+    for deleted_at in 1..50 {
+        let (source, stored) = (source(&[("a", &logs), ("b", &logs)]), RefCell::<Stored>::default());
+        let mut looks = 0;
+        *source.step.borrow_mut() = Some(Box::new(move |all| {
+            looks += 1;
+            if looks == deleted_at {
+                all.remove("b");
+            }
+        }));
+        let sink = MemorySink::<true>::new(&stored);
+        let summary = run(&source, &sink, Mode::Once, &options(), &Heard::default()).await.unwrap();
+        assert_eq!(stored.borrow().logs["a"], logs);
+        assert!(stored.borrow().opened.keys().eq(source.logs.borrow().keys()));
+        let is_noted = summary.notes.iter().any(|note| note.subject == "topic b");
+        assert_eq!(is_noted, summary.topics.len() == 1);
+        assert_eq!(summary.topics.len(), source.logs.borrow().len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_topic_that_goes_on_after_old_records_gets_a_note() {
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    for (is_compacted, time_ms, is_noted) in [(true, 1000, true), (true, now_ms, false), (false, 1000, false)]
+    {
+        let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[])])]) };
+        edit(&source, 0, |log| log.push(Plain(1), time_ms));
+        let stored = followed(&source).await;
+        edit(&source, 0, |log| log.push(Plain(1), now_ms));
+        let notes = copy(&source, &stored, Mode::Once).await.unwrap().notes;
+        assert_eq!(notes.iter().any(|note| note.problem.contains("delete.retention.ms")), is_noted);
+    }
 }
 
 #[tokio::test(start_paused = true)]
