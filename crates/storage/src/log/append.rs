@@ -40,8 +40,8 @@ const PART_WITHOUT_FILLER: u64 = 128;
 
 /// While copied batches come faster than their segments are synced, `segment.bytes` counts as at least this.
 const HURRIED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
-/// A gap among copied batches allows further ones for this many times the offsets of its append, up to [`GAPS_AHEAD_MAX`]. Recording
-/// them takes two syncs, and where they are allowed, recovery cannot tell them from a loss.
+/// In a compacted log, a gap among copied batches allows further ones for this many times the offsets of its append, up to
+/// [`GAPS_AHEAD_MAX`]: recording them takes two syncs. Not in other logs, where recovery could not tell them from a loss after the copy.
 const GAPS_AHEAD_APPENDS: i64 = 8;
 const GAPS_AHEAD_MAX: i64 = 1 << 20;
 
@@ -138,6 +138,7 @@ impl Log {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Offset(0) };
         let (first, last) = (first.header().base_offset.0, last.header().base_offset.0);
         let ahead = last.saturating_sub(first).saturating_mul(GAPS_AHEAD_APPENDS).min(GAPS_AHEAD_MAX);
+        let ahead = if self.config.compact_enabled { ahead } else { 0 };
         Offset(last.saturating_add(ahead)).min(self.config.copy.mark())
     }
 

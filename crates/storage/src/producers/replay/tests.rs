@@ -187,9 +187,17 @@ fn a_copied_transaction_ends_when_the_start_has_passed_all_its_batches() {
 }
 
 #[test]
+fn a_trimmed_copy_allows_no_gaps_beyond_its_end() {
+    let mut log = open(&FaultyFiles::new(), CLOSED);
+    append(&mut log, &[data(100, 1, 0), abort(101, 1, 0)]);
+    assert!(log.may_have_gap_before(Offset(100)) && !log.may_have_gap_before(Offset(103)));
+}
+
+#[test]
 fn gaps_and_years_between_copied_batches_cost_few_syncs_and_segments() {
     let files = FaultyFiles::new();
     let mut log = open(&files, CLOSED);
+    log.set_config(LogConfig { compact_enabled: true, ..config(CLOSED) });
     let syncs = || files.history().iter().filter(|operation| **operation == Operation::Sync).count();
     let batches: Vec<_> = (1..=1000).map(|index| data(index * 10, 1, 0)).collect();
     append(&mut log, &batches[..500]);
