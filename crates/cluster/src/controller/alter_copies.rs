@@ -73,9 +73,11 @@ impl Controller<'_> {
             let old = topic.copy.as_deref().cloned().unwrap_or_default();
             let new = changed(topic, &old, action, wanted)?;
             let mut changes = vec![new.record(topic_id)];
-            if new.is_opened() && old.closed {
+            let (closes, opens) = (new.closed && !old.closed, new.is_opened() && old.closed);
+            if closes || opens {
                 changes.extend(self.new_leader_epochs(topic));
-            } else if new != old {
+            }
+            if new != old && !opens {
                 // Not for opening: a topic must not stay closed for lack of room, and the number of ends is that of partitions.
                 let more = copy_bytes(Some(&new)).saturating_sub(copy_bytes(topic.copy.as_deref()));
                 self.check_settings_quota(&topic.name, topic.owner.as_deref(), more)?;
@@ -99,8 +101,9 @@ impl Controller<'_> {
         Ok(Outcome { records, response: AlterCopiesResponse { topics, ..Default::default() } })
     }
 
-    /// A follower can fetch in the new epoch only when it has applied the opening, so that it gets no batch beyond the copy's end before
-    /// it knows that end. A partition without a leader begins an epoch with its next one.
+    /// A follower can fetch in the new epoch only when it has applied the closing or the opening. So it does not clean copied batches for
+    /// lack of metadata, and gets no batch beyond the copy's end before it knows that end. A partition without a leader begins an epoch
+    /// with its next one.
     fn new_leader_epochs(&self, topic: &TopicImage) -> Vec<MetadataRecord> {
         let records = topic.partitions().filter_map(|(number, partition)| {
             let mut change = self.change_of(topic, number, partition);

@@ -115,7 +115,7 @@ async fn batches_keep_their_bytes_and_offsets_whatever_the_topic_demands() {
     let metrics = exposition::text(&broker.shell.metrics);
     assert!(metrics.contains(&counted), "{metrics}");
     for batch in &mut batches {
-        batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
+        batch[12..16].copy_from_slice(&1_i32.to_be_bytes());
     }
     let mut read = Vec::new();
     for _ in &batches {

@@ -111,7 +111,7 @@ fn a_topic_is_closed_taken_over_and_opened_once() {
         closed "there" 1 b"" []
         closed "there" 2 b"cuts" []
         > show a
-        Some(2) 0@0 0@0
+        Some(2) 0@1 0@1
         > note a note=late
         PRODUCER_FENCED: Another run has taken over the copy into a: its epoch is 2.
         > open a ends=5,7
@@ -123,7 +123,7 @@ fn a_topic_is_closed_taken_over_and_opened_once() {
         > open a epoch=2 ends=5,7
         open "there" 2 b"" [5, 7]
         > show a
-        None 5@1 7@1
+        None 5@2 7@2
         > open a epoch=2 ends=5,8
         INVALID_REQUEST: The topic a has been opened with other end offsets.
         > open a ends=5,7
@@ -140,7 +140,7 @@ fn a_topic_is_closed_taken_over_and_opened_once() {
         r#"> open a epoch=2 ends=5,7
         open "there" 2 b"" [5, 7]
         > show a
-        None 5@1 7@1 0@0"#,
+        None 5@2 7@2 0@0"#,
     );
 }
 
@@ -158,7 +158,7 @@ fn epochs_keep_rising_after_a_release() {
         > open b ends=3
         PRODUCER_FENCED: The topic b is not closed for a copy.
         > show b
-        None 0@0
+        None 0@1
         > claim b origin=elsewhere
         closed "elsewhere" 2 b"" []
         > release b
@@ -183,7 +183,7 @@ fn one_wrong_topic_keeps_all_as_they_are() {
     for end in [-1, COPY_END_MAX + 1] {
         s.assert_copies_begin(&format!("open b ends={end}"), "INVALID_REQUEST: The end offsets of b must");
     }
-    s.check_copies("> show a\nSome(1) 0@0 0@0");
+    s.check_copies("> show a\nSome(1) 0@1 0@1");
 }
 
 #[test]
