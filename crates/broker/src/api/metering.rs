@@ -20,7 +20,8 @@ pub(super) fn meter(
     client_id: Option<&str>,
 ) -> Option<Arc<Meter>> {
     let kind = match key {
-        ApiKey::Produce | ApiKey::AppendBatches => QuotaKind::Produce,
+        // Not AppendBatches: a copy brings the quotas of its source along, and would be held to the rate of one producer.
+        ApiKey::Produce => QuotaKind::Produce,
         ApiKey::Fetch | ApiKey::ShareFetch => QuotaKind::Fetch,
         _ => QuotaKind::ControllerMutation,
     };
@@ -46,7 +47,7 @@ pub(super) fn serve(
     frame_bytes: usize,
     serve: impl FnOnce() -> Result<Reply, String>,
 ) -> Result<Reply, String> {
-    if matches!(key, ApiKey::Produce | ApiKey::AppendBatches) {
+    if key == ApiKey::Produce {
         meter.throttle(QuotaKind::Produce, frame_bytes as f64);
     }
     if !meter.has_quota(QuotaKind::Request) {

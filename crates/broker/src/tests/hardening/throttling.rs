@@ -296,12 +296,11 @@ async fn an_address_connects_at_its_own_rate_or_the_default() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_count_as_produced_bytes() {
+async fn copies_do_not_count_as_produced_bytes() {
     let broker = started().await;
     let request = broker.claim("t").await.request(0, &[plain(0)]);
     set(&broker, ("client-id", Some("copier")), "producer_byte_rate", Some(1.0)).await;
     let response: AppendBatchesResponse = ask(&broker, "copier", &request, 0).await;
-    assert_eq!((response.error_code, response.log_end_offset), (NONE, 1));
-    assert!(response.throttle_time_ms > 0);
+    assert_eq!((response.error_code, response.log_end_offset, response.throttle_time_ms), (NONE, 1, 0));
     broker.stop().await;
 }
