@@ -186,11 +186,11 @@ impl Partition {
     }
 
     /// Appends a marker, also if its transaction has no batches here or has ended already. It is tried even if the disk counts as
-    /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition has no batches of this cluster's
-    /// transactions, and writes nothing.
+    /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition writes nothing.
     ///
     /// # Errors
-    /// Those of any append with acks=all; `InvalidProducerEpoch`, `CoordinatorFenced`.
+    /// Those of any append with acks=all; `InvalidProducerEpoch`, `CoordinatorFenced`. `Closed` if the marker would end a transaction
+    /// in a closed partition: the coordinator tries again.
     pub fn append_marker(self: &Arc<Self>, marker: &Marker, now_ms: i64) -> Result<Appended, PartitionError> {
         let Marker { producer, is_commit, coordinator_epoch, version } = *marker;
         if producer.id.0 < 0 || producer.epoch < 0 {
@@ -243,6 +243,11 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        // It may have begun here just before the closing. Then the claim is released, and without its marker it would hang for ever.
+        let known = log.producers().get(producer_id);
+        if known.is_some_and(|known| known.transaction_first_offset.is_some() && known.epoch <= ends_epoch) {
+            return Err(PartitionError::Closed);
+        }
         let (log_start_offset, offset, at) = (log.start_offset(), log.end_offset(), replica.high_watermark());
         // A guard from before the partition was closed must not hold when it is open again.
         inner.markers.note(RecentMarker { offset, at_ms: now_ms, producer_id, ends_epoch });

@@ -135,6 +135,18 @@ fn a_closed_partition_takes_only_copies_and_removes_none() {
 }
 
 #[test]
+fn a_transaction_from_before_the_closing_gets_its_marker_after_the_release() {
+    let node = Node::on(1, FaultyFiles::new(), LogConfig::default());
+    node.lead(0, 0, &[1], 1);
+    node.begin_own().unwrap();
+    node.partition.set_copy(CLOSED);
+    assert_eq!(code(node.commit_own()), Some(ErrorCode::PolicyViolation));
+    node.partition.set_copy(CopyState::None);
+    assert_eq!(node.commit_own().unwrap().base_offset, Offset(1));
+    assert_eq!(node.partition.open_transactions(NOW), None);
+}
+
+#[test]
 fn known_batches_are_skipped_and_wrong_ones_change_nothing() {
     let node = closed(LogConfig::default());
     node.copy(0, &[plain(0, 2)]).unwrap();
