@@ -47,8 +47,8 @@ pub(crate) trait Sink {
     /// What it has of each topic of the catalog, and what it cannot take. Changes nothing. Fails if a topic has other records.
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error>;
 
-    /// Like `inspect`, but creates the topics, closed to clients' writes, takes them over from earlier runs, and stores settings, rights
-    /// and quotas. It is called again when the catalog has changed, and then takes over only the topics that are new.
+    /// Like `inspect`, but creates the topics, closed to clients' writes, takes them over from earlier runs, and stores settings and
+    /// rights. It is called again when the catalog has changed, and then takes over only the topics that are new.
     async fn prepare(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error>;
 
     /// The topics that a later run has taken over or opened since `prepare`.
@@ -63,8 +63,8 @@ pub(crate) trait Sink {
     /// Reads what it holds, like [`Source::read`]. `inspect` comes before, `prepare` need not.
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error>;
 
-    /// Stores positions, which point to records that it has. Positions that clients have committed there stay. Share groups are only
-    /// stored if it `is_last`.
+    /// Stores positions, which point to records that it has. Positions that clients have committed there stay. Share groups, and the
+    /// quotas of the catalog, are only stored if it `is_last`.
     async fn commit(&self, positions: &[Position], is_last: bool) -> Result<Vec<Note>, Error>;
 
     /// Remembers the cuts before a tail is written: a tail has gaps, after which a copy cannot go on to a later cut.

@@ -14,14 +14,14 @@ use crate::report::Note;
 
 const ACLS_PER_REQUEST: usize = 500;
 
-/// The notes of [`add`], as far as they can be foreseen. Changes nothing.
+/// The notes of [`add_acls`] and [`add_quotas`], as far as they can be foreseen. Changes nothing.
 pub(super) async fn check(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
-    Ok(Missing::on(&client.admin(), catalog).await?.notes)
+    Ok(Missing::on(&client.admin(), &catalog.acls, &catalog.quotas).await?.notes)
 }
 
-pub(super) async fn add(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note>, Error> {
     let admin = client.admin();
-    let Missing { acls, quotas, mut notes } = Missing::on(&admin, catalog).await?;
+    let Missing { acls, mut notes, .. } = Missing::on(&admin, wanted, &[]).await?;
     for acls in acls.chunks(ACLS_PER_REQUEST) {
         if refusal(admin.create_acls(acls).await)?.is_none() {
             continue;
@@ -32,6 +32,12 @@ pub(super) async fn add(client: &Client, catalog: &Catalog) -> Result<Vec<Note>,
             notes.extend(refused.map(|why| acl_note(acl, &why)));
         }
     }
+    Ok(notes)
+}
+
+pub(super) async fn add_quotas(client: &Client, wanted: &[Quota]) -> Result<Vec<Note>, Error> {
+    let admin = client.admin();
+    let Missing { quotas, mut notes, .. } = Missing::on(&admin, &[], wanted).await?;
     for Quota { entity, key, value, .. } in quotas {
         let refused = refusal(admin.set_quotas(entity, &[(*key, *value)]).await)?;
         notes.extend(refused.map(|why| {
@@ -74,17 +80,17 @@ struct Missing<'a> {
 }
 
 impl<'a> Missing<'a> {
-    async fn on(admin: &Admin, catalog: &'a Catalog) -> Result<Missing<'a>, Error> {
+    async fn on(admin: &Admin, acls: &[Acl], quotas: &'a [Quota]) -> Result<Missing<'a>, Error> {
         let mut missing = Missing::default();
-        if !catalog.acls.is_empty() {
+        if !acls.is_empty() {
             match admin.list_acls(&AclFilter::all()).await {
                 Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-                    missing.find_acls(&catalog.acls, None);
+                    missing.find_acls(acls, None);
                 }
-                present => missing.find_acls(&catalog.acls, Some(&present.map_err(Error::Target)?)),
+                present => missing.find_acls(acls, Some(&present.map_err(Error::Target)?)),
             }
         }
-        if !catalog.quotas.is_empty() {
+        if !quotas.is_empty() {
             match admin.list_quotas(&QuotaEntity::default()).await {
                 Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
                     missing.notes.push(Note::new(
@@ -93,7 +99,7 @@ impl<'a> Missing<'a> {
                         "allow that and run the command again, or use `ottla quota set`",
                     ));
                 }
-                present => missing.find_quotas(&catalog.quotas, &present.map_err(Error::Target)?),
+                present => missing.find_quotas(quotas, &present.map_err(Error::Target)?),
             }
         }
         Ok(missing)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::{self, Attempts};
-use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Uuid};
+use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 use tokio::sync::mpsc;
 
@@ -28,6 +28,8 @@ pub(crate) struct ClusterSink {
     /// The ids of all topics, as they were last listed.
     ids: RefCell<BTreeMap<String, Uuid>>,
     claims: RefCell<BTreeMap<String, Claim>>,
+    /// Those of the last catalog. They are set with the last positions, since a default one would throttle the copy itself.
+    quotas: RefCell<Vec<Quota>>,
 }
 
 /// This run's hold on a topic.
@@ -58,7 +60,13 @@ impl ClusterSink {
     /// For a restore, which may go to the cluster that the backup was made of.
     pub(crate) fn new(client: &Client) -> Self {
         let brokers = Brokers::new(client, Side::Target);
-        Self { brokers, is_migration: false, ids: RefCell::default(), claims: RefCell::default() }
+        Self {
+            brokers,
+            is_migration: false,
+            ids: RefCell::default(),
+            claims: RefCell::default(),
+            quotas: RefCell::default(),
+        }
     }
 
     /// For a source that is a cluster, and must be another one.
@@ -261,7 +269,8 @@ impl Sink for ClusterSink {
         let held = judge(catalog, &found, bounds.collect())?;
 
         let mut notes = settings::align(self.client(), &unfinished(catalog, &held)).await?;
-        notes.extend(access::add(self.client(), catalog).await?);
+        notes.extend(access::add_acls(self.client(), &catalog.acls).await?);
+        self.quotas.borrow_mut().clone_from(&catalog.quotas);
         Ok((held, notes))
     }
 
@@ -304,7 +313,12 @@ impl Sink for ClusterSink {
 
     async fn commit(&self, positions: &[Position], is_last: bool) -> Result<Vec<Note>, Error> {
         let claimed = positions.iter().filter(|position| self.claim_of(&position.topic).is_some());
-        positions::store(self.client(), claimed, is_last).await
+        let mut notes = positions::store(self.client(), claimed, is_last).await?;
+        if is_last {
+            let quotas = self.quotas.borrow().clone();
+            notes.extend(access::add_quotas(self.client(), &quotas).await?);
+        }
+        Ok(notes)
     }
 
     async fn keep_cuts(&self, cuts: &ByPartition<Cut>) -> Result<(), Error> {

@@ -79,6 +79,16 @@ fn a_dry_run_changes_nothing_and_patterns_choose() {
 }
 
 #[test]
+fn quotas_are_set_last_so_that_they_do_not_throttle_the_copy() {
+    let (source, target) = (with_topics(&["t"], &[]), broker(&[]));
+    ottla(&source, "quota set --default-client-id --produce 1MiB");
+    Running::start(&source, &target, "--follow").await_no_lag();
+    assert_eq!(ottla(&target, "quota list"), NONE);
+    migrate(&source, &target, "--finish");
+    assert_eq!(ottla(&target, "quota list").len(), 1);
+}
+
+#[test]
 fn a_second_run_changes_nothing_and_does_not_hide_that_the_sides_have_parted() {
     let (source, target) = (with_topics(&["grown", "written"], &[]), broker(&[]));
     ottla(&source, "group reset readers --topic written --to 1");
