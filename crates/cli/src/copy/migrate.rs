@@ -11,6 +11,7 @@ use ottla_copy::{Error, Mode};
 use super::reporter::Reporter;
 use super::{CopyArgs, WaitArgs, connect, failed, until_stopped};
 use crate::failure::OfSource;
+use crate::login::{self, Login};
 use crate::options::GlobalArgs;
 use crate::output::OutputWriter;
 use crate::session::interrupted;
@@ -71,7 +72,11 @@ pub async fn run(
     };
     let MigrateArgs { from, from_profile, from_command_config, .. } = args;
     let source = Settings::of_source(from, from_profile, from_command_config, global.timeout, environment);
-    let source = connect(&source.context(OfSource)?).await.context(OfSource)?;
+    let mut source = source.context(OfSource)?;
+    if let Some(of_source) = &mut source.login {
+        complete_login(of_source, login::ask).context(OfSource)?;
+    }
+    let source = connect(&source).await.context(OfSource)?;
     let target = connect(settings).await?;
     refuse_one_cluster(&source, &target).await?;
     if mode != Mode::Follow {
@@ -92,6 +97,15 @@ pub async fn run(
     }
 }
 
+/// The usual question does not tell the two clusters apart, and the usual advice names the target's options.
+fn complete_login(login: &mut Login, ask: impl FnOnce(&str) -> Result<String>) -> Result<()> {
+    if login.password.is_none() {
+        let typed = ask(&format!("password of {} on the source: ", login.user));
+        login.password = Some(typed.context("set password-file or password in the source's profile")?);
+    }
+    Ok(())
+}
+
 /// The ids alone do not tell: many clusters have the one of a compose file.
 async fn refuse_one_cluster(source: &Client, target: &Client) -> Result<()> {
     let source = source.admin().describe_cluster().await.context(OfSource)?;
@@ -104,4 +118,20 @@ async fn refuse_one_cluster(source: &Client, target: &Client) -> Result<()> {
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::login::Mechanism;
+
+    #[test]
+    fn the_sources_password_is_asked_for_as_the_sources() -> Result<()> {
+        let mut login = Login { user: "admin".to_owned(), mechanism: Mechanism::Plain, password: None };
+        let error = complete_login(&mut login, |_| bail!("no terminal")).unwrap_err();
+        assert!(error.to_string().contains("the source's profile"), "{error}");
+        complete_login(&mut login, |question| Ok(question.to_owned()))?;
+        assert_eq!(login.password.as_deref(), Some("password of admin on the source: "));
+        complete_login(&mut login, |_| bail!("it is known"))
+    }
 }

@@ -60,7 +60,8 @@ impl<'a> Reporter<'a> {
                 (false, true) => "would be copied",
                 (false, false) => "copied",
             };
-            let TopicSummary { name, partitions, offsets, bytes, .. } = topic;
+            let TopicSummary { name, partitions, offsets, .. } = topic;
+            let bytes = known_bytes(topic.bytes, *offsets, is_dry_run);
             json!({"kind": "topic", "topic": name, "partitions": partitions, "offsets": offsets, "bytes": bytes, "result": result})
         };
         let columns = [
@@ -76,7 +77,7 @@ impl<'a> Reporter<'a> {
         let Summary { topics, groups, acls, quotas, .. } = summary;
         let partitions: i64 = topics.iter().map(|topic| i64::from(topic.partitions)).sum();
         let offsets: u64 = topics.iter().map(|topic| topic.offsets).sum();
-        let bytes: u64 = topics.iter().map(|topic| topic.bytes).sum();
+        let bytes = known_bytes(topics.iter().map(|topic| topic.bytes).sum(), offsets, is_dry_run);
         let (topics, notes) = (topics.len(), self.told.borrow().len());
         let totals = json!({
             "kind": "summary", "topics": topics, "partitions": partitions, "offsets": offsets, "bytes": bytes,
@@ -85,7 +86,7 @@ impl<'a> Reporter<'a> {
         let sentence = format!(
             "topics {topics}, partitions {partitions}, offsets {offsets} ({}), groups {groups}, access control entries {acls}, \
              quotas {quotas}",
-            HumanBytes(bytes)
+            bytes.map_or_else(|| "size unknown".to_owned(), |bytes| HumanBytes(bytes).to_string())
         );
         out.done(&totals, &sentence)?;
         let outcome = if is_dry_run { "nothing was changed; leave --dry-run out to do it" } else { outcome };
@@ -147,6 +148,11 @@ impl Observer for Reporter<'_> {
     }
 }
 
+/// A dry run has no estimate if the source does not tell the sizes of its logs.
+fn known_bytes(bytes: u64, offsets: u64, is_dry_run: bool) -> Option<u64> {
+    (!is_dry_run || bytes > 0 || offsets == 0).then_some(bytes)
+}
+
 fn is_due(last: &Progress, now: &Progress, elapsed: Duration, interval: Duration) -> bool {
     let has_caught_up = now.stage == Stage::Following && now.offsets_left == 0 && last.offsets_left > 0;
     now.stage != last.stage || elapsed >= if has_caught_up { CAUGHT_UP_INTERVAL } else { interval }
@@ -186,6 +192,13 @@ mod tests {
     fn progress_shows_the_time_left_and_following_the_lag() {
         assert_eq!(text(&at(Stage::Copying, 7)), "copying: 3.00 MiB done, 7 offsets left, about 3m left");
         assert_eq!(text(&at(Stage::Following, 0)), "following: lag 0 offsets, 3.00 MiB copied");
+    }
+
+    #[test]
+    fn a_dry_run_without_sizes_does_not_say_0_bytes() {
+        assert_eq!(known_bytes(0, 7, true), None);
+        assert_eq!([known_bytes(9, 7, true), known_bytes(0, 0, true)], [Some(9), Some(0)]);
+        assert_eq!(known_bytes(0, 7, false), Some(0), "a gap was copied");
     }
 
     #[test]
