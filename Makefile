@@ -121,7 +121,7 @@ cluster-down: ## remove those containers and keep their data: cluster-up goes on
 cluster-delete: ## remove those containers AND ALL THEIR DATA
 	scripts/cluster-up delete
 
-setup: tools ## install what the tests need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool and nextest in .venv
+setup: tools ## install what the tests need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS and nextest in .venv
 	@integration-tests/setup
 
 tools: ; @scripts/tools

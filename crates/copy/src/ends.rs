@@ -58,7 +58,12 @@ pub(crate) trait Sink {
 
     /// Stores the runs that continue the partition at `from`, until the channel is closed, and returns when they are durable. Afterwards
     /// it ends at the last `next`, and starts at the last `log_start` (at most at its end). One call at a time for each partition.
-    async fn write(&self, partition: Partition<'_>, from: i64, runs: mpsc::Receiver<Run>) -> Result<(), Error>;
+    async fn write(
+        &self,
+        partition: Partition<'_>,
+        from: i64,
+        runs: mpsc::Receiver<Run>,
+    ) -> Result<(), Error>;
 
     /// Reads what it holds, like [`Source::read`]. `inspect` comes before, `prepare` need not.
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error>;

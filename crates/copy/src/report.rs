@@ -15,7 +15,11 @@ pub struct Note {
 }
 
 impl Note {
-    pub(crate) fn new(subject: impl Into<String>, problem: impl Into<String>, advice: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        subject: impl Into<String>,
+        problem: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Self {
         Self { subject: subject.into(), problem: problem.into(), advice: advice.into() }
     }
 }

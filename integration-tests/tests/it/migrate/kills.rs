@@ -24,7 +24,7 @@ fn pause(rng: &mut Rng, millis_max: usize) {
 fn kill_brokers(rng: &mut Rng, target: &mut Cluster) {
     let chosen = rng.below(target.brokers.len() + 1);
     let victims = if chosen < target.brokers.len() { chosen..chosen + 1 } else { 0..chosen };
-    println!("killing the brokers at {victims:?}");
+    eprintln!("killing the brokers at {victims:?}");
     let victims = &mut target.brokers[victims];
     victims.iter_mut().for_each(Node::kill);
     victims.iter_mut().for_each(Node::start);
@@ -35,7 +35,7 @@ fn kill_brokers(rng: &mut Rng, target: &mut Cluster) {
 fn whatever_is_killed_both_sides_end_with_the_same_records() {
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
     let seed = std::env::var("OTTLA_SEED").map_or(now, |text| text.parse().expect("a number"));
-    println!("OTTLA_SEED={seed}");
+    eprintln!("OTTLA_SEED={seed}");
     let mut rng = Rng(seed);
     let source = broker(&[]);
     let prompt = [("broker.session.timeout.ms", "3000"), ("broker.heartbeat.interval.ms", "500")];
@@ -53,7 +53,7 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
         let status = follower.0.status();
         verdict::remembered(|| assert!(status.is_none_or(|it| it.code() == Some(UNREACHED)), "{status:?}"));
         if rng.below(2) == 0 || status.is_some() {
-            println!("killing the command");
+            eprintln!("killing the command");
             drop(follower);
             follower = follow(&target);
         } else {

@@ -178,7 +178,8 @@ async fn a_transaction_whose_marker_the_cleaner_may_have_removed_is_not_continue
     let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Data(7, 0), Plain(1)])])]) };
     let stored = followed(&source).await;
     let marker = edit(&source, 0, |log| log.push(Abort(7, 0), 1000));
-    copy(&source, &RefCell::new(stored.borrow().clone()), Mode::Once).await.unwrap();
+    let other = RefCell::new(stored.borrow().clone());
+    copy(&source, &other, Mode::Once).await.unwrap();
     edit(&source, 0, |log| {
         log.batches.remove(&0);
         log.empty(marker);
