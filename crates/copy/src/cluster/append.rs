@@ -193,6 +193,9 @@ impl Queue {
     fn accept(&mut self, run: Option<Run>) {
         let Some(run) = run else { return self.close() };
         (self.next, self.log_start) = (self.next.max(run.next), self.log_start.max(run.log_start));
+        if let Some(Ok(first)) = Batches::new(&run.batches).next() {
+            self.keep_start(first.header());
+        }
         let (mut first, mut last, mut end) = (0, 0, self.end);
         for batch in Batches::new(&run.batches).map_while(Result::ok) {
             let size = batch.header().size_bytes();
@@ -206,6 +209,15 @@ impl Queue {
         assert_eq!(last, run.batches.len(), "a run has only whole batches");
         if last > first {
             self.push(run.batches.slice(first..last), end);
+        }
+    }
+
+    /// An empty log starts at its first batch if a segment that begins at 0 cannot hold that. Positions in a gap before the batch would
+    /// be out of range.
+    fn keep_start(&mut self, first: &BatchHeader) {
+        let is_far = first.last_offset().0 > i64::from(i32::MAX);
+        if self.end == 0 && is_far && first.base_offset.0 > self.log_start {
+            self.push(empty_batch(self.log_start), self.log_start + 1);
         }
     }
 
@@ -263,6 +275,19 @@ mod tests {
         assert_eq!(pieces(0, &[(&[batch(40, 20, 1)], 60, 50)]), ["from 0 start 50: 40..60"]);
         assert_eq!(pieces(60, &[(&[], 60, 55)]), ["from 60 start 55: "]);
         assert!(pieces(60, &[]).is_empty());
+    }
+
+    #[test]
+    fn a_gap_after_a_high_log_start_is_kept() {
+        const START: i64 = 5_000_000_000;
+        assert_eq!(
+            pieces(0, &[(&[batch(START + 7, 2, 1)], START + 9, START)]),
+            [
+                "from 0 start 5000000000: 5000000000..5000000001",
+                "from 5000000001 start 5000000000: 5000000007..5000000009"
+            ]
+        );
+        assert_eq!(pieces(0, &[(&[batch(START, 2, 1)], START + 2, START)]).len(), 1);
     }
 
     #[test]
