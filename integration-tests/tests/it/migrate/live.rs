@@ -40,24 +40,27 @@ fn transactions_over_several_partitions_come_out_whole() {
     for writer in writers {
         writer.stop();
     }
-    verdict::remembered(|| {
-        for target in &targets {
-            assert_is_part_of(&source, target);
-            let records = TOPICS.map(|topic| committed(target, topic)).concat();
-            for key in ["librdkafka", "sdk"] {
-                let numbers = PLACES.map(|(topic, partition)| -> Vec<u64> {
-                    let is_here = |it: &&Value| it["topic"] == topic && it["partition"] == partition;
-                    let own = records.iter().filter(is_here).filter(|record| record["key"] == key);
-                    own.map(|it| it["value"].as_str().expect("text").parse().expect("a number")).collect()
-                });
-                let count = numbers[0].len().max(3);
-                let expected: Vec<u64> = (0..).filter(|number| !is_aborted(*number)).take(count).collect();
-                for (place, numbers) in PLACES.iter().zip(&numbers) {
-                    assert_eq!(numbers, &expected, "of {key} in {place:?}");
-                }
+    for target in &targets {
+        let records = TOPICS.map(|topic| committed(target, topic)).concat();
+        let assert_whole = |key: &str| {
+            let numbers = PLACES.map(|(topic, partition)| -> Vec<u64> {
+                let is_here = |it: &&Value| it["topic"] == topic && it["partition"] == partition;
+                let own = records.iter().filter(is_here).filter(|record| record["key"] == key);
+                own.map(|it| it["value"].as_str().expect("text").parse().expect("a number")).collect()
+            });
+            let count = numbers[0].len().max(3);
+            let expected: Vec<u64> = (0..).filter(|number| !is_aborted(*number)).take(count).collect();
+            for (place, numbers) in PLACES.iter().zip(&numbers) {
+                assert_eq!(numbers, &expected, "of {key} in {place:?}");
             }
-        }
-    });
+        };
+        verdict::remembered(|| {
+            assert_is_part_of(&source, target);
+            assert_whole("sdk");
+        });
+        // It may have a second try: its markers are matched by their times, which fails if the source stalls between two of them.
+        assert_whole("librdkafka");
+    }
 }
 
 #[test]
