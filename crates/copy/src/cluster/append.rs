@@ -13,7 +13,7 @@ use ottla_client_sdk::internals::{Attempts, check};
 use ottla_client_sdk::{Error as ClientError, ErrorCode};
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
 use ottla_protocol::ids::Offset;
-use ottla_protocol::records::{BatchHeader, Batches};
+use ottla_protocol::records::{BatchHeader, Batches, emptied};
 use ottla_protocol::wire::Records;
 use tokio::sync::mpsc;
 
@@ -239,9 +239,8 @@ impl Queue {
 
 /// A log ends with a batch. This one makes it end after a gap, like those that compaction leaves.
 fn empty_batch(offset: i64) -> Bytes {
-    let mut header = BatchHeader { base_offset: Offset(offset), last_offset_delta: 0, ..Default::default() };
-    header.crc = header.crc_with(&[]);
-    Bytes::copy_from_slice(&header.encode())
+    let header = BatchHeader { base_offset: Offset(offset), last_offset_delta: 0, ..Default::default() };
+    Bytes::copy_from_slice(&emptied(&header).encode())
 }
 
 #[cfg(test)]
