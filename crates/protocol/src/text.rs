@@ -56,7 +56,8 @@ pub enum NotText {
     },
 }
 
-/// Decodes a text file: UTF-8 or UTF-16, with or without a byte order mark, and otherwise Latin-1, like Java. Line ends are kept.
+/// Decodes a text file: UTF-8 or UTF-16, with or without a byte order mark, and otherwise Latin-1, like Java. Line ends are kept,
+/// except in a file without LF: there CR ends lines, as in Excel's "CSV (Macintosh)", and becomes LF.
 ///
 /// # Errors
 /// A file that mixes encodings, of which a part would be misread, or that is not text.
@@ -71,6 +72,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
             Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
         },
     };
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     match text.split('\n').position(|line| line.contains('\0')) {
         Some(index) => Err(NotText::ZeroBytes { line: index + 1 }),
         // Files that were joined with `cat` have a mark at the start of each part.
@@ -138,6 +140,13 @@ mod tests {
         assert_eq!(decode(b"a=\xe4").unwrap(), "a=ä");
         assert_eq!(decode(b"").unwrap(), "");
         assert_eq!(decode("\u{feff}a=1\n\u{feff}b=2\n".as_bytes()).unwrap(), "a=1\nb=2\n");
+    }
+
+    #[test]
+    fn carriage_returns_end_the_lines_of_a_file_without_line_feeds() {
+        assert_eq!(decode(b"a=1\rb=2\r").unwrap(), "a=1\nb=2\n");
+        assert_eq!(decode(&utf16("a=1\rb=2", u16::to_le_bytes)).unwrap(), "a=1\nb=2");
+        assert_eq!(decode(b"a=1\rb=2\n").unwrap(), "a=1\rb=2\n");
     }
 
     #[test]

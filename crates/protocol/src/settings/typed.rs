@@ -23,6 +23,13 @@ pub fn without_remark(value: &str) -> &str {
     before.find(|text| text.ends_with(char::is_whitespace)).map_or(value, str::trim_end)
 }
 
+/// An address without a leading `PROTOCOL://`, as it is copied from `listeners`. Kafka's clients ignore that name, whatever it is.
+pub fn without_protocol(address: &str) -> &str {
+    let is_name =
+        |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-%._".contains(&byte));
+    address.split_once("://").filter(|(name, _)| is_name(name)).map_or(address, |(_, rest)| rest)
+}
+
 /// The [plain] path, with the home directory for a leading `~`. If a file has exactly this name, it is meant.
 pub fn path(typed: impl AsRef<Path>) -> PathBuf {
     let typed = typed.as_ref();
@@ -87,6 +94,12 @@ mod tests {
         for literal in ["a#b", "#a", "\"a", "'a'b", "a'b'"] {
             assert_eq!(plain(literal), literal);
         }
+    }
+
+    #[test]
+    fn the_name_of_a_protocol_is_no_part_of_an_address() {
+        let typed = ["SASL_SSL://a:1", "internal://[::1]:1", "a:1", "a:1 B://b:1"];
+        assert_eq!(typed.map(without_protocol), ["a:1", "[::1]:1", "a:1", "a:1 B://b:1"]);
     }
 
     #[test]
