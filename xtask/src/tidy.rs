@@ -11,6 +11,9 @@ mod imports;
 mod layers;
 mod text;
 
+/// The only crate with unsafe code, which the workspace's lints forbid.
+const UNSAFE_CRATE: &str = "crates/resolver/";
+
 /// One tracked file.
 struct Source {
     path: String,
@@ -85,7 +88,8 @@ fn licences(sources: &[Source]) -> Vec<String> {
     }
     for source in sources.iter().filter(|s| s.is_manifest()) {
         for needed in ["license.workspace = true", "[lints]\nworkspace = true"] {
-            if !source.text.contains(needed) {
+            let has_own_lints = needed.starts_with("[lints]") && source.path.starts_with(UNSAFE_CRATE);
+            if !source.text.contains(needed) && !has_own_lints {
                 breaches.push(format!("{}: lacks `{}`", source.path, needed.replace('\n', " ")));
             }
         }

@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    ottla_resolver::avoid_nss_modules();
     ottla_broker::main()
 }

@@ -50,6 +50,7 @@ use crate::settings::{Environment, Settings};
 const STACK_BYTES: usize = 8 << 20;
 
 fn main() -> ExitCode {
+    ottla_resolver::avoid_nss_modules();
     let options = Options::parse();
     log_to_stderr(options.global.color);
     match run(options) {

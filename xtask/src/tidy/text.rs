@@ -1,6 +1,6 @@
 //! Checks the text of a file: line ends and forbidden words.
 
-use super::Source;
+use super::{Source, UNSAFE_CRATE};
 
 /// Words that must not stay in the source, each with what to do instead. Split in two so that this file passes its own
 /// rule.
@@ -55,7 +55,8 @@ pub(super) fn words(source: &Source) -> Vec<String> {
         let at = index + 1;
         let code = line.split("//").next().unwrap_or_default();
         for (first, second, instead) in WORDS {
-            if code.contains(&format!("{first}{second}")) {
+            let is_excepted = *first == "unsafe" && source.path.starts_with(UNSAFE_CRATE);
+            if code.contains(&format!("{first}{second}")) && !is_excepted {
                 breaches.push(format!("{}:{at}: `{first}{second}`: {instead}", source.path));
             }
         }
