@@ -3,7 +3,7 @@
 //!
 //! Format: line 1 the version (0), line 2 the number of entries, then one entry a line, fields separated by blanks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -199,6 +199,29 @@ impl OffsetCheckpoint {
     /// Replaces the file at `path`, durably.
     pub fn write(&self, files: &dyn Files, path: &Path) -> io::Result<()> {
         write_atomically(files, path, self.encode().as_bytes())
+    }
+
+    /// Sets the offsets of these partitions to 0 in the file itself, durably, which takes no new space: `orders 3 1500` becomes
+    /// `orders 3 0000`. A power loss meanwhile leaves a valid file, in which they are at most what they were.
+    pub(crate) fn zero_in_place(
+        files: &dyn Files,
+        path: &Path,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> io::Result<()> {
+        let Some(contents) = read_whole(files, path)? else { return Ok(()) };
+        let file = files.open(path, Open::ReadWrite)?;
+        let mut end = 0;
+        for line in contents.split_inclusive(|byte| *byte == b'\n') {
+            let start = end;
+            end += line.len();
+            let line = std::str::from_utf8(line).unwrap_or_default().trim_end();
+            let [topic, index, offset] = line.split_whitespace().collect::<Vec<_>>()[..] else { continue };
+            if index.parse().is_ok_and(|index| partitions.contains(&TopicPartition::new(topic, index))) {
+                let (zeros, position) = (vec![b'0'; offset.len()], start + line.len() - offset.len());
+                file.write_all_at(&mut [IoSlice::new(&zeros)], position as u64)?;
+            }
+        }
+        file.sync_data()
     }
 
     /// The offset of one partition.

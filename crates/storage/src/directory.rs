@@ -6,6 +6,7 @@
 //! `.ottla-reserve`, `.ottla-journal-N`, `.ottla-directory-id` (only as long as there is no `meta.properties`).
 
 mod checkpoints;
+mod deletion;
 mod locked;
 mod moves;
 mod pace;
@@ -24,8 +25,8 @@ use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 use crate::checkpoint::{self, CheckpointError};
 use crate::files::{Entry, Files, remove_if_there};
 use crate::journal::{self, Journal};
-use crate::log::{Log, OpenFrom, is_no_space, is_passing};
-use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties, PartitionMetadata};
+use crate::log::{Log, OpenFrom, is_no_space};
+use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 
 use checkpoints::Checkpoints;
@@ -395,74 +396,6 @@ impl LogDirectory {
         checkpoints.write(&*self.files, &self.path)
     }
 
-    /// Gives the directories of partitions the names of deleted ones, and removes their checkpoints, durably and all together.
-    /// Returns the directories, which the caller removes later; a partition that was never written to has none. The logs must not
-    /// write any more. If the disk is full, the checkpoints are written when the removal has made room.
-    pub fn rename_for_deletion(&self, partitions: &[TopicPartition]) -> io::Result<Vec<PathBuf>> {
-        self.rename_all(&mut lock(&self.checkpoints), partitions, TopicPartition::deleted_dir_name)
-    }
-
-    /// Like [`LogDirectory::rename_for_deletion`], for partitions that are unknown to the cluster: their directories get names that
-    /// end in `-stray`, and are kept for an operator to look at.
-    pub fn set_aside(&self, partitions: &[TopicPartition]) -> io::Result<Vec<PathBuf>> {
-        self.rename_all(&mut lock(&self.checkpoints), partitions, TopicPartition::stray_dir_name)
-    }
-
-    /// Like [`LogDirectory::set_aside`], for all partitions with this topic's name whose directories belong to another topic than
-    /// `topic_id`: one that was deleted before this one was made. Their logs must not be open.
-    pub fn set_aside_others(&self, topic: &str, topic_id: Uuid) -> io::Result<Vec<PathBuf>> {
-        // Locked meanwhile, because opening one of these partitions takes this lock, too, before it makes the directory anew.
-        let mut checkpoints = lock(&self.checkpoints);
-        let mut others = Vec::new();
-        for entry in self.files.list(&self.path)?.iter().filter(|entry| entry.is_dir) {
-            let DirKind::Partition(partition) = dir_kind(&entry.name) else { continue };
-            if *partition.topic != *topic {
-                continue;
-            }
-            match PartitionMetadata::read(&*self.files, &self.partition_dir(&partition)) {
-                Ok(Some(found)) if found.topic_id != topic_id => others.push(partition),
-                Err(MetaError::Io { source, .. }) => return Err(source),
-                Ok(_) | Err(MetaError::Unreadable { .. } | MetaError::Foreign { .. }) => {}
-            }
-        }
-        self.rename_all(&mut checkpoints, &others, TopicPartition::stray_dir_name)
-    }
-
-    fn rename_all(
-        &self,
-        checkpoints: &mut Checkpoints,
-        partitions: &[TopicPartition],
-        new_name: fn(&TopicPartition, u128) -> String,
-    ) -> io::Result<Vec<PathBuf>> {
-        let names: Vec<String> = partitions.iter().map(TopicPartition::dir_name).collect();
-        self.journal.void(names.iter().map(String::as_str), Offset(i64::MAX))?;
-        partitions.iter().for_each(|partition| checkpoints.forget(partition));
-        // Before the renames: a recovery point without a directory means a loss.
-        let forgotten = checkpoints.write(&*self.files, &self.path);
-        let mut renamed = Vec::new();
-        let all_renamed = partitions.iter().try_for_each(|partition| {
-            let from = self.partition_dir(partition);
-            if self.files.exists(&from)? {
-                let to = self.unused_path(partition, new_name)?;
-                self.files.rename(&from, &to)?;
-                self.note_if_stray(&to);
-                renamed.push(to);
-            }
-            io::Result::Ok(())
-        });
-        let synced = if renamed.is_empty() { Ok(()) } else { self.files.sync_dir(&self.path) };
-        if synced.is_err() {
-            // An old directory may be back after a power loss, and replay would take it for the new one of that name.
-            self.journal.suspend();
-        }
-        all_renamed?;
-        // What cannot be written now is written with the next checkpoints, and before a log of that name is opened. If a new name
-        // is not on disk when the power fails, the next start finds a partition that is unknown to the cluster.
-        let failed =
-            [forgotten, synced].into_iter().find_map(|outcome| outcome.err().filter(|e| !is_passing(e)));
-        failed.map_or(Ok(renamed), Err)
-    }
-
     fn unused_path(
         &self,
         partition: &TopicPartition,
@@ -475,21 +408,6 @@ impl LogDirectory {
             if !self.files.exists(&path)? {
                 return Ok(path);
             }
-        }
-    }
-
-    /// Removes a directory that [`LogDirectory::rename_for_deletion`] or [`DirContents::deleted`] named, with everything in it. It
-    /// is no error if it is gone already.
-    ///
-    /// # Panics
-    /// If `dir` is not the directory of a deleted partition in this log directory.
-    pub fn remove_deleted(&self, dir: &Path) -> io::Result<()> {
-        let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let is_ours = dir.parent() == Some(&self.path) && dir_kind(name) == DirKind::Deleted;
-        assert!(is_ours, "{} is not a deleted partition of {}", dir.display(), self.path.display());
-        match self.files.remove_dir_all(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
         }
     }
 

@@ -71,7 +71,7 @@ pub trait File: Send + Sync + Debug {
 pub trait Files: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn File>>;
-    /// What is in a directory, sorted by name.
+    /// What is in a directory, sorted by name. A link counts as what it leads to.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     /// Makes a directory and its parents; no error when it exists.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
@@ -83,11 +83,17 @@ pub trait Files: Send + Sync + Debug {
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// syncfs: makes all contents and names in and below `dir` durable. It also waits for what others have written to that file
+    /// syncfs: makes all contents and names in and below `dir` durable, except in directories for which
+    /// [`Files::is_on_other_file_system`] holds. It also waits for what others have written to that file
     /// system, so it pays only for many files. The caller holds a [`Files::lock`] on a file in `dir`; any write that has failed
     /// since that was taken fails this call and all later ones. `Unsupported` if the system would not report that: then nothing
     /// was done, and the files have to be synced one by one.
     fn sync_file_system(&self, dir: &Path) -> io::Result<()>;
+    /// Whether `dir` is a mount point or a link that leads to another file system than its parent's. True if that cannot be told: the
+    /// caller then syncs its files one by one, which reports the error.
+    fn is_on_other_file_system(&self, _dir: &Path) -> bool {
+        false
+    }
     /// Whether a file or directory of that name exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Bytes that can still be written to the file system that holds `dir`.

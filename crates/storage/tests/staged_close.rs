@@ -125,3 +125,25 @@ fn what_a_sync_of_the_file_system_has_covered_is_not_synced_again() {
     found.sync().unwrap();
     assert!(state(&open(&image(&files, Survival::SyncedOnly), Offset(0), false)) == state(&found));
 }
+
+#[test]
+fn a_log_on_another_file_system_has_syncs_of_its_own() {
+    let files = new_files();
+    files.mount(&dir());
+    let mut log = open(&files, Offset(0), false);
+    append(&mut log, 1, 4, 20_000);
+    let files = image(&files, Survival::All);
+    files.sync_file_system(Path::new(DATA)).unwrap();
+    let descriptors = Descriptors::new(files.shared(), 8);
+    let opened =
+        Log::open_synced(&descriptors, dir(), config(), OpenFrom::default(), OnDamage::Refuse, now_ms());
+    let mut found = opened.unwrap().0;
+    assert_eq!(found.durable_offset(), Offset(4));
+    assert_eq!(open(&image(&files, Survival::SyncedOnly), Offset(0), false).end_offset(), Offset(4));
+
+    append(&mut found, 2, 1, 100);
+    found.sync().unwrap();
+    found.close_staged().unwrap().publish(&files, Path::new(DATA)).unwrap();
+    assert!(state(&open(&image(&files, Survival::SyncedOnly), Offset(5), true)) == state(&found));
+    assert_eq!(&LeaderEpochs::read(&image(&files, Survival::SyncedOnly), &dir()).unwrap(), found.epochs());
+}

@@ -12,7 +12,8 @@ use crate::checkpoint::{
     CLEANER_OFFSET_FILE, CheckpointError, HIGH_WATERMARK_FILE, LOG_START_OFFSET_FILE, OffsetCheckpoint,
     RECOVERY_POINT_FILE,
 };
-use crate::files::Files;
+use crate::files::{Files, remove_if_there};
+use crate::log::is_passing;
 use crate::names::TopicPartition;
 
 #[derive(Debug, Default)]
@@ -52,9 +53,16 @@ impl Checkpoints {
         let is_lost =
             |partition: &&TopicPartition| !has_directory(partition) && had_directory(&points, partition);
         let lost: Vec<_> = points.offsets.keys().filter(is_lost).cloned().collect();
-        let load = |(mut now, is_good): (OffsetCheckpoint, bool)| {
+        let mut outdated = BTreeSet::new();
+        let mut load = |(mut now, is_good): (OffsetCheckpoint, bool)| {
             let before = now.offsets.len();
-            now.offsets.retain(|name, _| has_directory(name) || lost.binary_search(name).is_ok());
+            now.offsets.retain(|name, offset| {
+                let is_kept = has_directory(name) || lost.binary_search(name).is_ok();
+                if !is_kept && *offset > Offset(0) {
+                    outdated.insert(name.clone());
+                }
+                is_kept
+            });
             Checkpoint { is_dirty: now.offsets.len() != before || !is_good, now }
         };
         let checkpoints = Self {
@@ -62,6 +70,7 @@ impl Checkpoints {
             log_start_offsets: load((start_offsets, true)),
             cleaned_to: load(cleaned_to),
             high_watermarks: load(high_watermarks),
+            outdated,
             ..Self::default()
         };
         found.lost = lost;
@@ -99,6 +108,23 @@ impl Checkpoints {
         self.high_watermarks.write(files, &dir.join(HIGH_WATERMARK_FILE))?;
         self.outdated.clear();
         Ok(())
+    }
+
+    /// For when [`Checkpoints::write`] lacks room or descriptors: makes sure that the next start finds no recovery point of an outdated
+    /// partition, and so drops its other offsets, too, if it has no directory. Otherwise it would count as lost, and with it the next
+    /// partition of its name.
+    pub(super) fn cancel_outdated(&self, files: &dyn Files, dir: &Path) -> io::Result<()> {
+        if !self.recovery_points.is_dirty {
+            return Ok(());
+        }
+        let path = dir.join(RECOVERY_POINT_FILE);
+        match OffsetCheckpoint::zero_in_place(files, &path, &self.outdated) {
+            // Btrfs and ZFS need room even for that. Without the file, a start after a crash reads every log whole.
+            Err(error) if is_passing(&error) => {
+                remove_if_there(files, &path).and_then(|_| files.sync_dir(dir))
+            }
+            zeroed => zeroed,
+        }
     }
 
     /// Removes a partition's offsets, which must not apply to a later one of its name.

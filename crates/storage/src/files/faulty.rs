@@ -77,6 +77,7 @@ struct State {
     history: Vec<Change>,
     faults: Vec<Fault>,
     locks: BTreeSet<PathBuf>,
+    mounts: BTreeSet<PathBuf>,
     cold: bool,
     reads: usize,
     available_bytes: Option<u64>,
@@ -126,6 +127,11 @@ impl FaultyFiles {
     #[must_use]
     pub fn hang(&self) -> Hanging<'_> {
         Hanging { _state: self.lock() }
+    }
+
+    /// Makes a directory a mount point: it cannot be renamed, and [`Files::sync_file_system`] leaves out what is in it.
+    pub fn mount(&self, dir: &Path) {
+        self.lock().mounts.insert(dir.to_owned());
     }
 
     /// Sets whether [`File::read_at_nowait`] finds nothing in the cache.
@@ -202,7 +208,7 @@ impl FaultyFiles {
         let (past, future) = state.history.split_at(at.min(state.history.len()));
         let image = crash::image(past, future.first(), state.inodes.len(), survival, seed);
         let crash::Image { tree, inodes, history, .. } = image;
-        let reached = State { tree, inodes, history, ..State::default() };
+        let reached = State { tree, inodes, history, mounts: state.mounts.clone(), ..State::default() };
         Self { state: Arc::new(Mutex::new(reached)) }
     }
 }
@@ -388,6 +394,9 @@ impl Files for FaultyFiles {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.check(Operation::Rename, from)?;
+        if state.mounts.contains(from) {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
         if !state.tree.contains_key(from) || !to.parent().is_some_and(|dir| state.has_dir(dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -435,8 +444,21 @@ impl Files for FaultyFiles {
         for (path, is_file) in below {
             state.check(if is_file { Operation::Sync } else { Operation::SyncDir }, &path)?;
         }
-        state.history.push(Change::SyncFileSystem);
+        let State { tree, mounts, history, .. } = &mut *state;
+        if mounts.is_empty() {
+            history.push(Change::SyncFileSystem);
+            return Ok(());
+        }
+        let own = tree.iter().filter(|(path, _)| !mounts.iter().any(|mount| path.starts_with(mount)));
+        history.extend(own.map(|(path, inode)| match *inode {
+            Some(inode) => Change::Sync { inode },
+            None => Change::SyncDir { path: path.clone() },
+        }));
         Ok(())
+    }
+
+    fn is_on_other_file_system(&self, dir: &Path) -> bool {
+        self.lock().mounts.contains(dir)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::ops::Range;
 use std::os::fd::{AsFd as _, BorrowedFd};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -129,6 +129,8 @@ impl Files for RealFiles {
         for found in fs::read_dir(dir)? {
             let found = found?;
             let metadata = match found.metadata() {
+                // One that leads nowhere counts as a file.
+                Ok(link) if link.is_symlink() => fs::metadata(found.path()).unwrap_or(link),
                 Ok(metadata) => metadata,
                 // It was removed after its name was read.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -165,6 +167,12 @@ impl Files for RealFiles {
 
     fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
         FileLock::held_in(dir).ok_or(io::ErrorKind::Unsupported)?.sync_file_system()
+    }
+
+    fn is_on_other_file_system(&self, dir: &Path) -> bool {
+        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
+        let own = device(dir);
+        own.is_none() || own != dir.parent().and_then(device)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -254,6 +262,22 @@ mod tests {
         crate::checkpoint::write_private(&RealFiles, &path, b"hush").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read(&path).unwrap(), b"hush");
+    }
+
+    #[test]
+    fn a_link_counts_as_what_it_leads_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name| dir.path().join(name);
+        fs::create_dir(path("own")).unwrap();
+        // /proc is a file system of its own on every Linux.
+        for (name, target) in [("far", "/proc"), ("near", "own"), ("void", "nothing")] {
+            std::os::unix::fs::symlink(target, path(name)).unwrap();
+        }
+        let listed = RealFiles.list(dir.path()).unwrap();
+        let dirs: Vec<_> = listed.iter().filter(|entry| entry.is_dir).map(|entry| &*entry.name).collect();
+        assert_eq!(dirs, ["far", "near", "own"]);
+        let others = ["far", "near", "own"].map(|name| RealFiles.is_on_other_file_system(&path(name)));
+        assert_eq!(others, [true, false, false]);
     }
 
     #[test]

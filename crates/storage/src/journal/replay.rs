@@ -44,8 +44,8 @@ pub fn replay(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
         }
     }
     let few = JournalLimits::default().few_segments;
-    if !planted(Bug::JournalDroppedEarly) && !segments.sync_if_many(files, dir, few)? {
-        segments.sync_each(files, dir)?;
+    if !planted(Bug::JournalDroppedEarly) {
+        segments.sync_if_many(files, dir, few)?.sync_each(files, dir)?;
     }
     // The oldest first: a void entry must not go before the entries that it cancels.
     for path in paths {

@@ -37,15 +37,18 @@ impl Segments {
         found.flat_map(|(log, segments)| segments.iter().map(move |&(base, is_new)| (log, base, is_new)))
     }
 
-    /// Syncs the whole file system of the log directory `dir`, if there are more than `few` logs and that is possible. False if not.
-    pub(super) fn sync_if_many(&self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<bool> {
+    /// Syncs the whole file system of the log directory `dir`, if there are more than `few` logs and that is possible. Returns the
+    /// segments that are left to be synced one by one.
+    pub(super) fn sync_if_many(mut self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<Self> {
         if self.0.len() <= few {
-            return Ok(false);
+            return Ok(self);
         }
         match files.sync_file_system(dir) {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(false),
-            synced => synced.map(|()| true),
+            Ok(()) => self.0.retain(|log, _| files.is_on_other_file_system(&dir.join(&**log))),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+            Err(error) => return Err(error),
         }
+        Ok(self)
     }
 
     /// Syncs the segments in the log directory `dir`, and the names and topic ids of new logs.

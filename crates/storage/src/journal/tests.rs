@@ -144,3 +144,13 @@ fn only_the_last_frame_may_be_torn() {
     image.flip(Path::new(FIRST), journal.size_bytes() - 1, 1).unwrap();
     assert_eq!(open_log(&open(&image).unwrap()).end_offset(), Offset(1));
 }
+
+#[test]
+fn a_log_on_another_file_system_is_synced_before_its_entries_go() {
+    let (files, journal, mut log) = enabled(JournalLimits { few_segments: 0, ..JournalLimits::default() });
+    files.mount(log.dir());
+    assert!(write(&journal, &mut log) && write(&journal, &mut log));
+    journal.drain().unwrap();
+    assert!(!exists(&files.list(Path::new("/data")).unwrap()));
+    assert_eq!(end_after_power_loss(&files), 2);
+}

@@ -177,7 +177,7 @@ impl Log {
     }
 
     /// Like [`Log::open_with`], if [`Files::sync_file_system`] has succeeded since the log was last written to: what a killed process
-    /// has left is not synced once more.
+    /// has left is not synced once more, unless it is on another file system.
     ///
     /// # Errors
     /// As [`Log::open_with`].
@@ -190,7 +190,9 @@ impl Log {
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
         let log = Self::without_segments(descriptors, dir, config, from);
-        crate::recovery::recover(log, from, Found::Synced, on_damage, now_ms)
+        let found =
+            if log.files().is_on_other_file_system(&log.dir) { Found::MaybeUnsynced } else { Found::Synced };
+        crate::recovery::recover(log, from, found, on_damage, now_ms)
     }
 
     fn without_segments(

@@ -34,13 +34,14 @@ impl StagedFiles {
 }
 
 impl Log {
-    /// Like [`Log::close`], but leaves the syncs to [`StagedFiles::publish`], unless the log waits for one already.
+    /// Like [`Log::close`], but leaves the syncs to [`StagedFiles::publish`], unless the log waits for one already, or is on
+    /// another file system.
     ///
     /// # Errors
     /// As [`Log::close`].
     pub fn close_staged(&mut self) -> Result<StagedFiles, LogError> {
         let mut staged = StagedFiles::default();
-        if self.is_dirty() {
+        if self.is_dirty() || (!self.segments.is_empty() && self.files().is_on_other_file_system(&self.dir)) {
             return self.close().map(|()| staged);
         }
         self.check_usable()?;

@@ -45,3 +45,68 @@ fn a_disk_that_fails_otherwise_is_no_full_one() {
     let failed = directory.rename_for_deletion(&[orders(0)]).expect_err("what is on it is unknown");
     assert_eq!(failed.kind(), error);
 }
+
+fn no_room_for(operation: Operation, path_suffix: &str) -> Fault {
+    let (path_suffix, error) = (path_suffix.into(), io::ErrorKind::StorageFull);
+    Fault { operation, path_suffix, after: 0, error, written_bytes: 0 }
+}
+
+fn after_power_loss(files: &FaultyFiles) -> FaultyFiles {
+    files.crash_image(files.operation_count(), Survival::SyncedOnly, 0)
+}
+
+#[test]
+fn a_partition_that_is_deleted_without_room_is_not_lost_after_a_crash() {
+    for copies_on_write in [false, true] {
+        let files = FaultyFiles::new();
+        let (directory, _) = open(&files);
+        let both = [orders(0), orders(1)];
+        both.iter().for_each(|partition| make_partition(&files, &directory, partition));
+        directory.write_checkpoints(both.map(|name| (name, progress(1500, Some(50))))).expect("written");
+        files.fail(no_room_for(Operation::Create, ""));
+        if copies_on_write {
+            files.fail(no_room_for(Operation::Write, ""));
+        }
+        let began = files.operation_count();
+        directory.rename_for_deletion(&[orders(0)]).expect("that needs no room");
+        for at in began..=files.operation_count() {
+            for survival in [Survival::All, Survival::SyncedOnly, Survival::TornPrefix, Survival::AnyPages] {
+                let (_, found) = open(&files.crash_image(at, survival, 1));
+                assert_eq!((found.lost, found.warnings), (Vec::new(), Vec::new()), "{survival:?} at {at}");
+            }
+        }
+
+        let files = after_power_loss(&files);
+        let (directory, _) = open(&files);
+        assert_eq!(directory.open_from(&orders(0)), OpenFrom::default());
+        let other = directory.open_from(&orders(1));
+        let point = if copies_on_write { 0 } else { 1500 };
+        assert_eq!((other.log_start_offset, other.recovery_point), (Offset(50), Offset(point)));
+
+        // The old log start is still in its file, and must be gone before the name has a directory again.
+        directory.prepare_open(&orders(0)).expect("there is room again");
+        make_partition(&files, &directory, &orders(0));
+        assert_eq!(file(&files, LOG_START_OFFSET_FILE).as_deref(), Some("0\n1\norders 1 50\n"));
+    }
+}
+
+#[test]
+fn a_directory_that_cannot_be_renamed_is_deleted_where_it_is_but_not_set_aside() {
+    for is_mount_point in [false, true] {
+        let files = FaultyFiles::new();
+        let (directory, _) = open(&files);
+        make_partition(&files, &directory, &orders(0));
+        let dir = directory.partition_dir(&orders(0));
+        let segment = dir.join("00000000000000000000.log");
+        checkpoint::write_atomically(&files, &segment, b"records").expect("written");
+        if is_mount_point {
+            files.mount(&dir);
+        } else {
+            files.fail(no_room_for(Operation::Rename, "orders-0"));
+        }
+        directory.set_aside(&[orders(0)]).expect_err("it keeps its name");
+        assert!(files.exists(&segment).expect("read"));
+        assert_eq!(directory.rename_for_deletion(&[orders(0)]).expect("deleted"), Vec::<PathBuf>::new());
+        assert!(!after_power_loss(&files).exists(&segment).expect("read"));
+    }
+}
