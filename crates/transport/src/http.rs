@@ -3,19 +3,21 @@
 //! Each request has a thread of its own, which nobody joins: a runtime waits for its blocking threads when it shuts down, and a provider
 //! that hangs must not delay the end of a program.
 
+mod connectors;
+
 use std::fmt;
 use std::io::Read as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use ureq::http::Uri;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
-use ureq::{Agent, Proxy};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::{Agent, Proxy, ProxyProtocol};
 
 use crate::limits::{DOCUMENT_BYTES_MAX, PROVIDER_WAIT_MAX, REDIRECTS_MAX};
+use crate::proxy::Proxies;
 use crate::tls::{Secret, Store, explain};
 
 /// A URL, and how it is reached. It is displayed without user and query, which may be secret.
@@ -115,7 +117,7 @@ impl Endpoint {
         let request = move || {
             let fetched = match &endpoint.place {
                 Place::File(path) => read_file(path),
-                Place::Server(uri) => endpoint.request(uri, form),
+                Place::Server(uri) => endpoint.request(uri, form, Proxies::from_env()),
             };
             // The caller may have given up.
             sender.send(fetched).ok();
@@ -132,19 +134,24 @@ impl Endpoint {
         }
     }
 
-    fn request(&self, uri: &Uri, form: Option<Form>) -> Result<Vec<u8>, FetchError> {
+    fn request(&self, uri: &Uri, form: Option<Form>, proxies: Proxies) -> Result<Vec<u8>, FetchError> {
+        // A proxy would see the secrets of an unencrypted request.
+        let proxy = proxies.https.as_deref().filter(|_| is_encrypted(uri) && !is_local(uri));
+        let proxy = match proxy.map(parse_proxy) {
+            Some(Err(_)) if proxies.is_exempt(uri.host().unwrap_or_default()) => None,
+            proxy => proxy.transpose()?,
+        };
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .https_only(is_encrypted(uri))
             .max_redirects(if form.is_some() { 0 } else { REDIRECTS_MAX })
-            // A proxy would see the secrets of an unencrypted request.
-            .proxy(Proxy::try_from_env().filter(|_| is_encrypted(uri) && !is_local(uri)))
+            .proxy(proxy)
             .timeout_connect(Some(self.connect_max))
             .timeout_global(Some(self.connect_max + self.read_max))
             .user_agent("ottla")
-            .accept("application/json")
-            .tls_config(self.tls(uri)?);
-        let agent = config.build().new_agent();
+            .accept("application/json");
+        let connector = connectors::chain(self.trust.clone(), proxies);
+        let agent = Agent::with_parts(config.build(), connector, DefaultResolver::default());
         let response = match form {
             None => agent.get(uri).call(),
             Some(form) => {
@@ -167,22 +174,6 @@ impl Endpoint {
             _ => Err(FetchError::lasting(reason())),
         }
     }
-
-    fn tls(&self, uri: &Uri) -> Result<TlsConfig, FetchError> {
-        let authorities = match &self.trust {
-            Some(store) => store.certificates().map_err(FetchError::lasting)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        if authorities.is_empty() && is_encrypted(uri) {
-            return Err(FetchError::lasting(
-                "this system has no trusted certificates: name a PEM file with them in the variable SSL_CERT_FILE",
-            ));
-        }
-        let authorities = authorities.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(authorities)));
-        Ok(config.unversioned_rustls_crypto_provider(provider).build())
-    }
 }
 
 impl fmt::Display for Endpoint {
@@ -201,6 +192,14 @@ impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// The error does not quote the URL, which may contain a password.
+fn parse_proxy(url: &str) -> Result<Proxy, FetchError> {
+    let is_supported = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
+    Proxy::new(url).ok().filter(is_supported).ok_or_else(|| {
+        FetchError::lasting("the proxy in HTTPS_PROXY or ALL_PROXY must be like http://HOST:PORT")
+    })
 }
 
 fn is_encrypted(uri: &Uri) -> bool {
@@ -256,6 +255,58 @@ mod tests {
         for wrong in ["", "idp/keys", "/etc/keys", "ftp://idp/keys", "https://", "file:"] {
             assert_eq!(shown(wrong), None, "{wrong}");
         }
+    }
+
+    /// Answers one request over TLS on loopback. Its certificate is self-signed and an authority's, as `openssl req -x509` makes them.
+    fn provider() -> (Uri, Store, std::thread::JoinHandle<()>) {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let certificate = params.self_signed(&key).unwrap();
+        let config =
+            rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap())
+                .unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let uri = format!("https://{}/keys", listener.local_addr().unwrap()).parse().unwrap();
+        let server = std::thread::spawn(move || {
+            let connection = rustls::ServerConnection::new(config.into()).unwrap();
+            let mut stream = rustls::StreamOwned::new(connection, listener.accept().unwrap().0);
+            if stream.read(&mut [0; 4096]).is_ok() {
+                std::io::Write::write_all(&mut stream, b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+                    .unwrap();
+            }
+        });
+        (uri, Store::Pem { place: "trust", text: Secret(certificate.pem()), password: None }, server)
+    }
+
+    #[test]
+    fn a_self_signed_provider_is_trusted_if_it_is_in_the_trust_store() {
+        let ((uri, trust, server), (stranger, _, other)) = (provider(), provider());
+        let endpoint = Endpoint { trust: Some(trust), ..Endpoint::at(Place::Server(uri.clone())) };
+        assert_eq!(endpoint.request(&uri, None, Proxies::default()).unwrap(), b"{}");
+        let error = endpoint.request(&stranger, None, Proxies::default()).unwrap_err();
+        assert!(!error.is_retriable && error.reason.contains("its certificate"), "{error}");
+        server.join().and(other.join()).unwrap();
+    }
+
+    #[test]
+    fn an_exempt_host_is_reached_without_the_proxy() {
+        let (uri, trust, server) = provider();
+        // It accepts nobody, so that a request through it runs out of time.
+        let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", proxy.local_addr().unwrap());
+        let config =
+            Agent::config_builder().proxy(parse_proxy(&url).ok()).timeout_global(Some(PROVIDER_WAIT_MAX));
+        let proxies = Proxies { exceptions: "127.0.0.0/8".to_owned(), ..Proxies::default() };
+        let connector = connectors::chain(Some(trust), proxies);
+        let agent = Agent::with_parts(config.build(), connector, DefaultResolver::default());
+        assert_eq!(agent.get(uri).call().unwrap().status(), 200);
+        server.join().unwrap();
+        assert!(!parse_proxy("socks5://me:hush@127.0.0.1:1").unwrap_err().reason.contains("hush"));
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub mod limits;
 pub mod network;
 #[cfg(feature = "server")]
 mod pool;
+pub mod proxy;
 #[cfg(feature = "server")]
 pub mod server;
 pub mod tls;

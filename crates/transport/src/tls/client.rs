@@ -13,7 +13,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::reload::Reloaded;
 use super::trust::Servers;
-use super::{TlsError, TlsOptions, explain};
+use super::{Store, TlsError, TlsOptions, explain};
 
 /// The TLS settings of a client, for many connections.
 #[derive(Debug)]
@@ -79,6 +79,14 @@ impl ClientTls {
         let connected = connector.connect(name, stream).await;
         connected.map_err(|error| io::Error::new(error.kind(), explain::explain_handshake(&error)))
     }
+}
+
+/// For a library that speaks HTTPS, so that it trusts by the same rule as everything else. Without a store, the system's is used.
+///
+/// # Errors
+/// The store cannot be used.
+pub fn https_config(trust: Option<Store>) -> Result<ClientConfig, TlsError> {
+    Ok(Arc::unwrap_or_clone(make(&TlsOptions { trust, ..TlsOptions::default() })?.config))
 }
 
 fn make(options: &TlsOptions) -> Result<Material, TlsError> {

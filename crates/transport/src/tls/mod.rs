@@ -18,7 +18,7 @@ mod server;
 mod store;
 mod trust;
 
-pub use client::ClientTls;
+pub use client::{ClientTls, https_config};
 pub use explain::explain;
 #[cfg(feature = "server")]
 pub(crate) use explain::explain_handshake;
@@ -41,7 +41,7 @@ pub struct TlsOptions {
     /// This end's private key and certificates. Required for a server; a client needs them only if it is asked for them.
     pub keys: Option<Store>,
     /// The certificates that are accepted from the other end, and the authorities whose certificates are. Without it, a client
-    /// trusts the system's authorities. A server that asks for certificates needs it.
+    /// trusts the system's authorities, or Mozilla's if the system has none. A server that asks for certificates needs it.
     pub trust: Option<Store>,
     /// For a server: `trust` may be changed by more people than the rest of the configuration, so clients that authenticate by a
     /// certificate count as stored users ([`is_stored_user`](crate::server::ConnectionInfo::is_stored_user)).

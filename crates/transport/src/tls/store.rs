@@ -250,7 +250,7 @@ impl Store {
     }
 
     /// The trusted certificates, at least one. As in Java, the certificate of a key in the store is among them.
-    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let certificates: Vec<_> = match self.content()? {
             Content::Pem(text) => self.blocks(&text)?.into_iter().filter_map(certificate).collect(),
             Content::Jks(entries) => {

@@ -44,7 +44,7 @@ pub(super) struct IndirectVersion1;
 struct Trust {
     /// Those that may sign.
     authorities: Arc<RootCertStore>,
-    /// All of them; none of the system's.
+    /// All of them.
     certificates: Vec<Certificate>,
     #[cfg_attr(
         not(feature = "server"),
@@ -58,11 +58,15 @@ impl Trust {
     fn new(store: Option<&Store>, provider: &CryptoProvider) -> Result<Trust, TlsError> {
         let (mut all, mut authorities, mut certificates) =
             (RootCertStore::empty(), RootCertStore::empty(), Vec::new());
-        for (at, der) in
-            store.map(Store::certificates).transpose()?.unwrap_or_default().into_iter().enumerate()
-        {
+        let listed = store.map_or_else(of_system, Store::certificates)?;
+        for (at, der) in listed.into_iter().enumerate() {
             let certificate = Certificate::from_der(&der);
-            all.add(der).map_err(|error| TlsError::Options(format!("trust store: {error}")))?;
+            match all.add(der) {
+                Ok(()) => {}
+                // Some of the system's certificates may be of an unsupported kind; the others are used.
+                Err(_) if store.is_none() => continue,
+                Err(error) => return Err(TlsError::Options(format!("trust store: {error}"))),
+            }
             match &certificate {
                 Ok(trusted) if may_sign(trusted) => authorities.extend(all.roots.last().cloned()),
                 Ok(trusted) => warn_of_unclear_role(trusted),
@@ -73,15 +77,6 @@ impl Trust {
                 ),
             }
             certificates.extend(certificate.ok());
-        }
-        if store.is_none() {
-            // Some of the system's certificates may be of an unsupported kind; the others are used.
-            authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if authorities.is_empty() {
-                let reason =
-                    "this system has no trusted certificates; configure those that sign the brokers'";
-                return Err(TlsError::Options(reason.to_owned()));
-            }
         }
         let algorithms = provider.signature_verification_algorithms;
         Ok(Trust { authorities: Arc::new(authorities), certificates, subjects: all.subjects(), algorithms })
@@ -181,6 +176,27 @@ impl Trust {
     }
 }
 
+/// The trust store of those who name none.
+fn of_system() -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let named_by = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().find(is_set);
+    or_shipped(rustls_native_certs::load_native_certs().certs, named_by)
+}
+
+/// A system without certificates gets Mozilla's. Who has named others by a variable must not trust those because of a wrong path.
+fn or_shipped(
+    found: Vec<CertificateDer<'static>>,
+    named_by: Option<&str>,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    match named_by {
+        _ if !found.is_empty() => Ok(found),
+        None => Ok(webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()),
+        Some(name) => Err(TlsError::Options(format!(
+            "the variable {name} leads to no trusted certificate: correct it, or unset it to trust the usual authorities"
+        ))),
+    }
+}
+
 /// Whether a certificate in the trust store is an authority, by Java's rule. Otherwise a client that is trusted by its own certificate
 /// could make itself one with any name.
 fn may_sign(trusted: &Certificate) -> bool {
@@ -259,7 +275,7 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Without a store, the system's authorities are trusted.
+    /// Without a store, the system's is used.
     pub(super) fn new(
         store: Option<&Store>,
         checks_host: bool,
@@ -385,5 +401,23 @@ impl ClientCertVerifier for Clients {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_system_without_certificates_gets_authorities_unless_others_were_named() {
+        let shipped = or_shipped(Vec::new(), None).unwrap();
+        let read: Vec<_> = shipped.iter().map(|der| Certificate::from_der(der).unwrap()).collect();
+        assert!(read.iter().all(may_sign));
+        assert!(
+            read.iter().any(|it| it.tbs_certificate().subject().to_string().contains("Amazon Root CA 1"))
+        );
+        assert_eq!(or_shipped(shipped[..1].to_vec(), None).unwrap().len(), 1);
+        let error = or_shipped(Vec::new(), Some("SSL_CERT_FILE")).unwrap_err();
+        assert!(error.to_string().contains("SSL_CERT_FILE"), "{error}");
     }
 }
