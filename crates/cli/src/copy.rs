@@ -1,6 +1,7 @@
 //! What `migrate`, `backup` and `restore` share: the selection, the connections, and how a run ends. `ottla_copy` does the work.
 
 pub mod backup;
+mod matching;
 pub mod migrate;
 mod reporter;
 pub mod restore;
@@ -9,13 +10,13 @@ use std::num::NonZeroU64;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 use ottla_client_sdk::Client;
 use ottla_copy::{Error, Options, Pattern, Selection};
 
 use crate::arguments;
-use crate::failure::{NOT_FOUND, NotFound, REFUSED, UNHEALTHY, UNREACHABLE};
+use crate::failure::{NOT_FOUND, REFUSED, UNHEALTHY, UNREACHABLE};
 use crate::moves::{self, Throttle};
 use crate::output::remark;
 use crate::patterns::Patterns;
@@ -44,7 +45,7 @@ pub struct CopyArgs {
     #[arg(long)]
     no_quotas: bool,
     /// Reads at most this many bytes per second, for example 10MiB
-    #[arg(long, value_name = "RATE", value_parser = moves::throttle)]
+    #[arg(long, value_name = "RATE", value_parser = rate)]
     rate: Option<Throttle>,
     /// Only shows what would be copied, and what could not
     #[arg(short = 'N', long)]
@@ -77,31 +78,15 @@ impl CopyArgs {
             is_quick,
         })
     }
+}
 
-    /// The first `--topic` that matches none of these names.
-    fn unmatched(&self, names: &[String]) -> Result<Option<(&str, Patterns)>> {
-        for text in &self.topic {
-            let pattern = Patterns::of_option("--topic", std::slice::from_ref(text))?;
-            if !names.iter().any(|name| pattern.matches(name)) {
-                return Ok(Some((text, pattern)));
-            }
+/// A small number without a unit is hardly meant as bytes: one batch would take hours.
+fn rate(text: &str) -> Result<Throttle, String> {
+    match text.trim().trim_end_matches("/s").parse::<u16>() {
+        Ok(number @ 1..1024) => {
+            Err(format!("{text} needs a unit: say {number}MiB, or {number}B for so many bytes per second"))
         }
-        Ok(None)
-    }
-
-    /// Refuses a `--topic` that matches no topic of the cluster: a mistyped one would leave records behind.
-    async fn check_topics(&self, source: &Client) -> Result<()> {
-        if self.topic.is_empty() {
-            return Ok(());
-        }
-        let topics = source.admin().list_topics().await?;
-        let names = topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.name.to_string());
-        if let Some((text, _)) = self.unmatched(&names.collect::<Vec<_>>())? {
-            bail!(NotFound(format!(
-                "no topic that this user may describe matches {text}: a pattern has to match the whole name, as in 'orders.*'"
-            )));
-        }
-        Ok(())
+        _ => moves::throttle(text),
     }
 }
 
@@ -132,11 +117,9 @@ async fn until_stopped<T>(work: impl Future<Output = T>) -> Option<T> {
 fn failed(error: Error) -> Result<ExitCode> {
     let (code, text) = match &error {
         Error::Source(_) | Error::Target(_) => return Err(error.into()),
-        Error::Store { source, .. } => {
-            (if error.is_denied_by_store() { REFUSED } else { UNREACHABLE }, format!("{error}: {source}"))
-        }
+        Error::Store { source, .. } => (UNREACHABLE, format!("{error}: {source}")),
         Error::NotFound(_) | Error::Replaced(_) => (NOT_FOUND, error.to_string()),
-        Error::Refused(_) | Error::TakenOver(_) => (REFUSED, error.to_string()),
+        Error::Refused(_) | Error::TakenOver(_) | Error::Archived(_) => (REFUSED, error.to_string()),
         Error::Differs(_) => (UNHEALTHY, error.to_string()),
         Error::Damaged(files) => {
             remark("ottla: the backup is damaged:");
@@ -160,7 +143,7 @@ mod tests {
         copy: CopyArgs,
     }
 
-    fn args(line: &str) -> CopyArgs {
+    pub(super) fn args(line: &str) -> CopyArgs {
         Line::try_parse_from(["copy"].into_iter().chain(line.split_whitespace())).unwrap().copy
     }
 
@@ -177,17 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn each_pattern_has_to_match_a_topic() {
-        let names = ["orders".to_owned(), "payments".to_owned()];
-        assert!(args("-t orders -t pay.*").unmatched(&names).unwrap().is_none());
-        assert_eq!(args("-t orders -t pay").unmatched(&names).unwrap().unwrap().0, "pay");
-    }
-
-    #[test]
     fn a_wrong_pattern_names_its_option_and_a_rate_has_a_unit() {
         let error = args("-g *").options(None, false).map(drop).unwrap_err();
         assert!(error.to_string().starts_with("--group takes"), "{error}");
         let rate = args("--rate 2MiB/s").options(None, false).unwrap().bytes_per_second;
         assert_eq!(rate, NonZeroU64::new(2 << 20));
+        assert!(super::rate("50").is_err_and(|why| why.contains("50MiB")) && super::rate("50B").is_ok());
     }
 }

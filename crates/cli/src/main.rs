@@ -141,7 +141,9 @@ fn log_to_stderr(color: Color) {
     let selected = settings::variable("RUST_LOG");
     let filter = tracing_subscriber::EnvFilter::builder()
         .with_default_directive(tracing_subscriber::filter::LevelFilter::ERROR.into())
-        .parse_lossy(selected.as_deref().unwrap_or("error,ottla_client_sdk::properties=warn"));
+        .parse_lossy(
+            selected.as_deref().unwrap_or("error,ottla_client_sdk::properties=warn,ottla_copy=warn"),
+        );
     let fields = tracing_subscriber::fmt::format::debug_fn(|line, field, value| {
         let value = format!("{value:?}");
         match field.name() {

@@ -65,6 +65,12 @@ pub(crate) trait Sink {
         runs: mpsc::Receiver<Run>,
     ) -> Result<(), Error>;
 
+    /// Empties a partition of a sink that `IS_CONTINUED`, since the source lacks records behind what earlier runs have copied. The cleaner
+    /// may have removed a tombstone or a marker there, under settings that nobody has seen, and without it a deleted key would live on.
+    fn rewind(&self, partition: Partition<'_>) {
+        unreachable!("no later copy continues {partition}");
+    }
+
     /// Reads what it holds, like [`Source::read`]. `inspect` comes before, `prepare` need not.
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error>;
 

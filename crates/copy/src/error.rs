@@ -9,13 +9,18 @@ pub enum Error {
     /// The cluster that is written does not answer, or refuses.
     #[error("cannot write to the target")]
     Target(#[source] ottla_client_sdk::Error),
-    /// The directory or the bucket does not answer, or refuses.
+    /// The bucket does not answer, or is not understood.
     #[error("cannot use {place}")]
     Store {
         place: String,
         #[source]
-        source: Box<object_store::Error>,
+        source: crate::bucket::BucketError,
     },
+    /// A file of a backup is in an archive such as Glacier, and cannot be read now.
+    #[error(
+        "{0} is archived, as in Glacier: have the bucket restore the objects of this place (`aws s3api restore-object`), and run the command again"
+    )]
+    Archived(String),
     /// There is no such topic or backup.
     #[error("{0}")]
     NotFound(String),
@@ -34,13 +39,4 @@ pub enum Error {
     /// Each damaged or missing file of a backup, with what is wrong.
     #[error("the backup is damaged:\n{}", .0.join("\n"))]
     Damaged(Vec<String>),
-}
-
-impl Error {
-    /// Whether the place of a backup refuses these credentials, as opposed to failing.
-    #[must_use]
-    pub fn is_denied_by_store(&self) -> bool {
-        use object_store::Error::{PermissionDenied, Unauthenticated};
-        matches!(self, Error::Store { source, .. } if matches!(**source, PermissionDenied { .. } | Unauthenticated { .. }))
-    }
 }

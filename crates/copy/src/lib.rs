@@ -3,6 +3,7 @@
 //! `engine` does the copying, between any two `ends`. `cluster` and `backup` are such ends.
 
 mod backup;
+mod bucket;
 mod cluster;
 mod cut;
 mod ends;
@@ -11,11 +12,13 @@ mod error;
 mod model;
 mod options;
 mod report;
+mod transactions;
 
 use ottla_client_sdk::Client;
 
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
+pub use crate::bucket::BucketError;
 use crate::cluster::{ClusterSink, ClusterSource};
 pub use crate::error::Error;
 pub use crate::options::{Mode, Options, Pattern, Restore, Selection};
@@ -32,8 +35,14 @@ pub async fn migrate(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
+    let notes =
+        if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
+    notes.iter().for_each(|note| observer.note(note));
     let source = ClusterSource::new(source, &options.selection);
-    engine::run(&source, &ClusterSink::for_migration(target), mode, options, observer).await
+    let mut summary =
+        engine::run(&source, &ClusterSink::for_migration(target), mode, options, observer).await?;
+    summary.notes.extend(notes);
+    Ok(summary)
 }
 
 /// Adds a backup of a running cluster to those at `place`.

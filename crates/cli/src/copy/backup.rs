@@ -8,6 +8,7 @@ use indicatif::HumanBytes;
 use ottla_copy::{Condition, Listed, Place};
 use serde::Serialize;
 
+use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, WaitArgs, connect, failed, until_stopped};
 use crate::output::{Column, Highlight, OutputWriter};
@@ -68,7 +69,7 @@ impl<'a> Row<'a> {
             cluster_id: &listed.cluster_id,
             topics: listed.topics.len(),
             topic_names: &listed.topics,
-            groups: listed.groups,
+            groups: listed.groups.len(),
             bytes: listed.bytes,
             problem: match &listed.condition {
                 Condition::Unreadable(why) => Some(why),
@@ -92,8 +93,8 @@ pub async fn run(args: BackupArgs, settings: &Settings, out: &mut OutputWriter) 
     }
     let options = args.copy.options(args.wait.wait, false)?;
     let source = connect(settings).await?;
-    args.copy.check_topics(&source).await?;
-    let reporter = Reporter::new(out);
+    let names = Names::of_cluster(&source, &args.copy).await?;
+    let reporter = Reporter::with_notes(out, &matching::check(&args.copy, &names, Ending::Backup)?);
     let done = until_stopped(ottla_copy::backup(&source, &place, &options, &reporter)).await;
     reporter.clear();
     match done {

@@ -8,6 +8,7 @@ use clap::Args;
 use ottla_client_sdk::Client;
 use ottla_copy::{Error, Mode};
 
+use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, WaitArgs, connect, failed, until_stopped};
 use crate::failure::OfSource;
@@ -79,10 +80,9 @@ pub async fn run(
     let source = connect(&source).await.context(OfSource)?;
     let target = connect(settings).await?;
     refuse_one_cluster(&source, &target).await?;
-    if mode != Mode::Follow {
-        args.copy.check_topics(&source).await.context(OfSource)?;
-    }
-    let reporter = Reporter::new(out);
+    let names = Names::of_cluster(&source, &args.copy).await.context(OfSource)?;
+    let ending = if mode == Mode::Follow { Ending::Never } else { Ending::Opening };
+    let reporter = Reporter::with_notes(out, &matching::check(&args.copy, &names, ending)?);
     let done = until_stopped(ottla_copy::migrate(&source, &target, mode, &options, &reporter)).await;
     reporter.clear();
     match done {

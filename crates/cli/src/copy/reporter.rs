@@ -41,6 +41,13 @@ impl<'a> Reporter<'a> {
         }
     }
 
+    /// Begins with these notes.
+    pub fn with_notes(out: &'a mut OutputWriter, notes: &[Note]) -> Reporter<'a> {
+        let reporter = Reporter::new(out);
+        notes.iter().for_each(|note| reporter.note(note));
+        reporter
+    }
+
     /// Removes the progress from a terminal.
     pub fn clear(&self) {
         if let Some(status) = &self.status {

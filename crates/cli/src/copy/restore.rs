@@ -2,15 +2,18 @@
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Args;
-use ottla_copy::{Condition, Error, Listed, Note, Place, Restore, Summary};
+use ottla_copy::{Condition, Listed, Note, Place, Restore, Summary};
 
+use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, connect, failed, until_stopped};
 use crate::arguments::{self, OffsetSpec};
 use crate::config::units;
+use crate::failure::NotFound;
 use crate::output::OutputWriter;
+use crate::patterns::Patterns;
 use crate::session::interrupted;
 use crate::settings::Settings;
 
@@ -47,6 +50,8 @@ pub struct RestoreArgs {
 fn time(text: &str) -> Result<i64, String> {
     match arguments::offset_spec(text) {
         Ok(OffsetSpec::Time(ms)) => Ok(ms),
+        // It says what is wrong with such a number.
+        Err(why) if text.strip_prefix('@').is_some_and(|number| number.parse::<u64>().is_ok()) => Err(why),
         _ => Err(format!(
             "{text:?} is not a time: say for example 2026-01-31, 2026-01-31T12:00:00Z, @MILLISECONDS or an age such as 5m"
         )),
@@ -67,17 +72,15 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     let options = args.copy.options(None, args.quick)?;
     let restore =
         Restore { backup: args.backup, until_ms: args.until, renames: args.rename, settings: args.config };
-    if !args.copy.topic.is_empty() {
-        let listed = match ottla_copy::list(&place).await {
-            Ok(listed) => listed,
+    let mut notes = Vec::new();
+    if options.selection.topics.is_some() || options.selection.groups.is_some() {
+        match ottla_copy::list(&place).await {
+            Ok(listed) => notes = check_patterns(&args.copy, &restore, &listed)?,
             Err(error) => return failed(error),
-        };
-        if let Some(text) = missing_topic(&args.copy, &restore, &listed)? {
-            return failed(Error::NotFound(text));
         }
     }
     let target = connect(settings).await?;
-    let reporter = Reporter::new(out);
+    let reporter = Reporter::with_notes(out, &notes);
     let done = until_stopped(ottla_copy::restore(&place, &target, &restore, &options, &reporter)).await;
     reporter.clear();
     match done {
@@ -109,8 +112,8 @@ fn note_unaltered(summary: &mut Summary) {
     }
 }
 
-/// Says which `--topic` matches nothing in the backup that is restored. A topic that was deleted by mistake is in an earlier one.
-fn missing_topic(copy: &CopyArgs, restore: &Restore, listed: &[Listed]) -> Result<Option<String>> {
+/// Compares the patterns with the backup that is restored. A topic that was deleted by mistake is in an earlier one.
+fn check_patterns(copy: &CopyArgs, restore: &Restore, listed: &[Listed]) -> Result<Vec<Note>> {
     let finished = || listed.iter().filter(|one| one.condition != Condition::Unfinished);
     let chosen = match restore.backup {
         Some(number) => finished().find(|one| one.number == number),
@@ -119,13 +122,22 @@ fn missing_topic(copy: &CopyArgs, restore: &Restore, listed: &[Listed]) -> Resul
             .or_else(|| finished().next_back()),
     };
     // The restore itself says what is wrong with another one.
-    let Some(chosen) = chosen.filter(|one| one.condition == Condition::Complete) else { return Ok(None) };
-    let Some((text, pattern)) = copy.unmatched(&chosen.topics)? else { return Ok(None) };
-    let advice = match finished().rfind(|one| one.topics.iter().any(|name| pattern.matches(name))) {
-        Some(other) => format!("the last one that has such a topic is --backup {}", other.number),
-        None => "a pattern has to match the whole name, as in 'orders.*'".to_owned(),
+    let Some(chosen) = chosen.filter(|one| one.condition == Condition::Complete) else {
+        return Ok(Vec::new());
     };
-    Ok(Some(format!("no topic of backup {} matches {text}: {advice}", chosen.number)))
+    let owner = format!("of backup {}", chosen.number);
+    for text in &copy.topic {
+        let pattern = Patterns::of_option("--topic", std::slice::from_ref(text))?;
+        let has_match = |one: &&Listed| one.topics.iter().any(|name| pattern.matches(name));
+        if let Some(other) = finished().rfind(has_match).filter(|_| !has_match(&chosen)) {
+            bail!(NotFound(format!(
+                "no topic {owner} matches {text}: the last one that has such a topic is --backup {}",
+                other.number
+            )));
+        }
+    }
+    let names = Names { owner, topics: chosen.topics.clone(), groups: chosen.groups.clone() };
+    matching::check(copy, &names, Ending::Opening)
 }
 
 #[cfg(test)]
@@ -162,9 +174,10 @@ mod tests {
         let missing = |line| {
             let args = args(line).unwrap();
             let restore = Restore { backup: args.backup, until_ms: args.until, ..Restore::default() };
-            missing_topic(&args.copy, &restore, &listed).unwrap()
+            check_patterns(&args.copy, &restore, &listed).err().map(|error| error.to_string())
         };
         assert!(missing("-t orders").unwrap().ends_with("--backup 2"));
+        assert!(missing("-g readers").unwrap().starts_with("no group of backup 3"));
         assert!(missing("-t order").unwrap().contains("whole name"));
         assert_eq!([missing("-t orders --backup 1"), missing("-t orders --until @1500")], [None, None]);
     }

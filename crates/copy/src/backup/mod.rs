@@ -2,7 +2,7 @@
 //!
 //! Nothing is ever replaced or deleted, and each run writes only files with its own number. So no run can damage another one's backup.
 
-mod bucket;
+mod address;
 mod chunk;
 mod directory;
 mod history;

@@ -3,9 +3,11 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_protocol::text::printable;
 
-use super::bucket::Bucket;
+use super::address::Address;
 use super::directory::Directory;
+use crate::bucket::{Bucket, BucketError};
 use crate::error::Error;
 
 /// A directory, or a prefix in an S3 bucket.
@@ -45,39 +47,53 @@ impl Place {
     /// # Errors
     /// [`Error::Refused`] if it is neither, or if the variables do not tell how to log in to the bucket.
     pub fn parse(text: &str) -> Result<Place, Error> {
-        let is_scheme = |word: &str| word.len() > 1 && word.chars().all(|c| c.is_ascii_alphanumeric());
-        let store = match text.split_once(":/").filter(|(scheme, _)| is_scheme(scheme)) {
-            None if !text.trim().is_empty() => Store::Directory(Directory::new(text)),
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") && rest.starts_with('/') => {
-                let variables = std::env::vars_os()
-                    .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-                Store::Bucket(Bucket::new(&rest[1..], variables)?)
-            }
-            // The text is not quoted, since a URL may contain a password.
-            _ => {
-                return Err(Error::Refused(
-                    "a place of backups is a directory or s3://BUCKET/PREFIX; for another store that speaks S3, \
-                     set AWS_ENDPOINT_URL"
-                        .to_owned(),
-                ));
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        Place::with_variables(text, variables)
+    }
+
+    pub(super) fn with_variables(
+        text: &str,
+        variables: impl Iterator<Item = (String, String)>,
+    ) -> Result<Place, Error> {
+        let shown = printable(text).into_owned();
+        let refused = |why: String| Error::Refused(format!("cannot use {shown}: {}", printable(&why)));
+        let store = match Address::parse(text).map_err(Error::Refused)? {
+            Address::Directory(path) => Store::Directory(Directory::new(path)),
+            Address::Bucket { name, prefix } => {
+                Store::Bucket(Bucket::new(name, prefix, variables).map_err(refused)?)
             }
         };
-        Ok(Place { text: ottla_protocol::text::printable(text).into_owned(), store })
+        Ok(Place { text: shown, store })
     }
 
     /// The files directly in a directory, in any order. Empty if there is no such directory.
     pub(super) async fn list(&self, directory: &str) -> Result<Vec<Entry>, Error> {
         match &self.store {
             Store::Directory(store) => store.list(directory).await,
-            Store::Bucket(store) => store.list(directory).await,
+            Store::Bucket(store) => {
+                let objects = store.list(directory).await.map_err(|error| self.failed(error))?;
+                let entries = objects.into_iter().map(|object| Entry {
+                    name: object.location.filename().unwrap_or_default().to_owned(),
+                    bytes: object.size,
+                    modified_ms: object.last_modified.timestamp_millis(),
+                });
+                Ok(entries.collect())
+            }
         }
     }
 
-    /// A whole file. The outer error is that of the place, and says nothing about the file.
+    /// A whole file. The outer error does not mean that it is damaged.
     pub(super) async fn read(&self, name: &str, bytes_max: u64) -> Result<Result<Bytes, Flaw>, Error> {
         match &self.store {
             Store::Directory(store) => Ok(store.read(name, bytes_max).await),
-            Store::Bucket(store) => store.read(name, bytes_max).await,
+            Store::Bucket(store) => match store.read(name, bytes_max).await {
+                Ok(contents) => Ok(Ok(contents)),
+                Err(BucketError::NotFound) => Ok(Err(MISSING.to_owned())),
+                Err(BucketError::TooLarge(bytes)) => Ok(Err(oversized(bytes, bytes_max))),
+                Err(BucketError::Archived) => Err(Error::Archived(name.to_owned())),
+                Err(error) => Err(self.failed(error)),
+            },
         }
     }
 
@@ -85,15 +101,23 @@ impl Place {
     pub(super) async fn write(&self, name: &str, contents: Bytes) -> Result<(), Error> {
         match &self.store {
             Store::Directory(store) => store.write(name, contents).await,
-            Store::Bucket(store) => store.write(name, contents).await,
+            Store::Bucket(store) => store.write(name, contents).await.map_err(|error| self.failed(error)),
         }
     }
 
-    /// Creates an empty file, and tells whether it is new. Of several who try at once, it is for one.
+    /// Creates an empty file, and tells whether it is new. Of several who try at once, it is for at most one.
     pub(super) async fn mark(&self, name: &str) -> Result<bool, Error> {
         match &self.store {
             Store::Directory(store) => store.mark(name).await,
-            Store::Bucket(store) => store.mark(name).await,
+            Store::Bucket(store) => store.create(name).await.map_err(|error| self.failed(error)),
+        }
+    }
+
+    fn failed(&self, error: BucketError) -> Error {
+        match error {
+            BucketError::NoBucket => Error::NotFound(format!("the bucket of {self} does not exist")),
+            BucketError::Refused(why) => Error::Refused(format!("cannot use {self}: {why}")),
+            source => Error::Store { place: self.text.clone(), source },
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the chunks that a backup can build on. What cannot be trusted is copied again, so that no state of the place or of the source
 //! keeps backups from being made.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::records::Batches;
 
@@ -33,6 +33,7 @@ struct Last {
     time_ms: i64,
     cluster_id: String,
     topics: Vec<String>,
+    compacted: BTreeSet<String>,
     /// By the directory of a partition: where it ended, and its last chunk.
     ends: BTreeMap<String, (i64, Option<Chunk>)>,
 }
@@ -43,7 +44,9 @@ impl Last {
         let ends = logs.map(|(partition, log)| {
             (chunk::directory(partition), (log.cut.tail_end(), log.chunks.last().copied()))
         });
+        let compacted = manifest.topics.iter().filter(|stored| stored.topic.is_compacted());
         Self {
+            compacted: compacted.map(|stored| stored.topic.name.clone()).collect(),
             ends: ends.collect(),
             number: manifest.number,
             time_ms: manifest.time_ms,
@@ -60,6 +63,16 @@ enum Seam {
     Other,
     /// The source has deleted it, and so all of the chain.
     Gone,
+    /// It cannot be read, so that nothing is known.
+    Archived,
+}
+
+fn archived_note() -> Note {
+    Note::new(
+        "archived files",
+        "files of earlier backups cannot be read, as in Glacier; partitions that end in such a file are copied anew",
+        "archive only places that get no more backups: a restore needs earlier files, too",
+    )
 }
 
 impl Past {
@@ -76,6 +89,11 @@ impl Past {
                     format!("it cannot be restored: {}", files.join(", ")),
                     "the new backup does not need that file; check it with `ottla backup --verify`",
                 )),
+                // So are those before it.
+                Err(Error::Archived(_)) => {
+                    damage.push(archived_note());
+                    break;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -132,7 +150,13 @@ impl Past {
             notes.push(note(&problem, "back up more often than the topic's retention deletes records"));
         }
         // The cleaner changes the batches of a compacted log all the time.
-        if seam == Seam::Other && (end > bounds.end || !partition.topic.is_compacted()) {
+        let was_compacted =
+            self.last.as_ref().is_some_and(|last| last.compacted.contains(&partition.topic.name));
+        if seam == Seam::Archived {
+            notes.push(archived_note());
+        } else if seam == Seam::Other
+            && (end > bounds.end || !(partition.topic.is_compacted() || was_compacted))
+        {
             notes.push(note(
                 "it no longer has the records that were backed up, as after a truncation, and is copied anew",
                 "earlier backups keep what it had; restore them with --backup",
@@ -165,7 +189,11 @@ impl Past {
             return Ok(Seam::Other);
         }
         while let Some(at) = chain.iter().rposition(|chunk| chunk.bytes > 0) {
-            let Ok(batches) = chain[at].load(&self.history.place, partition).await? else {
+            let loaded = match chain[at].load(&self.history.place, partition).await {
+                Err(Error::Archived(_)) => return Ok(Seam::Archived),
+                loaded => loaded?,
+            };
+            let Ok(batches) = loaded else {
                 chain.truncate(at);
                 continue;
             };
@@ -189,7 +217,8 @@ impl Past {
         Ok(Seam::Gone)
     }
 
-    /// Whether the cleaner may have removed a tombstone or a marker since the chain got the records that it concerns.
+    /// Whether the cleaner may have removed a tombstone or a marker since the chain got the records that it concerns, by the
+    /// present settings. What it has removed under others shows as a gap while the chain is continued: see `Sink::rewind`.
     fn may_miss_tombstones(
         &self,
         partition: Partition<'_>,

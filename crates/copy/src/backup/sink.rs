@@ -1,7 +1,7 @@
 //! Writes a backup.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use futures_util::{StreamExt as _, stream};
@@ -39,6 +39,8 @@ struct Log {
     start: i64,
     end: i64,
     chunks: Vec<Chunk>,
+    /// Where the chunks end that this run has written before a `rewind`. No other may end there, or the next run could take one for it.
+    abandoned: BTreeSet<i64>,
 }
 
 impl<'a, S: Source> BackupSink<'a, S> {
@@ -126,7 +128,9 @@ impl<S: Source> Sink for BackupSink<'_, S> {
             while let Some((partition, start, chain)) = chains.next().await {
                 let (chunks, found) = chain?;
                 let (start, end) = chunks.last().map_or((0, 0), |last| (start, last.next));
-                self.logs.borrow_mut().insert(chunk::directory(partition), Log { start, end, chunks });
+                self.logs
+                    .borrow_mut()
+                    .insert(chunk::directory(partition), Log { start, end, chunks, ..Log::default() });
                 self.notes.borrow_mut().extend(found);
             }
         }
@@ -160,7 +164,7 @@ impl<S: Source> Sink for BackupSink<'_, S> {
             if run.log_start > next {
                 pending.clear();
                 next = run.log_start;
-                self.with_log(partition, |log| *log = Log { start: next, end: next, chunks: Vec::new() });
+                self.with_log(partition, |log| (log.start, log.end, log.chunks) = (next, next, Vec::new()));
             }
             self.with_log(partition, |log| log.start = log.start.max(run.log_start));
             let mut position = 0;
@@ -169,7 +173,9 @@ impl<S: Source> Sink for BackupSink<'_, S> {
                 pending.extend_from_slice(&run.batches[position..position + size]);
                 position += size;
                 next = next.max(batch.header().next_offset().0);
-                if pending.len() >= CHUNK_BYTES {
+                if pending.len() >= CHUNK_BYTES
+                    && !self.with_log(partition, |log| log.abandoned.contains(&next))
+                {
                     self.store(partition, mem::take(&mut pending), next).await?;
                 }
             }
@@ -177,6 +183,20 @@ impl<S: Source> Sink for BackupSink<'_, S> {
             next = next.max(run.next);
         }
         self.store(partition, pending, next).await
+    }
+
+    fn rewind(&self, partition: Partition<'_>) {
+        self.with_log(partition, |log| {
+            let own = log.chunks.iter().filter(|chunk| chunk.backup == self.number());
+            *log = Log { abandoned: own.map(|chunk| chunk.next).collect(), ..Log::default() };
+        });
+        self.notes.borrow_mut().extend((!partition.topic.is_compacted()).then(|| {
+            Note::new(
+                format!("partition {partition}"),
+                "it lacks records behind those that were backed up, as if it was compacted for a while, and is copied anew",
+                "earlier backups keep what it had; restore them with --backup",
+            )
+        }));
     }
 
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
@@ -198,7 +218,7 @@ impl<S: Source> Sink for BackupSink<'_, S> {
         if is_last {
             self.positions.replace(positions.to_vec());
         }
-        Ok(Vec::new())
+        Ok(self.notes.borrow().clone())
     }
 
     /// A backup has no gaps in its tails, so that the next run can go on to any later cut.

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use ottla_protocol::records::Batches;
+use ottla_protocol::records::{BatchHeader, Batches};
 
 use super::chunk::{self, Chunk};
 use super::history::{History, time};
@@ -17,8 +17,12 @@ use crate::cut::Planner;
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Setting, Topic};
-use crate::options::{Restore, Selection};
+use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
+use crate::transactions;
+
+/// Of the partitions that a note names.
+const NAMED_MAX: usize = 10;
 
 /// The selected topics of one backup, under the names that they get.
 pub(crate) struct BackupSource {
@@ -59,7 +63,11 @@ impl BackupSource {
         if restore.backup.is_none() && history.finished().next_back() == Some(number) {
             catalog.notes.extend(history.unfinished_note(number));
         }
-        let (cuts, oldest) = examine(place, &manifest.topics, restore.until_ms, observer).await?;
+        let Findings { cuts, oldest, firsts, has_transactions } =
+            examine(place, &manifest.topics, restore.until_ms, observer).await?;
+        if has_transactions {
+            catalog.notes.extend(transactions::notes(Mode::Once));
+        }
 
         // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
         let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
@@ -72,6 +80,11 @@ impl BackupSource {
             catalog
                 .notes
                 .extend(oldest.get(&old.name).and_then(|oldest_ms| retention_note(&topic, *oldest_ms)));
+            if restore.until_ms.is_some() {
+                catalog.notes.extend(
+                    firsts.get(&old.name).and_then(|firsts| emptied_note(&topic, firsts, &cuts[&old.name])),
+                );
+            }
             catalog.topics.push(topic);
         }
         catalog.topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -168,7 +181,7 @@ fn by_partition<T>(topics: &[Topic], value: impl Fn(Partition<'_>) -> T) -> ByPa
     topics.iter().map(|topic| (topic.name.clone(), topic.each_partition().map(&value).collect())).collect()
 }
 
-/// The first finished backup that was begun at this time or later, or a damaged one that may be that.
+/// The first finished backup that was begun at this time or later, or an unreadable one that may be that.
 async fn first_after(history: &History, until_ms: i64) -> Result<Option<u64>, Error> {
     let numbers: Vec<u64> = history.finished().collect();
     let (mut low, mut high) = (0, numbers.len());
@@ -178,7 +191,7 @@ async fn first_after(history: &History, until_ms: i64) -> Result<Option<u64>, Er
         let mut early = None;
         for (at, number) in numbers.iter().enumerate().take(high).skip(middle) {
             match history.manifest(*number).await {
-                Err(Error::Damaged(_)) => {}
+                Err(Error::Damaged(_) | Error::Archived(_)) => {}
                 read => {
                     early = (read?.time_ms < until_ms).then_some(at);
                     break;
@@ -249,25 +262,43 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
     catalog
 }
 
-/// Checks all chunks. Returns the cuts, and of each topic the time of its oldest batch.
+struct Findings {
+    cuts: ByPartition<Cut>,
+    /// Of each topic, the time of its oldest batch.
+    oldest: BTreeMap<String, i64>,
+    /// Of each partition with records, the first batch of them in the backup.
+    firsts: BTreeMap<String, BTreeMap<i32, BatchHeader>>,
+    has_transactions: bool,
+}
+
+/// Checks all chunks.
 async fn examine(
     place: &Place,
     topics: &[StoredTopic],
     until_ms: Option<i64>,
     observer: &dyn Observer,
-) -> Result<(ByPartition<Cut>, BTreeMap<String, i64>), Error> {
+) -> Result<Findings, Error> {
     let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
     let cuts: ByPartition<Cut> =
         topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
     let mut planner = until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
     let mut oldest = BTreeMap::<String, i64>::new();
+    let (mut firsts, mut has_transactions) = (BTreeMap::<String, BTreeMap<i32, BatchHeader>>::new(), false);
     read_all(place, topics, observer, |partition, batches| {
         if let Some(planner) = &mut planner {
             planner.feed(&partition.topic.name, partition.index, batches);
         }
         let start = partition.of(&cuts).start;
-        let kept = Batches::new(batches).flatten().filter(|batch| batch.header().next_offset().0 > start);
-        let times = kept.map(|batch| batch.header().max_timestamp);
+        let kept = || {
+            let headers = Batches::new(batches).flatten().map(|batch| batch.header().clone());
+            headers.filter(|header| header.next_offset().0 > start)
+        };
+        has_transactions = has_transactions || kept().any(|header| header.attributes.is_transactional());
+        let has_records = |header: &BatchHeader| header.records_count > 0 && !header.attributes.is_control();
+        if let Some(first) = kept().find(has_records).filter(|first| partition.of(&cuts).has(first)) {
+            firsts.entry(partition.topic.name.clone()).or_default().entry(partition.index).or_insert(first);
+        }
+        let times = kept().map(|header| header.max_timestamp);
         if let Some(ms) = times.filter(|ms| (0..=until_ms.unwrap_or(i64::MAX)).contains(ms)).min() {
             oldest
                 .entry(partition.topic.name.clone())
@@ -276,7 +307,30 @@ async fn examine(
         }
     })
     .await?;
-    Ok((planner.map_or(Ok(cuts), Planner::finish)?, oldest))
+    Ok(Findings { cuts: planner.map_or(Ok(cuts), Planner::finish)?, oldest, firsts, has_transactions })
+}
+
+/// Names the partitions that have records in the backup, and none up to their cuts.
+fn emptied_note(topic: &Topic, firsts: &BTreeMap<i32, BatchHeader>, cuts: &[Cut]) -> Option<Note> {
+    let emptied = || {
+        firsts.iter().filter(|(index, first)| {
+            let cut = &cuts[**index as usize];
+            cut.tail_end() <= cut.start || !cut.has(first)
+        })
+    };
+    let earliest_ms = emptied().map(|(_, first)| first.max_timestamp).min()?;
+    let count = emptied().count();
+    let named: Vec<String> = emptied().take(NAMED_MAX).map(|(index, _)| index.to_string()).collect();
+    let (named, more) = (named.join(", "), if count > NAMED_MAX { ", ..." } else { "" });
+    Some(Note::new(
+        format!("topic {}", topic.name),
+        format!(
+            "--until leaves {count} of its {} partitions empty ({named}{more}): their records in the backup begin at {}",
+            topic.partitions,
+            time(earliest_ms)
+        ),
+        "if that is not meant, delete the topic, and restore it up to a later time, or from an earlier --backup",
+    ))
 }
 
 fn retention_note(topic: &Topic, oldest_ms: i64) -> Option<Note> {

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use super::chunk::{self, CHUNK_BYTES};
 use super::manifest::{Manifest, Unreadable, seal};
 use super::{BackupSink, BackupSource, Condition, Place, list, verify};
+use crate::bucket::tests::Server;
 use crate::ends::Source;
 use crate::engine;
 use crate::error::Error;
@@ -24,7 +25,7 @@ use crate::report::{Note, Observer, Progress, Summary};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Its batches have one record each, so that their index is their offset.
+/// Its batches have one record each, so that their index is their offset. One that the cleaner has removed is empty.
 #[derive(Clone, Default)]
 struct Log {
     start: usize,
@@ -279,6 +280,83 @@ async fn a_compacted_partition_starts_afresh_when_tombstones_may_be_gone() {
     assert_eq!(shelf.back_up(&cluster).await.0, 0);
     cluster.append("t", 0, &["e"]);
     assert_eq!(shelf.back_up(&cluster).await, (5, String::new()));
+}
+
+#[tokio::test]
+async fn a_deleted_key_stays_deleted_whatever_the_settings_were_between_two_backups() {
+    for (before, after) in
+        [("compact", "compact"), ("compact", "delete"), ("delete", "compact"), ("delete", "delete")]
+    {
+        let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t"]));
+        cluster.set("cleanup.policy", before);
+        shelf.back_up(&cluster).await;
+        cluster.append("t", 0, &["d", "the tombstone of a", "f"]);
+        for cleaned in [0, 4] {
+            cluster.log("t", 0).batches[cleaned] = Bytes::new();
+        }
+        cluster.set("cleanup.policy", after);
+        let (offsets, problems) = shelf.back_up(&cluster).await;
+        assert_eq!((offsets, problems.contains("is copied anew")), (6, after == "delete"));
+        cluster.append("t", 0, &["g"]);
+        assert_eq!(shelf.back_up(&cluster).await, (1, String::new()));
+    }
+}
+
+#[tokio::test]
+async fn chunks_from_before_a_gap_are_not_taken_for_those_of_the_new_copy() {
+    let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t"]));
+    shelf.back_up(&cluster).await;
+    // With or without the small batches, a chunk would end behind the large one.
+    cluster.append("t", 0, &[&"x".repeat(CHUNK_BYTES), "the tombstone of a", "f"]);
+    for cleaned in [0, 4] {
+        cluster.log("t", 0).batches[cleaned] = Bytes::new();
+    }
+    shelf.back_up(&cluster).await;
+    let names = shelf.chunks(&cluster, 0);
+    let ends_at_4 = names
+        .iter()
+        .filter(|path| path.file_name().unwrap().to_str().unwrap().split('-').nth(1) == Some("4"));
+    assert_eq!(ends_at_4.count(), 1, "{names:?}");
+    assert_eq!(shelf.back_up(&cluster).await.0, 0);
+}
+
+#[tokio::test]
+async fn archived_files_end_no_later_backup_and_are_not_called_damaged() {
+    for archived in [".log", ""] {
+        let (server, mut cluster) = (Server::start(None).await, Cluster::with(&["t"]));
+        let place = Place::with_variables("s3://b/p", server.variables("").into_iter()).unwrap();
+        let shelf = Shelf { place, ..Shelf::new() };
+        shelf.back_up(&cluster).await;
+        {
+            let mut contents = server.contents.lock().unwrap();
+            contents.archived =
+                contents.objects.keys().filter(|key| key.ends_with(archived)).cloned().collect();
+        }
+        assert!(matches!(verify(&shelf.place, None, &Heard::default()).await, Err(Error::Archived(_))));
+        cluster.append("t", 0, &["d"]);
+        let (offsets, problems) = shelf.back_up(&cluster).await;
+        assert_eq!((offsets, problems.lines().count()), (4, 1));
+        assert_has(&problems, "archived files");
+        assert_eq!(shelf.back_up(&cluster).await, (0, String::new()));
+        assert_eq!(shelf.conditions().await[0], if archived.is_empty() { "unreadable" } else { "complete" });
+    }
+}
+
+#[tokio::test]
+async fn a_restore_says_which_partitions_its_time_leaves_empty() {
+    let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["early", "empty", "late"]));
+    *cluster.log("empty", 0) = Log::default();
+    cluster.log("late", 0).batches[0] = Bytes::new();
+    shelf.back_up(&cluster).await;
+    let notes = async |until_ms| {
+        let restore = Restore { until_ms: Some(until_ms), ..Restore::default() };
+        problems(&shelf.open(restore, None).await.unwrap().catalog().await.unwrap().notes)
+    };
+    assert_eq!(
+        notes(1).await,
+        "topic late: --until leaves 1 of its 1 partitions empty (0): their records in the backup begin at 1970-01-01T00:00:00.002Z\n"
+    );
+    assert_eq!((notes(0).await.lines().count(), notes(2).await.lines().count()), (2, 0));
 }
 
 #[tokio::test]

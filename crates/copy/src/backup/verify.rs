@@ -25,7 +25,8 @@ pub struct Listed {
     /// This and what follows is only known of a complete one.
     pub cluster_id: String,
     pub topics: Vec<String>,
-    pub groups: usize,
+    /// Those with positions.
+    pub groups: Vec<String>,
     /// Of all its records, those that it shares with other backups included.
     pub bytes: u64,
 }
@@ -37,7 +38,7 @@ pub enum Condition {
     /// It was interrupted, or still runs.
     #[default]
     Unfinished,
-    /// With the reason: damage, or a newer version.
+    /// With the reason: damage, an archive, or a newer version.
     Unreadable(String),
 }
 
@@ -56,13 +57,14 @@ impl Condition {
 impl Listed {
     fn complete(manifest: &Manifest) -> Self {
         let logs = manifest.topics.iter().flat_map(|stored| &stored.logs);
+        let groups: BTreeSet<_> = manifest.positions.iter().map(|position| &position.group).collect();
         Self {
             number: manifest.number,
             condition: Condition::Complete,
             time_ms: manifest.time_ms,
             cluster_id: manifest.cluster_id.clone(),
             topics: manifest.topics.iter().map(|stored| stored.topic.name.clone()).collect(),
-            groups: manifest.positions.iter().map(|position| &position.group).collect::<BTreeSet<_>>().len(),
+            groups: groups.into_iter().cloned().collect(),
             bytes: logs.map(|log| log.bytes()).sum(),
         }
     }
@@ -85,6 +87,7 @@ pub async fn list(place: &Place) -> Result<Vec<Listed>, Error> {
             Ok(manifest) => Listed::complete(&manifest),
             Err(Error::Damaged(files)) => other(Condition::Unreadable(files.join(", "))),
             Err(Error::Refused(why)) => other(Condition::Unreadable(why)),
+            Err(Error::Archived(name)) => other(Condition::Unreadable(format!("{name} is archived"))),
             Err(error) => return Err(error),
         });
     }

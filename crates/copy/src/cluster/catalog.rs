@@ -84,6 +84,12 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
     Ok(catalog)
 }
 
+/// Brokers create that topic for the first transactional id. To list the ids needs a right on each, and there may be millions.
+pub(crate) async fn may_have_transactions(client: &Client) -> bool {
+    let described = client.admin().describe_topic("__transaction_state").await;
+    !described.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition))
+}
+
 /// See [`Topic::origin`].
 pub(super) fn origin(cluster_id: &str, topic: &sdk::Topic) -> String {
     match topic.id.is_zero() {

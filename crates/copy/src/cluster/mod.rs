@@ -14,6 +14,7 @@ mod settings;
 mod sink;
 mod source;
 
+pub(crate) use catalog::may_have_transactions;
 pub(crate) use settings::require as require_settings;
 pub(crate) use sink::ClusterSink;
 pub(crate) use source::ClusterSource;

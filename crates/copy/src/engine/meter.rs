@@ -68,6 +68,13 @@ impl<'a> Meter<'a> {
         }
     }
 
+    /// For work that has turned up in the middle of a stage.
+    pub(super) fn add(&self, work: Work) {
+        if let Some(reading) = self.reading.get() {
+            self.begin(reading.stage, [reading.left, work].into_iter().sum());
+        }
+    }
+
     pub(super) fn copied(&self, work: Work, bytes: usize) {
         self.copied_bytes.update(|sum| sum + bytes as u64);
         self.count_down(Stage::Copying, work);

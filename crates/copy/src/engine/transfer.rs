@@ -1,4 +1,5 @@
-//! Moves batches: for each partition a reader and a writer, joined by a short channel. Only tails and rate limits make it look into a run.
+//! Moves batches: for each partition a reader and a writer, joined by a short channel. Only tails, rate limits and
+//! the gaps that matter to a backup make it look into a run.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -52,10 +53,8 @@ pub(super) async fn transfer<S: Source, K: Sink>(
             if deleted.borrow().contains(&job.partition.topic.name) {
                 return Ok(());
             }
-            let (sender, receiver) = mpsc::channel(1);
-            let written = link.sink.write(job.partition, job.log.end.get(), receiver);
-            let sent = match tokio::try_join!(feed(link, job, sender, deadline), written) {
-                Ok((sent, ())) => sent,
+            let sent = match copy(link, job, deadline).await {
+                Ok(sent) => sent,
                 Err(Error::Replaced(name)) if K::IS_CONTINUED => {
                     deleted.borrow_mut().insert(name);
                     return Ok(());
@@ -77,6 +76,27 @@ pub(super) async fn transfer<S: Source, K: Sink>(
     first.map_or(Ok(()), |name| Err(Error::Replaced(name)))
 }
 
+async fn copy<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    job: &Job<'_>,
+    deadline: Option<Instant>,
+) -> Result<Sent, Error> {
+    loop {
+        let (sender, receiver) = mpsc::channel(1);
+        let written = link.sink.write(job.partition, job.log.end.get(), receiver);
+        let (sent, ()) = tokio::try_join!(feed(link, job, sender, deadline), written)?;
+        if !sent.has_met_gap {
+            return Ok(sent);
+        }
+        // Only once: nothing is inherited afterwards.
+        link.sink.rewind(job.partition);
+        for offset in [&job.log.start, &job.log.end, &job.log.inherited_end] {
+            offset.set(0);
+        }
+        link.meter.add(job.log.work(job.start, sent.end));
+    }
+}
+
 fn is_over(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
@@ -86,15 +106,18 @@ struct Sent {
     end: i64,
     offsets: u64,
     bytes: u64,
+    /// It has stopped before a gap that asks for [`Sink::rewind`].
+    has_met_gap: bool,
 }
 
-async fn feed<S: Source, K>(
+async fn feed<S: Source, K: Sink>(
     link: &Link<'_, S, K>,
     job: &Job<'_>,
     sender: mpsc::Sender<Run>,
     deadline: Option<Instant>,
 ) -> Result<Sent, Error> {
-    let mut sent = Sent { start: job.log.start.get(), end: job.log.end.get(), offsets: 0, bytes: 0 };
+    let mut sent =
+        Sent { start: job.log.start.get(), end: job.log.end.get(), offsets: 0, bytes: 0, has_met_gap: false };
     let until = job.until.max(sent.end);
     let mut at = sent.end.max(job.start).min(until);
     loop {
@@ -106,6 +129,9 @@ async fn feed<S: Source, K>(
             if at < until { link.source.read(job.partition, at, until).await? } else { Run::default() };
         run.next = run.next.clamp(at, until);
         run.log_start = run.log_start.max(job.start).max(sent.start);
+        if K::IS_CONTINUED && run.log_start < job.log.inherited_end.get() && has_gap(&run, at) {
+            return Ok(Sent { has_met_gap: true, ..sent });
+        }
         loop {
             let mut piece = split_off(&mut run, link.rate.piece_bytes());
             link.rate.pay(piece.batches.len()).await;
@@ -133,6 +159,19 @@ async fn feed<S: Source, K>(
             return Ok(sent);
         }
     }
+}
+
+/// Whether an offset of a run that was read at `from` has no record.
+fn has_gap(run: &Run, from: i64) -> bool {
+    let mut next = from;
+    for batch in Batches::new(&run.batches).flatten() {
+        let header = batch.header();
+        if header.base_offset.0 > next || header.records_count <= header.last_offset_delta {
+            return true;
+        }
+        next = header.next_offset().0;
+    }
+    next < run.next
 }
 
 /// Takes the first batches of a run: at least one, and more up to `bytes_max`.

@@ -194,6 +194,11 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
         self.inspect(catalog).await
     }
 
+    fn rewind(&self, partition: Partition<'_>) {
+        self.stored.borrow_mut().logs.get_mut(&partition.topic.name).unwrap()[partition.index as usize] =
+            MemoryLog::default();
+    }
+
     async fn taken(&self) -> Result<Vec<String>, Error> {
         Ok(self.claims.borrow().keys().filter(|name| self.is_taken(name)).cloned().collect())
     }

@@ -1,0 +1,200 @@
+//! Reads the text that names a place. What an env file, a crontab or a manifest has garbled would otherwise be the name of a new directory
+//! or a part of the keys, and the backup would be complete where nobody looks for it.
+
+use ottla_protocol::text::printable;
+
+/// Takes what stands before it as it is written.
+const LITERAL: &str = "/.";
+const QUOTES: [char; 9] = ['"', '\'', '`', '“', '”', '‘', '’', '<', '>'];
+const SCHEMES: [&str; 7] = ["s3", "s3a", "s3n", "gs", "http", "https", "file"];
+const DOMAINS: [&str; 4] = [".amazonaws.com", ".googleapis.com", ".windows.net", ".cloudflarestorage.com"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Address<'a> {
+    Directory(&'a str),
+    Bucket { name: &'a str, prefix: &'a str },
+}
+
+impl Address<'_> {
+    /// The error quotes nothing that may be a password.
+    pub(super) fn parse(text: &str) -> Result<Address<'_>, String> {
+        let literal = text.strip_suffix(LITERAL);
+        let location = after(literal.unwrap_or(text), "s3://");
+        if let Some(doubt) = doubt(text, location.is_some()).filter(|_| literal.is_none()) {
+            let likely = likely(text).map(|likely| format!("; did you mean {}?", printable(&likely)));
+            return Err(format!(
+                "a place of backups is a directory or s3://BUCKET/PREFIX, but this one {doubt}{} (If it is meant as it is written, \
+                 end it with {LITERAL})",
+                likely.as_deref().unwrap_or(".")
+            ));
+        }
+        let Some(location) = location else { return Ok(Address::Directory(text)) };
+        let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+            return Err("s3://BUCKET/PREFIX needs the name of a bucket; a server belongs into AWS_ENDPOINT_URL, and keys into \
+                        AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                .to_owned());
+        }
+        Ok(Address::Bucket { name, prefix })
+    }
+}
+
+/// Why the text can hardly be meant.
+fn doubt(text: &str, is_bucket: bool) -> Option<&'static str> {
+    Some(if text.trim().is_empty() {
+        "is empty"
+    } else if text.starts_with(is_invisible)
+        || text.ends_with(is_invisible)
+        || text.contains(char::is_control)
+    {
+        "has blanks around it, or an invisible character"
+    } else if text.starts_with(QUOTES) || text.ends_with(QUOTES) {
+        "has quotes or brackets around it"
+    } else if has_variable(text) {
+        "has a variable or a command that no shell has expanded"
+    } else if text.starts_with('~') {
+        "begins with a ~ that no shell has expanded to the home directory"
+    } else if is_bucket && text.contains(['?', '#']) {
+        "has options, which belong into variables such as AWS_REGION and AWS_ENDPOINT_URL"
+    } else if !is_bucket && is_remote(text) {
+        "looks like another address (for another store that speaks S3, set AWS_ENDPOINT_URL)"
+    } else {
+        return None;
+    })
+}
+
+fn is_invisible(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}')
+}
+
+/// As shells, Kubernetes, templates and Windows write them.
+fn has_variable(text: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
+    let mut between_percents =
+        text.rsplit_once('%').into_iter().flat_map(|(before, _)| before.split('%').skip(1));
+    text.split('$').skip(1).any(|rest| rest.starts_with(|c| is_letter(c) || c == '{' || c == '('))
+        || between_percents.any(|name| name.len() > 2 && name.chars().all(is_letter))
+        || text.contains("{{")
+        || text.contains('`')
+}
+
+/// A URL, or what scp and rclone take.
+fn is_remote(text: &str) -> bool {
+    let first = text.split(['/', '\\']).next().unwrap_or_default().to_ascii_lowercase();
+    let has_host = first.split_once(':').is_some_and(|(before, behind)| {
+        let is_drive = before.len() == 1 && before != ".";
+        let digits = |chars: &mut dyn Iterator<Item = char>| chars.take_while(char::is_ascii_digit).count();
+        let is_time_of_day = digits(&mut before.chars().rev()) >= 2 && digits(&mut behind.chars()) == 2;
+        !is_drive && !is_time_of_day
+    });
+    has_host
+        || text.contains("://")
+        || SCHEMES.contains(&first.trim_end_matches(';')) && text[first.len()..].starts_with("//")
+        || DOMAINS.iter().any(|domain| first.ends_with(domain))
+        || cfg!(unix) && text.starts_with(r"\\")
+}
+
+/// The place that a doubtful text is nearest to.
+fn likely(text: &str) -> Option<String> {
+    let bare = text.trim_matches(|c| is_invisible(c) || QUOTES.contains(&c));
+    let of_s3 =
+        ["s3:", "s3a:", "s3n:", "s3//", "s3;", "arn:aws:s3:::"].iter().find_map(|scheme| after(bare, scheme));
+    let likely = match of_s3 {
+        Some(location) => {
+            format!("s3://{}", location.trim_start_matches(['/', '\\']).split(['?', '#']).next()?)
+        }
+        None => after(bare, "file://").or_else(|| after(bare, "file:")).unwrap_or(bare).to_owned(),
+    };
+    (!text.contains('@') && doubt(&likely, of_s3.is_some()).is_none()).then_some(likely)
+}
+
+fn after<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
+    text.split_at_checked(scheme.len())
+        .filter(|(start, _)| start.eq_ignore_ascii_case(scheme))
+        .map(|(_, rest)| rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_garbled_place_is_refused_with_the_likely_spelling() {
+        let of_bucket = [
+            "\"s3://b/p\"",
+            "'s3://b/p'",
+            "“s3://b/p”",
+            " s3://b/p",
+            "s3://b/p\r",
+            "\u{feff}s3://b/p",
+            "s3://b/p?region=x",
+            "s3://b/p#x",
+            "s3:/b/p",
+            "s3:b/p",
+            "s3//b/p",
+            "s3a://b/p",
+            r"s3:\\b/p",
+            "arn:aws:s3:::b/p",
+        ];
+        let pairs = of_bucket.map(|text| (text, "s3://b/p"));
+        for (text, meant) in pairs.into_iter().chain([
+            ("file:///mnt/b", "/mnt/b"),
+            ("\"/mnt/b\"", "/mnt/b"),
+            ("/mnt/b ", "/mnt/b"),
+        ]) {
+            let why = Address::parse(text).unwrap_err();
+            assert!(why.contains(&format!("did you mean {meant}?")), "{text}: {why}");
+        }
+        for text in [
+            "",
+            "gs://b",
+            "https://host/b",
+            "minio:9000/b",
+            "10.0.0.11:9000/b",
+            "host:/srv",
+            "remote:b",
+            "b.s3.amazonaws.com/p",
+            "/mnt/s3://b",
+            "PLACE=s3://b",
+            "~/b",
+            "$PLACE",
+            "/mnt/${HOST}",
+            "s3://b/$(date +%F)",
+            "s3://b/`date`/p",
+            "%PLACE%",
+            "{{ place }}",
+            "me:hunter2@host:/srv",
+            "s3://id:hunter2@b/p",
+            "\"s3://id:hunter2@b\"",
+            "s3://b?key=hunter2",
+            "s3://",
+        ] {
+            let why = Address::parse(text).unwrap_err();
+            assert!(!why.contains("did you mean") || why.contains("s3://b?"), "{text}: {why}");
+            assert!(!why.contains("hunter2"), "{why}");
+        }
+    }
+
+    #[test]
+    fn usual_names_and_those_that_are_meant_are_taken() {
+        for text in [
+            "b",
+            ".",
+            "s3",
+            "s3/b",
+            "my backups/ä",
+            "C:/b",
+            "b-2026-01-31T12:00:00Z",
+            "/mnt/a:b",
+            "./a:b",
+            "5%",
+            "c$/b",
+            "~/.",
+        ] {
+            assert_eq!(Address::parse(text), Ok(Address::Directory(text)));
+        }
+        for (text, prefix) in [("S3://b", ""), ("s3://b/a b/12:00/", "a b/12:00/"), ("s3://b/p?x/.", "p?x")] {
+            assert_eq!(Address::parse(text), Ok(Address::Bucket { name: "b", prefix }));
+        }
+    }
+}

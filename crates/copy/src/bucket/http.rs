@@ -1,0 +1,112 @@
+//! Sends the requests of object_store, those for credentials included. Its own client has other rules for trust and for `NO_PROXY` than
+//! the rest of Ottla, needs the system's certificates even for `http:`, and does not tell the status of a response that has failed.
+
+use std::time::Duration;
+
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use ottla_transport::proxy::Proxies;
+use ottla_transport::tls::{Store, https_config};
+use reqwest::Proxy;
+
+use super::BucketError;
+
+#[derive(Debug)]
+pub(super) struct Connector {
+    /// `None` for the system's.
+    pub trust: Option<Store>,
+    pub proxies: Proxies,
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let service = self.service(options);
+        Ok(HttpClient::new(
+            service.map_err(|why| object_store::Error::Generic { store: "S3", source: why.into() })?,
+        ))
+    }
+}
+
+impl Connector {
+    fn service(&self, options: &ClientOptions) -> Result<Service, String> {
+        let is_on = |key| {
+            let value = options.get_config_value(&key).unwrap_or_default().to_ascii_lowercase();
+            matches!(value.as_str(), "true" | "1" | "on" | "yes" | "y")
+        };
+        let agent = options.get_config_value(&ClientConfigKey::UserAgent);
+        let mut builder = reqwest::Client::builder()
+            .user_agent(agent.as_deref().unwrap_or("ottla"))
+            .https_only(!is_on(ClientConfigKey::AllowHttp))
+            .http1_only()
+            .proxy(self.proxy()?);
+        if let Some(limit) = duration(options, ClientConfigKey::Timeout)? {
+            builder = builder.timeout(limit);
+        }
+        if let Some(limit) = duration(options, ClientConfigKey::ConnectTimeout)? {
+            builder = builder.connect_timeout(limit);
+        }
+        if let Some(limit) = duration(options, ClientConfigKey::ReadTimeout)? {
+            builder = builder.read_timeout(limit);
+        }
+        let (builder, distrust) = match https_config(self.trust.clone()) {
+            _ if is_on(ClientConfigKey::AllowInvalidCertificates) => {
+                (builder.tls_danger_accept_invalid_certs(true), None)
+            }
+            Ok(config) => (builder.tls_backend_preconfigured(config), None),
+            Err(error) if self.trust.is_some() => {
+                (builder.tls_certs_only([]), Some(format!("AWS_CA_BUNDLE: {error}")))
+            }
+            Err(error) => (builder.tls_certs_only([]), Some(error.to_string())),
+        };
+        Ok(Service { client: builder.build().map_err(|error| error.to_string())?, distrust })
+    }
+
+    fn proxy(&self) -> Result<Proxy, String> {
+        let proxies = self.proxies.clone();
+        // The library would go past a proxy that it does not understand. Its URL is not quoted, since it may contain a password.
+        if [&proxies.http, &proxies.https].into_iter().flatten().any(|url| Proxy::all(url).is_err()) {
+            return Err(
+                "a proxy in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY must be like http://HOST:PORT".to_owned()
+            );
+        }
+        Ok(Proxy::custom(move |url| {
+            let proxy = if url.scheme() == "https" { &proxies.https } else { &proxies.http };
+            proxy.clone().filter(|_| !proxies.is_exempt(url.host_str().unwrap_or_default()))
+        }))
+    }
+}
+
+fn duration(options: &ClientOptions, key: ClientConfigKey) -> Result<Option<Duration>, String> {
+    let Some(text) = options.get_config_value(&key) else { return Ok(None) };
+    let parsed = text.parse::<jiff::SignedDuration>().ok().filter(jiff::SignedDuration::is_positive);
+    let wrong = || format!("AWS_{} must be a time such as 30s or 5m", key.as_ref().to_ascii_uppercase());
+    parsed.map(|time| Some(time.unsigned_abs())).ok_or_else(wrong)
+}
+
+#[derive(Debug)]
+struct Service {
+    client: reqwest::Client,
+    /// Why no server can be trusted, which does not matter for `http:`.
+    distrust: Option<String>,
+}
+
+#[async_trait::async_trait]
+impl HttpService for Service {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let failed = |error| Err(HttpError::new(HttpErrorKind::Unknown, error));
+        if let Some(why) = self.distrust.as_ref().filter(|_| request.uri().scheme_str() == Some("https")) {
+            return failed(BucketError::Failed(why.clone()));
+        }
+        let response = HttpService::call(&self.client, request).await?;
+        let status = response.status();
+        match status.as_u16() {
+            502 | 504 => failed(BucketError::Unanswered(format!("a gateway answers {status}"))),
+            408 | 429 | 500 | 503 | 520.. => {
+                failed(BucketError::Busy(format!("the server answers {status}")))
+            }
+            _ => Ok(response),
+        }
+    }
+}

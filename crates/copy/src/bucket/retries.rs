@@ -1,0 +1,152 @@
+//! Repeats requests through an outage. A place that has never answered is more likely a wrong address, and is given up soon.
+//!
+//! object_store's own retries know no such difference, and repeat a signature that expires.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::BucketError;
+
+/// How long a request is repeated after it has first failed.
+const OUTAGE_MAX: Duration = Duration::from_secs(10 * 60);
+/// The same while nothing has ever answered.
+const UNKNOWN_MAX: Duration = Duration::from_secs(5);
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// After so long without a sign of life, a first try counts as hanging.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// An upload gives no sign of life, so it gets the time that it takes at this rate, too.
+const BYTES_PER_SECOND_MIN: f64 = 128.0 * 1024.0;
+/// Each try that hangs doubles those times, for slow servers and lines, up to this.
+const FACTOR_MAX: u32 = 16;
+
+pub(super) struct Retries {
+    tries_max: u32,
+    pub silence_max: Duration,
+    has_answered: AtomicBool,
+    /// Whether the present outage is in the log.
+    is_told: AtomicBool,
+}
+
+/// How long one try may be silent.
+#[derive(Clone, Copy)]
+pub(super) struct Limit {
+    silence: Duration,
+    factor: u32,
+}
+
+impl Limit {
+    pub(super) async fn wait<T>(
+        self,
+        sent_bytes: usize,
+        answer: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, BucketError> {
+        let limit =
+            (self.silence + Duration::from_secs_f64(sent_bytes as f64 / BYTES_PER_SECOND_MIN)) * self.factor;
+        let silent = |_| BucketError::Unanswered(format!("no answer within {} s", limit.as_secs()));
+        Ok(timeout(limit, answer).await.map_err(silent)??)
+    }
+}
+
+impl Retries {
+    pub(super) fn new(tries_max: u32) -> Self {
+        Self { tries_max, silence_max: SILENCE_MAX, has_answered: false.into(), is_told: false.into() }
+    }
+
+    pub(super) async fn run<T, F>(&self, request: impl Fn(Limit) -> F) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, BucketError>>,
+    {
+        let mut limit = Limit { silence: self.silence_max, factor: 1 };
+        let (mut tries, mut pause, mut first_failure) = (0, PAUSE_MIN, None);
+        loop {
+            let began = Instant::now();
+            tries += 1;
+            let error = match request(limit).await {
+                Err(error @ BucketError::Unanswered(_)) => error,
+                Err(error @ BucketError::Busy(_)) => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    error
+                }
+                outcome => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    self.is_told.store(false, Ordering::Relaxed);
+                    return outcome;
+                }
+            };
+            let since = *first_failure.get_or_insert_with(Instant::now);
+            let is_over = match self.has_answered.load(Ordering::Relaxed) {
+                // A try that has hung says nothing of the time after it began.
+                true => began.duration_since(since) >= OUTAGE_MAX,
+                false => since.elapsed() >= UNKNOWN_MAX,
+            };
+            if is_over || tries >= self.tries_max {
+                return Err(error);
+            }
+            if since.elapsed() >= UNKNOWN_MAX && !self.is_told.swap(true, Ordering::Relaxed) {
+                tracing::warn!(%error, "the bucket is unavailable; requests are repeated for up to {OUTAGE_MAX:?}");
+            }
+            if began.elapsed() >= limit.silence * limit.factor {
+                limit.factor = FACTOR_MAX.min(limit.factor * 2);
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// Whether a request gets through a fault of this length, and after how many seconds that is known. `None` hangs.
+    async fn outcome(
+        retries: &Retries,
+        fault: Option<fn(String) -> BucketError>,
+        length: Duration,
+    ) -> (bool, u64) {
+        let began = Instant::now();
+        let request = |limit: Limit| async move {
+            match fault {
+                _ if began.elapsed() >= length => Ok(()),
+                Some(fault) => Err(fault(String::new())),
+                None => limit.wait(0, std::future::pending()).await,
+            }
+        };
+        (retries.run(request).await.is_ok(), began.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_of_minutes_is_ridden_out_and_a_longer_one_is_an_error() {
+        let retries = Retries::new(u32::MAX);
+        for fault in [Some(BucketError::Busy as fn(_) -> _), Some(BucketError::Unanswered), None] {
+            assert!(outcome(&retries, fault, 9 * MINUTE).await.0);
+            assert!(matches!(outcome(&retries, fault, 60 * MINUTE).await, (false, 600..1000)));
+        }
+        assert_eq!(outcome(&retries, Some(BucketError::Refused), MINUTE).await, (false, 0));
+        assert_eq!(outcome(&Retries::new(2), Some(BucketError::Busy), MINUTE).await, (false, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_place_that_never_answered_is_given_up_soon_but_not_at_the_first_try() {
+        let new = || Retries::new(u32::MAX);
+        assert_eq!(outcome(&new(), Some(BucketError::Unanswered), MINUTE).await, (false, 6));
+        assert_eq!(outcome(&new(), None, MINUTE).await, (false, 30));
+        assert_eq!(outcome(&new(), None, Duration::from_secs(1)).await, (true, 10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_upload_gets_the_time_that_it_needs() {
+        let upload = || async {
+            sleep(4 * MINUTE).await;
+            Ok(())
+        };
+        let retries = Retries::new(u32::MAX);
+        retries.run(|_| async { Ok(()) }).await.unwrap();
+        retries.run(|limit| limit.wait(4 << 20, upload())).await.unwrap();
+    }
+}

@@ -1,0 +1,262 @@
+//! A bucket on loopback.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use tokio::net::TcpListener;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::*;
+
+pub(super) const KEYS: &str =
+    "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=hunter2 AWS_ENDPOINT_URL=http://127.0.0.1:1";
+
+pub(super) fn environment(words: &str) -> impl Iterator<Item = (String, String)> {
+    let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
+}
+
+/// Sent instead of an answer. After the empty one and one that ends in `...` the connection stays open.
+type Fault = &'static str;
+
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    pub archived: BTreeSet<String>,
+    faults: VecDeque<Fault>,
+    /// Of all requests.
+    heads: Vec<String>,
+}
+
+/// Serves the bucket `b`, also when it is asked as a proxy.
+pub(crate) struct Server {
+    pub contents: Arc<Mutex<Contents>>,
+    url: String,
+    task: JoinHandle<()>,
+}
+
+impl Server {
+    pub(crate) async fn start(tls: Option<tokio_rustls::TlsAcceptor>) -> Server {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url =
+            format!("{}://{}", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
+        let contents = Arc::<Mutex<Contents>>::default();
+        let shared = contents.clone();
+        let task = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                let (contents, tls) = (shared.clone(), tls.clone());
+                connections.spawn(async move {
+                    match tls {
+                        Some(tls) => serve(tls.accept(stream).await?, &contents).await,
+                        None => serve(stream, &contents).await,
+                    }
+                });
+            }
+        });
+        Server { contents, url, task }
+    }
+
+    pub(crate) fn variables(&self, more: &str) -> Vec<(String, String)> {
+        environment(&format!("{KEYS} AWS_ENDPOINT_URL={} {more}", self.url)).collect()
+    }
+
+    fn bucket(&self, more: &str) -> Bucket {
+        Bucket::new("b", "p", self.variables(more).into_iter()).unwrap()
+    }
+
+    fn heads(&self) -> Vec<String> {
+        std::mem::take(&mut self.contents.lock().unwrap().heads)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    contents: &Mutex<Contents>,
+) -> std::io::Result<()> {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await? > 2 {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body).await?;
+    let response = contents.lock().unwrap().respond(head, body);
+    stream.write_all(&response).await?;
+    stream.flush().await?;
+    if response.is_empty() || response.ends_with(b"...") {
+        std::future::pending::<()>().await;
+    }
+    stream.shutdown().await
+}
+
+impl Contents {
+    fn respond(&mut self, head: String, body: Vec<u8>) -> Vec<u8> {
+        self.heads.push(head.clone());
+        if let Some(fault) = self.faults.pop_front() {
+            return fault.into();
+        }
+        let target = head.split(' ').nth(1).unwrap();
+        let url = reqwest::Url::parse("http://127.0.0.1").unwrap().join(target).unwrap();
+        let key = url.path().trim_start_matches("/b/").to_owned();
+        let query: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
+        let error = |code: &str| format!("<Error><Code>{code}</Code></Error>").into_bytes();
+        let (status, body) = match (head.starts_with("PUT"), self.objects.get(&key)) {
+            _ if query.contains_key("prefix") => {
+                (200, self.page(&query["prefix"], query.get("continuation-token")))
+            }
+            (true, Some(_)) if head.contains("if-none-match") => (412, error("PreconditionFailed")),
+            (true, _) => {
+                self.objects.insert(key, body);
+                (200, Vec::new())
+            }
+            (false, _) if self.archived.contains(&key) => (403, error("InvalidObjectState")),
+            (false, Some(object)) => (200, object.clone()),
+            (false, None) => (404, error("NoSuchKey")),
+        };
+        let head = format!(
+            "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"1\"\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        [head.into_bytes(), body].concat()
+    }
+
+    /// Has one object.
+    fn page(&self, prefix: &str, after: Option<&String>) -> Vec<u8> {
+        let found = self.objects.iter().find(|(key, _)| key.starts_with(prefix) && Some(*key) > after);
+        let entry = found.map(|(key, object)| {
+            format!(
+                "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>2026-01-31T12:00:00Z</LastModified></Contents>\
+                 <NextContinuationToken>{key}</NextContinuationToken>",
+                object.len()
+            )
+        });
+        format!("<ListBucketResult>{}</ListBucketResult>", entry.unwrap_or_default()).into_bytes()
+    }
+}
+
+#[tokio::test]
+async fn every_request_gets_through_faults_and_hangs() {
+    let server = Server::start(None).await;
+    let mut bucket = server.bucket("");
+    Arc::get_mut(&mut bucket.retries).unwrap().silence_max = Duration::from_millis(500);
+    bucket.write("d/first", Bytes::new()).await.unwrap();
+    let fail = |fault| server.contents.lock().unwrap().faults.push_back(fault);
+    for (at, fault) in [
+        "",
+        "HTTP/1.1 200",
+        "HTTP/1.1 503 X\r\n\r\n",
+        "HTTP/1.1 502 X\r\n\r\n",
+        "HTTP/1.1 400 X\r\n\r\n<Error><Code>RequestTimeout</Code></Error>",
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        fail(fault);
+        bucket.write("d/object", Bytes::from(vec![at as u8; 9])).await.unwrap();
+        fail(fault);
+        assert_eq!(bucket.read("d/object", 9).await.unwrap(), vec![at as u8; 9]);
+        fail(fault);
+        assert!(!bucket.create("d/first").await.unwrap());
+        fail(fault);
+        assert_eq!(bucket.list("d").await.unwrap().len(), 2);
+    }
+    for half in
+        ["HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n...", "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\nend"]
+    {
+        fail(half);
+        assert_eq!(bucket.read("d/object", 9).await.unwrap(), vec![4; 9]);
+    }
+    assert!(matches!(bucket.read("d/object", 8).await, Err(BucketError::TooLarge(9))));
+    assert!(matches!(bucket.read("d/other", 8).await, Err(BucketError::NotFound)));
+    fail("HTTP/1.1 501 X\r\n\r\n<Error><Code>NotImplemented</Code></Error>");
+    assert!(matches!(bucket.create("d/other").await, Err(BucketError::Refused(_))));
+}
+
+#[tokio::test]
+async fn uploads_have_checksums_unless_those_are_switched_off() {
+    let server = Server::start(None).await;
+    for (more, has_checksums) in [("", true), ("AWS_REQUEST_CHECKSUM_CALCULATION=WHEN_REQUIRED", false)] {
+        let bucket = server.bucket(more);
+        bucket.write("a", Bytes::from_static(b"abc")).await.unwrap();
+        bucket.create("b").await.unwrap();
+        let sums =
+            ["ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=", "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU="];
+        for (head, sum) in server.heads().iter().zip(sums) {
+            assert_eq!(head.contains(&format!("x-amz-checksum-sha256: {sum}")), has_checksums, "{head}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_is_used_except_for_the_hosts_in_no_proxy() {
+    let (server, proxy) = (Server::start(None).await, Server::start(None).await);
+    for (exceptions, is_direct) in
+        [("", false), ("*", true), ("a.test,127.0.0.0/8", true), ("127.0.0.2", false)]
+    {
+        server.bucket(&format!("HTTP_PROXY={} NO_PROXY={exceptions}", proxy.url)).list("d").await.unwrap();
+        assert_eq!(
+            (server.heads().len(), proxy.heads().is_empty()),
+            (usize::from(is_direct), is_direct),
+            "{exceptions}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_bundle() {
+    use tokio_rustls::rustls;
+
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    // As `openssl req -x509` makes them.
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let certificate = params.self_signed(&key).unwrap();
+    let config =
+        rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap());
+    let server = Server::start(Some(Arc::new(config.unwrap()).into())).await;
+    let bundle = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&bundle, format!("\u{feff}{}", certificate.pem().replace('\n', "\r\n"))).unwrap();
+    let trusting = format!("AWS_CA_BUNDLE={}", bundle.path().display());
+
+    server.bucket(&trusting).list("d").await.unwrap();
+    for (more, words) in
+        [(String::new(), "its certificate"), (format!("{trusting}.missing"), "AWS_CA_BUNDLE: cannot read")]
+    {
+        let error = server.bucket(&more).list("d").await.unwrap_err();
+        assert!(matches!(&error, BucketError::Failed(why) if why.contains(words)), "{error:?}");
+    }
+    Server::start(None).await.bucket(&format!("{trusting}.missing")).list("d").await.unwrap();
+}
+
+#[test]
+fn wrong_variables_are_named_and_secrets_are_not_repeated() {
+    for wrong in [
+        "AWS_ENDPOINT_URL=http://id:hunter2@127.0.0.1:1",
+        "AWS_SESSION_TOKEN=hunter2\nhunter2",
+        "HTTPS_PROXY=http://id:hunter2@127.0.0.1:port",
+        "AWS_REQUEST_CHECKSUM_CALCULATION=off",
+        "AWS_MAX_ATTEMPTS=0",
+        "AWS_TIMEOUT=30",
+    ] {
+        let why = Bucket::new("b", "", environment(&format!("{KEYS} {wrong}"))).err().unwrap();
+        assert!(why.contains(wrong.split('=').next().unwrap()) && !why.contains("hunter2"), "{why}");
+    }
+    let bucket = Bucket::new("b", "a b/c//", environment(KEYS)).unwrap();
+    assert_eq!(bucket.path("d/1.json").as_ref(), "a b/c/d/1.json");
+    let answer = "<Error><Code>InvalidToken</Code><Message>Bad.</Message><Token-0>hunter2</Token-0></Error>";
+    let error = BucketError::from(object_store::Error::Generic { store: "S3", source: answer.into() });
+    assert_eq!(error.to_string(), "InvalidToken: Bad.");
+}

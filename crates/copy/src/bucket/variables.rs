@@ -1,0 +1,144 @@
+//! What the environment says about a bucket: the variables of AWS's tools, and those for proxies.
+
+use std::collections::BTreeMap;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::{ClientConfigKey, RetryConfig};
+use ottla_transport::proxy::Proxies;
+use ottla_transport::tls::Store;
+
+use super::http::Connector;
+
+/// Of one request, unless `AWS_TIMEOUT` is set. The library's 30 s are too few for many chunks at once on a slow line.
+const TIMEOUT: &str = "5m";
+
+const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+/// The library puts these into headers and URLs unchecked.
+const WORDS: [&str; 4] = ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"];
+/// Each set of variables is a way to credentials. Without one, the library would ask the instance's metadata service.
+const LOGINS: [&[&str]; 4] = [
+    &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+];
+
+/// An empty one is not set, and a secret from a file may end in a line break.
+pub(super) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    pub(super) fn new(environment: impl Iterator<Item = (String, String)>) -> Self {
+        let trimmed = environment.map(|(name, value)| (name, value.trim().to_owned()));
+        Self(trimmed.filter(|(_, value)| !value.is_empty()).collect())
+    }
+
+    pub(super) fn builder(&self) -> Result<AmazonS3Builder, String> {
+        check(&self.0)?;
+        if self.0.contains_key("AWS_PROXY_CA_CERTIFICATE") {
+            return Err(
+                "AWS_PROXY_CA_CERTIFICATE is not read: add it to a file that AWS_CA_BUNDLE names".to_owned()
+            );
+        }
+        // Who writes `http://` means it.
+        let is_plain =
+            ENDPOINTS.iter().filter_map(|name| self.0.get(*name)).any(|url| url.starts_with("http://"));
+        let trust = self.0.get("AWS_CA_BUNDLE").map(Store::file);
+        let mut builder = AmazonS3Builder::new()
+            .with_allow_http(is_plain)
+            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), TIMEOUT)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(Connector { trust, proxies: self.proxies() });
+        if self.sends_checksums()? {
+            // The signature needs this one anyway, and more servers know it than CRC-64.
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        for (name, value) in self.0.iter().filter(|(name, _)| name.starts_with("AWS_")) {
+            if let Ok(key) = name.to_ascii_lowercase().parse() {
+                builder = builder.with_config(key, value);
+            }
+        }
+        Ok(builder)
+    }
+
+    pub(super) fn tries_max(&self) -> Result<u32, String> {
+        let tries = self.0.get("AWS_MAX_ATTEMPTS").map_or(Some(u32::MAX), |text| text.parse().ok());
+        tries
+            .filter(|tries| *tries > 0)
+            .ok_or_else(|| "AWS_MAX_ATTEMPTS must be a number from 1 on".to_owned())
+    }
+
+    fn sends_checksums(&self) -> Result<bool, String> {
+        match self.0.get("AWS_REQUEST_CHECKSUM_CALCULATION").map(|when| when.to_ascii_lowercase()).as_deref()
+        {
+            None | Some("when_supported") => Ok(true),
+            Some("when_required") => Ok(false),
+            Some(_) => {
+                Err("AWS_REQUEST_CHECKSUM_CALCULATION must be when_supported or when_required".to_owned())
+            }
+        }
+    }
+
+    fn proxies(&self) -> Proxies {
+        let variable = |name: &str| self.0.get(name).cloned();
+        match variable("AWS_PROXY_URL") {
+            None => Proxies::from_variables(variable),
+            url => Proxies {
+                http: url.clone(),
+                https: url,
+                exceptions: variable("AWS_PROXY_EXCLUDES").unwrap_or_default(),
+            },
+        }
+    }
+}
+
+fn check(variables: &BTreeMap<String, String>) -> Result<(), String> {
+    let all_of =
+        |allowed: &str, text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || allowed.contains(c));
+    for (name, value) in variables {
+        if ENDPOINTS.contains(&name.as_str()) {
+            let rest = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
+            if !rest.is_some_and(|rest| !rest.is_empty() && all_of("-._~:/[]", rest)) {
+                return Err(format!("{name} must be like https://HOST:PORT, without a user or a password"));
+            }
+        } else if WORDS.contains(&name.as_str()) && !value.chars().all(|c| c.is_ascii_graphic()) {
+            return Err(format!("{name} contains a blank or a character that cannot be sent"));
+        }
+    }
+    let has_login = LOGINS.iter().any(|names| names.iter().all(|name| variables.contains_key(*name)));
+    let asks_instance =
+        variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|is| is.eq_ignore_ascii_case("false"));
+    if has_login || asks_instance {
+        return Ok(());
+    }
+    Err("there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (`aws configure export-credentials \
+         --format env` prints those of a profile), or AWS_EC2_METADATA_DISABLED=false for the role of this EC2 instance"
+        .to_owned())
+}
+
+/// None of them sends a request.
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{KEYS, environment};
+    use super::*;
+
+    #[test]
+    fn credentials_come_only_from_where_the_environment_says() {
+        for (words, is_enough) in [
+            ("", false),
+            (KEYS, true),
+            ("AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=", false),
+            ("AWS_PROFILE=work", false),
+            ("AWS_ROLE_ARN=role", false),
+            ("AWS_ROLE_ARN=role AWS_WEB_IDENTITY_TOKEN_FILE=token", true),
+            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/role", true),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:1", false),
+            ("AWS_EC2_METADATA_DISABLED=true", false),
+            ("AWS_EC2_METADATA_DISABLED=false", true),
+        ] {
+            match check(&Variables::new(environment(words)).0) {
+                Ok(()) => assert!(is_enough, "{words}"),
+                Err(why) => assert!(!is_enough && why.contains("set AWS_ACCESS_KEY_ID"), "{words}: {why}"),
+            }
+        }
+    }
+}
