@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::sasl::SaslLogin;
+use ottla_protocol::settings::typed;
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::client::ClientError;
 use tokio::time::{Instant, timeout};
@@ -44,10 +45,11 @@ pub struct ClientOptions {
 }
 
 impl ClientOptions {
-    /// Replaces the bootstrap addresses: `host:port`, separated by commas.
+    /// Replaces the bootstrap addresses: `host:port`, separated by commas or blanks. As with Java's client, `PROTOCOL://` before
+    /// an address is ignored: it does not turn on TLS or a login.
     pub fn bootstrap(mut self, addresses: &str) -> Self {
-        let parts = addresses.split(',').map(str::trim).filter(|part| !part.is_empty());
-        self.bootstrap = parts.map(str::to_owned).collect();
+        let parts = addresses.split(',').flat_map(str::split_whitespace);
+        self.bootstrap = parts.map(|part| typed::without_protocol(part).to_owned()).collect();
         self
     }
 
@@ -156,7 +158,8 @@ impl ClientOptions {
 }
 
 fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    text.rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok())
 }
 
 impl ClientOptions {

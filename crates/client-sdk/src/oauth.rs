@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error::Error;
 use crate::retry::TIMEOUT_MAX;
+use crate::tls::without_directory;
 
 /// Time limit for getting a token.
 const REQUEST_MAX: Duration = Duration::from_secs(30);
@@ -123,7 +124,7 @@ impl OAuthLogin {
         self
     }
 
-    /// Trusts only the certificate authorities in this file (PEM, or PKCS12 or JKS without a password) for the token
+    /// Trusts only the certificate authorities in this file (PEM, or PKCS12 or JKS without a password) or directory for the token
     /// endpoint, instead of the system's. Those of [`Tls`](crate::Tls) are only for brokers.
     pub fn authorities(mut self, file: impl AsRef<Path>) -> Self {
         self.trust = Some(Store::file(file.as_ref()));
@@ -150,7 +151,8 @@ impl OAuthLogin {
         let (token, lifetime) = match &self.source {
             Source::Provider { endpoint, client_id, secret } => {
                 let mut endpoint = endpoint.clone().map_err(FetchError::lasting)?;
-                endpoint.trust.clone_from(&self.trust);
+                endpoint.trust =
+                    self.trust.as_ref().map(without_directory).transpose().map_err(FetchError::lasting)?;
                 let basic = STANDARD.encode(format!("{client_id}:{}", secret.0));
                 let mut fields = vec![("grant_type", "client_credentials".to_owned())];
                 fields.extend(self.scope.clone().map(|scope| ("scope", scope)));

@@ -1,12 +1,14 @@
 //! Reads client settings in the format of Kafka's own tools and clients (`client.properties`).
 
 mod oauth;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::sasl::{OAUTHBEARER, SaslLogin, SaslMechanism};
-use ottla_protocol::settings::{jaas, properties, typed};
+use ottla_protocol::settings::properties::{self, Entry};
+use ottla_protocol::settings::{jaas, typed};
 use ottla_transport::tls::TlsOptions;
 
 use crate::client::ClientOptions;
@@ -15,8 +17,9 @@ use crate::tls::Tls;
 use oauth::Found;
 
 /// The keys that have an effect.
-const KEYS: [&str; 38] = [
+const KEYS: [&str; 42] = [
     "bootstrap.servers",
+    "metadata.broker.list",
     "client.id",
     "request.timeout.ms",
     "default.api.timeout.ms",
@@ -39,8 +42,11 @@ const KEYS: [&str; 38] = [
     "https.ca.location",
     "https.ca.pem",
     "ssl.ca.location",
+    "ssl.ca.pem",
     "ssl.certificate.location",
+    "ssl.certificate.pem",
     "ssl.key.location",
+    "ssl.key.pem",
     "ssl.cipher.suites",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
@@ -59,6 +65,22 @@ const KEYS: [&str; 38] = [
 const RACK_KEY: &str = "client.rack";
 /// Keys of librdkafka that only resemble those.
 const OTHER_KEYS: [&str; 1] = ["ssl.crl.location"];
+/// Java's name, and librdkafka's other one.
+const ADDRESS_KEYS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
+const OWN_ALGORITHMS: &str = "this client has its own algorithms";
+/// Keys that neither lead to other brokers nor narrow whom to trust, each with the values that change nothing, and what is done instead.
+const UNOBEYED: [(&str, &[&str], &str); 6] = [
+    (
+        "enable.ssl.certificate.verification",
+        &["true", "t", "1"],
+        "certificates are always verified; name the broker's own or its authority's in ssl.ca.location",
+    ),
+    ("broker.address.family", &["any"], "all addresses of a name are tried"),
+    ("client.dns.lookup", &["use_all_dns_ips", "default"], "names are used as they are written"),
+    ("ssl.curves.list", &[], OWN_ALGORITHMS),
+    ("ssl.sigalgs.list", &[], OWN_ALGORITHMS),
+    ("ssl.providers", &["default"], OWN_ALGORITHMS),
+];
 
 /// Settings that depend on each other and are applied together at the end.
 #[derive(Default)]
@@ -78,15 +100,19 @@ impl ClientOptions {
     /// Applies the settings of a properties file as used by Kafka's clients and tools: `bootstrap.servers`,
     /// `client.id`, `client.rack`, `request.timeout.ms`, `default.api.timeout.ms`, `socket.connection.setup.timeout.ms`,
     /// `metadata.max.age.ms`, `security.protocol`, `sasl.mechanism` and `sasl.jaas.config` (or librdkafka's
-    /// `sasl.username` and `sasl.password`), and Kafka's `ssl.*` (or librdkafka's `ssl.ca.location`,
-    /// `ssl.certificate.location` and `ssl.key.location`). Other settings are ignored. If the file requires a login but
+    /// `sasl.username` and `sasl.password`), and Kafka's `ssl.*` (or librdkafka's `ssl.ca.*`, `ssl.certificate.*` and
+    /// `ssl.key.*`, each as `location` or `pem`). `metadata.broker.list` is another name of `bootstrap.servers`.
+    ///
+    /// Other keys that say where to connect or whom to trust, such as `bootstrap.controllers` and `ssl.crl.location`, are refused.
+    /// `enable.ssl.certificate.verification=false` is logged as a warning and not obeyed. The rest is ignored. If the file requires a login but
     /// has no credentials, those of an earlier [`ClientOptions::login`] or [`ClientOptions::oauth`] are kept.
     ///
     /// OAUTHBEARER has `sasl.oauthbearer.token.endpoint.url` (a `file:` URL names a token), and the client's id, secret,
     /// scope, extensions and authorities by the names of Java's client or of librdkafka.
     ///
     /// Paths, numbers and addresses may have quotes and a `# remark`, and paths may begin with `~`. Users and passwords
-    /// are literal. A misspelled key is logged as a warning. Placeholders such as `${file:…}` are refused.
+    /// are literal. A misspelled key is logged as a warning; if it is the only one with addresses, the earlier addresses
+    /// are dropped, since they may be another cluster's. Placeholders such as `${file:…}` are refused.
     ///
     /// ```
     /// # fn example() -> Result<(), ottla_client_sdk::Error> {
@@ -107,8 +133,8 @@ impl ClientOptions {
     /// # Errors
     /// [`Error::Options`] with the key or line. It never contains a password.
     pub fn properties(mut self, text: &str) -> Result<Self, Error> {
-        let entries = properties::parse(text.trim_start_matches('\u{feff}'))
-            .map_err(|error| Error::Options(format!("line {}: {}", error.line, error.reason)))?;
+        let entries = entries(text)?;
+        self = self.with_addresses(&entries)?;
         let mut security = SecuritySettings::default();
         let listed = entries.iter().rfind(|entry| entry.key == "config.providers");
         let listed = listed.map(|entry| entry.value.clone()).unwrap_or_default();
@@ -123,8 +149,14 @@ impl ClientOptions {
                 );
             }
             let value = understood(key, &entry.value);
+            if let Some(instead) = unobeyed(key, &value) {
+                tracing::warn!(
+                    "line {} of the client's properties: {key} is not obeyed: {instead}",
+                    entry.line
+                );
+            }
             match key {
-                "bootstrap.servers" => self = self.bootstrap(&value),
+                _ if ADDRESS_KEYS.contains(&key) => {}
                 "client.id" => self = self.client_id(value),
                 RACK_KEY => match refuse_placeholder(key, &value, &listed) {
                     Ok(()) => self = self.rack(&value),
@@ -148,11 +180,70 @@ impl ClientOptions {
         }
         security.apply(self)
     }
+
+    fn with_addresses(self, entries: &[Entry]) -> Result<Self, Error> {
+        let last =
+            |key| entries.iter().rfind(|entry| entry.key == key).map(|entry| typed::plain(&entry.value));
+        if last("bootstrap.controllers").is_some_and(|addresses| !addresses.is_empty()) {
+            return Err(wrong(
+                "bootstrap.controllers",
+                "this client connects to brokers only: name them in bootstrap.servers",
+            ));
+        }
+        match ADDRESS_KEYS.map(last) {
+            [Some(one), Some(other)] if one != other => Err(wrong(
+                ADDRESS_KEYS[0],
+                &format!("{} has other addresses: leave one of them out", ADDRESS_KEYS[1]),
+            )),
+            [Some(addresses), _] | [_, Some(addresses)] => Ok(self.bootstrap(addresses)),
+            [None, None] => {
+                let Some(Entry { key, line, .. }) =
+                    entries.iter().find(|entry| seems_to_name_cluster(&entry.key))
+                else {
+                    return Ok(self);
+                };
+                if misspelled(key).is_none() {
+                    tracing::warn!(
+                        "line {line} of the client's properties: {key} is not read: name brokers in bootstrap.servers"
+                    );
+                }
+                Ok(self.bootstrap(""))
+            }
+        }
+    }
+}
+
+impl Tls {
+    /// Completes these options from the `ssl.*` of a properties file, whatever its `security.protocol` is: the file's authorities and
+    /// certificate count unless others are set here, and so do its versions and cipher suites. See [`ClientOptions::properties`].
+    ///
+    /// # Errors
+    /// [`Error::Options`] with the key or line.
+    pub fn or_properties(self, text: &str) -> Result<Self, Error> {
+        let setting = |entry: Entry| (entry.key.clone(), understood(&entry.key, &entry.value));
+        let of_file = tls::options(&entries(text)?.into_iter().map(setting).collect())?.options;
+        let TlsOptions { trust, keys, checks_host, .. } = self.options;
+        let (trust, keys) = (trust.or(of_file.trust), keys.or(of_file.keys));
+        Ok(Tls { options: TlsOptions { trust, keys, checks_host, ..of_file } })
+    }
 }
 
 impl SecuritySettings {
     fn apply(self, mut options: ClientOptions) -> Result<ClientOptions, Error> {
-        let Some(protocol) = &self.protocol else { return Ok(options) };
+        let Some(protocol) = &self.protocol else {
+            let of_tls = tls::telling_key(&self.tls).filter(|_| options.tls.is_none());
+            let of_login = self
+                .jaas
+                .as_ref()
+                .map(|_| "sasl.jaas.config")
+                .or(self.user.as_ref().map(|_| "sasl.username"));
+            for key in of_tls.into_iter().chain(of_login.filter(|_| !options.connection.has_login())) {
+                tracing::warn!(
+                    "{key} has no effect, since the client's properties have no security.protocol"
+                );
+            }
+            return Ok(options);
+        };
         let (has_login, has_tls) = match protocol.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => (false, false),
             "SSL" => (false, true),
@@ -162,8 +253,7 @@ impl SecuritySettings {
                 return Err(wrong("security.protocol", "choose PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"));
             }
         };
-        let tls = self.tls()?;
-        options.tls = has_tls.then_some(tls);
+        options.tls = has_tls.then(|| tls::options(&self.tls)).transpose()?;
         if !has_login {
             (options.connection.login, options.connection.tokens) = (None, None);
             return Ok(options);
@@ -178,22 +268,6 @@ impl SecuritySettings {
         }
         let names_nobody = self.jaas.is_none() && self.password.is_none();
         Ok(if had_login && names_nobody { options } else { options.login(self.login()?) })
-    }
-
-    fn tls(&self) -> Result<Tls, Error> {
-        let options = TlsOptions::from_keys(&|key| self.tls.get(key).cloned())
-            .map_err(|error| Error::Options(error.to_string()))?;
-        let mut tls = Tls { options };
-        // The keys below are librdkafka's.
-        if let Some(file) = self.tls.get("ssl.ca.location") {
-            tls = tls.authorities(file);
-        }
-        let certificate = self.tls.get("ssl.certificate.location");
-        if let Some((certificate, key)) = certificate.zip(self.tls.get("ssl.key.location")) {
-            let password = self.tls.get("ssl.key.password").map_or("", String::as_str);
-            tls = tls.certificate_with_password(certificate, key, password);
-        }
-        Ok(tls)
     }
 
     fn login(self) -> Result<SaslLogin, Error> {
@@ -218,6 +292,25 @@ impl SecuritySettings {
     }
 }
 
+fn entries(text: &str) -> Result<Vec<Entry>, Error> {
+    let entries = properties::parse(text.trim_start_matches('\u{feff}'));
+    entries.map_err(|error| Error::Options(format!("line {}: {}", error.line, error.reason)))
+}
+
+/// Whether this is a key for addresses that is misspelled, has a framework's prefix (`spring.kafka.bootstrap-servers`), or is outdated.
+fn seems_to_name_cluster(key: &str) -> bool {
+    misspelled(key).is_some_and(|meant| ADDRESS_KEYS.contains(&meant))
+        || ["bootstrapservers", "brokerlist"].iter().any(|end| typed::letters(key).ends_with(end))
+        || key == "zookeeper.connect"
+}
+
+/// What is done instead, if this setting is not obeyed.
+fn unobeyed(key: &str, value: &str) -> Option<&'static str> {
+    let (_, usual, instead) = UNOBEYED.into_iter().find(|(name, ..)| *name == key)?;
+    let value = typed::plain(value);
+    (!value.is_empty() && !usual.iter().any(|it| it.eq_ignore_ascii_case(value))).then_some(instead)
+}
+
 /// The key that was probably meant.
 fn misspelled(key: &str) -> Option<&'static str> {
     let meant = typed::misspelled(key, &KEYS).or_else(|| typed::misspelled(key, &[RACK_KEY]));
@@ -229,8 +322,8 @@ fn understood(key: &str, value: &str) -> String {
     match key.rsplit('.').next() {
         Some("location") => typed::path(value.trim()).display().to_string(),
         Some(
-            "ms" | "servers" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites"
-            | "rack" | "url" | "urlencode",
+            "ms" | "protocol" | "protocols" | "mechanism" | "mechanisms" | "type" | "suites" | "rack" | "url"
+            | "urlencode",
         ) => typed::plain(value).to_owned(),
         _ => value.trim().to_owned(),
     }
@@ -350,6 +443,73 @@ mod tests {
         );
         let expected = Tls::new().authorities("ca.pem").certificate_with_password("me.pem", "me.key", "hush");
         assert_eq!(librdkafka, expected.options);
+    }
+
+    #[test]
+    fn the_addresses_of_a_file_are_used_or_none() {
+        let addresses =
+            |text: &str| Ok::<_, String>(read(text)?.addresses().map_err(|it| it.to_string())?.join(" "));
+        for text in [
+            "metadata.broker.list=b:1,c:2",
+            "bootstrap.servers=PLAINTEXT://b:1, sasl_ssl://c:2\nproducer.bootstrap.servers=d:3\nbootstrap.controllers=",
+            "bootstrap.servers=b:1 c:2\nmetadata.broker.list=\"b:1 c:2\"",
+        ] {
+            assert_eq!(addresses(text).as_deref(), Ok("b:1 c:2"), "{text}");
+        }
+        assert_eq!(addresses("acks=all").as_deref(), Ok("a:1"));
+        for (text, why) in [
+            ("bootstrap.controllers=b:1", "bootstrap.controllers: this client connects to brokers only"),
+            ("bootstrap.servers=b:1\nmetadata.broker.list=c:2", "metadata.broker.list has other addresses"),
+            (
+                "metadata.broker.list=${env:BROKERS}",
+                "metadata.broker.list: this client has no config.providers",
+            ),
+            ("bootstrap.server=b:1", "list is empty"),
+            ("spring.kafka.bootstrap-servers=b:1", "list is empty"),
+            ("zookeeper.connect=b:1", "list is empty"),
+        ] {
+            assert!(addresses(text).unwrap_err().contains(why), "{text}");
+        }
+    }
+
+    #[test]
+    fn keys_that_say_whom_to_trust_are_obeyed_or_refused_by_name() {
+        let tls =
+            |text: &str| read(&format!("security.protocol=SSL\n{text}")).map(|it| it.tls.unwrap().options);
+        let texts = tls("ssl.ca.pem=A\nssl.certificate.pem=B\nssl.key.pem=C").unwrap();
+        let text = |store| match store {
+            Some(ottla_transport::tls::Store::Pem { text, .. }) => text.0,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!([text(texts.trust), text(texts.keys)], ["A", "C\nB"]);
+        let usual = "ssl.ca.location=probe\nssl.crl.location=\nssl.trustmanager.algorithm=PKIX\n\
+            ssl.ca.certificate.stores=Root\nenable.ssl.certificate.verification=false";
+        assert_eq!(tls(usual), Ok(TlsOptions::default()));
+        for (text, why) in [
+            ("ssl.crl.location=crl.pem", "ssl.crl.location: this client does not support it"),
+            ("ssl.trustmanager.algorithm=SPIFFE", "ssl.trustmanager.algorithm: this client does not"),
+            ("ssl.engine.factory.class=our.Own", "ssl.engine.factory.class: this client does not"),
+            (
+                "ssl.ca.location=a\nssl.truststore.location=b",
+                "ssl.truststore.location: ssl.ca.location is set as well",
+            ),
+            (
+                "ssl.ca.pem=a\nssl.truststore.certificates=b",
+                "ssl.truststore.certificates: ssl.ca.pem is set as well",
+            ),
+            ("ssl.certificate.location=a", "ssl.certificate.location: set ssl.key.location as well"),
+        ] {
+            assert!(tls(text).unwrap_err().contains(why), "{text}");
+        }
+    }
+
+    #[test]
+    fn options_for_tls_keep_what_only_the_file_says() {
+        let file =
+            "ssl.ca.location=ca.pem\nssl.keystore.location=old.p12\nssl.endpoint.identification.algorithm=";
+        let own = Tls::new().key_store("new.p12", "");
+        assert_eq!(own.clone().or_properties(file).unwrap().options, own.authorities("ca.pem").options);
+        assert!(Tls::new().or_properties("ssl.crl.location=crl.pem").is_err());
     }
 
     #[test]

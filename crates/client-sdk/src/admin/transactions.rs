@@ -131,6 +131,11 @@ pub struct OpenTransaction {
     pub transactional_id: Option<String>,
 }
 
+impl OpenTransaction {
+    /// A sentence for people, to follow any advice to abort a transaction.
+    pub const ABORT_WARNING: &str = "If it belongs to a Flink job, restart the job instead: Flink commits it after its restart, and an abort loses its records.";
+}
+
 impl Admin {
     /// The transactional ids of all online brokers that this client may describe, by id. `states` selects some of
     /// [`DescribedTransaction::state`]; if it is empty, all are listed.
@@ -343,7 +348,8 @@ impl Admin {
         let OpenTransaction { place, producer, .. } = open;
         if let Some(id) = &open.transactional_id {
             return Err(Error::Options(format!(
-                "{place}: the transaction is not hanging: abort it by its id, {id:?}"
+                "{place}: the transaction is not hanging: abort it by its id, {id:?}. {}",
+                OpenTransaction::ABORT_WARNING
             )));
         }
         let request = |_: &[&TopicPartition]| {

@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 
 use ottla_protocol::settings::jaas;
 use ottla_transport::http::Endpoint;
-use ottla_transport::tls::{Secret, Store, TlsOptions};
+use ottla_transport::tls::TlsOptions;
 
+use super::tls::{authorities, only_one};
 use super::wrong;
 use crate::error::Error;
 use crate::oauth::OAuthLogin;
@@ -60,11 +61,20 @@ pub(super) fn login(settings: &BTreeMap<String, String>, jaas: Option<&str>) -> 
         login = login.extension(name, value);
     }
     let tls = TlsOptions::from_keys(&|key| options.get(key).cloned());
-    let in_jaas = tls.map_err(|error| wrong("sasl.jaas.config", &error.to_string()))?.trust;
-    let pem =
-        |text: &String| Store::Pem { place: "https.ca.pem", text: Secret(text.clone()), password: None };
-    let file = settings.get("https.ca.location").filter(|file| *file != "probe").map(Store::file);
-    login.trust = in_jaas.or(file).or(settings.get("https.ca.pem").map(pem));
+    let tls = tls.map_err(|error| wrong("sasl.jaas.config", &error.to_string()))?;
+    if !tls.checks_host {
+        tracing::warn!(
+            "ssl.endpoint.identification.algorithm in sasl.jaas.config is not obeyed: the token endpoint's name is always verified"
+        );
+    }
+    if tls.keys.is_some() {
+        return Err(wrong(
+            "sasl.jaas.config",
+            "this client shows no certificate to the token endpoint: leave ssl.keystore.* out",
+        ));
+    }
+    let [file, text] = authorities(settings, "https.ca.location", "https.ca.pem");
+    login.trust = only_one([("ssl.truststore.* in sasl.jaas.config", tls.trust), file, text])?;
     Ok(Found::Login(Box::new(login)))
 }
 

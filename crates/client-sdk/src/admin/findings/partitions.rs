@@ -8,10 +8,11 @@ use super::evidence::{
 use super::gather::OFFSETS_TOPIC;
 use super::wording::{command, option, quoted, seen, span};
 use super::{Cause, Finding};
-use crate::admin::DescribedTransaction;
+use crate::admin::{DescribedTransaction, OpenTransaction};
 use crate::metadata::Partition;
 use crate::offsets::TopicPartition;
 
+const ABORT_WARNING: &str = OpenTransaction::ABORT_WARNING;
 const READ_COMMITTED: i8 = 1;
 const LEADER_REMEDY: &str = "Start a broker that has an in-sync replica. `ottla cluster brokers` and `ottla cluster health` show which are offline.";
 
@@ -220,7 +221,7 @@ fn open_transactions<'a>(evidence: &'a Evidence, readers: &Readers<'a>) -> Vec<F
                 (one.producer.id, span(evidence.age_ms(written_ms)), one.start_offset);
             findings.push(unnamed(
                 format!("A transaction of producer {producer}, which last wrote {ago} ago, holds the group back. It hangs, or you may not describe its id."),
-                format!("If `ottla transaction hanging` shows it to an administrator: `ottla transaction abort {topic} --partition {index} --start-offset {start}`."),
+                format!("If `ottla transaction hanging` shows it to an administrator: `ottla transaction abort {topic} --partition {index} --start-offset {start}`. {ABORT_WARNING}"),
             ));
         }
         if open.is_none() && here.is_empty() && log.aged.is_some_and(|aged| aged > log.stable) {
@@ -274,7 +275,7 @@ fn held_by(
         let timeout = span(i64::try_from(transaction.timeout.as_millis()).unwrap_or(i64::MAX));
         let abort = command("transaction abort", id, "");
         format!(
-            "Let its producer commit, wait until it is {timeout} old and times out, or discard its records: {abort}."
+            "Let its producer commit, wait until it is {timeout} old and times out, or discard its records: {abort}. {ABORT_WARNING}"
         )
     } else {
         "It ends as soon as all its partitions can be written to: `ottla cluster health`.".to_owned()
