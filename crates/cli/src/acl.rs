@@ -1,5 +1,6 @@
 //! `ottla acl`: lists, adds and removes access control entries.
 
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
@@ -9,7 +10,7 @@ use ottla_protocol::text::printable;
 use serde::Serialize;
 
 use crate::failure::NotFound;
-use crate::output::{Column, Highlight};
+use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 
 /// Arguments of `acl`.
@@ -35,16 +36,16 @@ pub enum AclCommand {
         #[arg(value_parser = principal)]
         who: String,
         /// Operations to allow
-        #[arg(long, value_enum, value_delimiter = ',', required_unless_present = "deny")]
+        #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', required_unless_present = "deny")]
         allow: Vec<OperationArg>,
         /// Operations to deny, even if other entries allow them
-        #[arg(long, value_enum, value_delimiter = ',')]
+        #[arg(long, value_enum, ignore_case = true, value_delimiter = ',')]
         deny: Vec<OperationArg>,
         /// The resources.
         #[command(flatten)]
         resources: ResourceArgs,
         /// Only for connections from this address, or from a network such as 10.0.0.0/8
-        #[arg(long, default_value = "*")]
+        #[arg(long, default_value = "*", value_parser = host)]
         host: String,
     },
     /// Removes entries of a user or for a resource
@@ -109,12 +110,16 @@ pub enum OperationArg {
     /// See that it exists and its state; read, write, delete and alter include it
     Describe,
     /// See settings
+    #[value(aliases = ["describe_configs", "DescribeConfigs"])]
     DescribeConfigs,
     /// Change settings
+    #[value(aliases = ["alter_configs", "AlterConfigs"])]
     AlterConfigs,
     /// Requests between brokers
+    #[value(aliases = ["cluster_action", "ClusterAction"])]
     ClusterAction,
     /// Produce idempotently; not needed by users who may write to a topic
+    #[value(aliases = ["idempotent_write", "IdempotentWrite"])]
     IdempotentWrite,
 }
 
@@ -142,6 +147,38 @@ fn principal(text: &str) -> Result<String, String> {
         "" => Err("say a user's name, or *".to_owned()),
         name => Ok(format!("User:{name}")),
     }
+}
+
+/// An entry for anything but an address would silently apply to nobody. Members of groups are shown as `/10.0.0.7`.
+fn host(text: &str) -> Result<String, String> {
+    let host = text.strip_prefix('/').unwrap_or(text);
+    let address = host.split(['/', '%']).next().unwrap_or(host);
+    match host == "*" || address.parse::<IpAddr>().is_ok() {
+        true => Ok(host.to_owned()),
+        false => {
+            Err("brokers compare addresses, not names: say for example 10.0.0.7, 10.0.0.0/8 or *".to_owned())
+        }
+    }
+}
+
+/// Refuses an entry that is hardly meant, since it would apply to nobody or to nothing.
+fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
+    let name = who.strip_prefix("User:").unwrap_or(who);
+    if name == "<default>" || (name.len() > 1 && name.ends_with('*') && !name.contains('=')) {
+        bail!("{name} would be taken as the name of one user: say a whole name, or * for everybody");
+    }
+    if let Some(meant) = name.strip_prefix("user:").or(name.strip_prefix("USER:")) {
+        bail!("{name} would be taken as the name of one user: did you mean User:{meant}?");
+    }
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    for ResourcePattern { resource_type, name, .. } in patterns {
+        if *resource_type == ResourceType::Topic && *name != "*" && !name.bytes().all(is_legal) {
+            bail!(
+                "no topic can have {name:?} in its name: say --topic once for each, with * only at the end"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// A resource pattern from the command line.
@@ -183,6 +220,11 @@ impl<'a> ResourcePattern<'a> {
             _ => ResourcePattern { resource_type, pattern_type: PatternType::Literal, name: text },
         }
     }
+
+    fn is_of(&self, acl: &Acl) -> bool {
+        (self.resource_type, self.pattern_type, self.name)
+            == (acl.resource_type, acl.pattern_type, &acl.resource)
+    }
 }
 
 /// Runs the command.
@@ -193,9 +235,16 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
     match command {
         AclCommand::List(which) => {
             let acls = find(&which, session).await?;
-            show(&acls, "no entries; `ottla acl add` makes some", session)?;
+            let is_all = which.who.is_none() && which.resources.patterns().is_empty();
+            let empty = if is_all {
+                "no entries; `ottla acl add` makes some"
+            } else {
+                "no entries match; `ottla acl list` shows all"
+            };
+            show(&acls, empty, session)?;
         }
         AclCommand::Add { who, allow, deny, resources, host } => {
+            check_effect(&who, &resources.patterns())?;
             let acls = entries(&who, (&allow, &deny), &resources.patterns(), &host);
             if acls.is_empty() {
                 bail!("no resource is given: say --topic, --group, --transactional-id or --cluster");
@@ -257,17 +306,14 @@ async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Sessi
         bail!("no entries are selected: say whose, or --topic, --group and so on, or --all");
     }
     // Entries that apply to a topic may also apply to others, so only those with exactly this name are removed.
-    let is_meant = |acl: &Acl| {
-        let is_of = |one: &ResourcePattern<'_>| {
-            (one.resource_type, one.pattern_type, one.name)
-                == (acl.resource_type, acl.pattern_type, acl.resource.as_str())
-        };
-        patterns.is_empty() || patterns.iter().any(is_of)
-    };
     let mut acls = find(which, session).await?;
-    acls.retain(is_meant);
+    acls.retain(|acl| patterns.is_empty() || patterns.iter().any(|one| one.is_of(acl)));
     if acls.is_empty() {
         bail!(NotFound("no entry matches: `ottla acl list` shows all entries".to_owned()));
+    }
+    for one in patterns.iter().filter(|one| !acls.iter().any(|acl| one.is_of(acl))) {
+        let star = if one.pattern_type == PatternType::Prefixed { "*" } else { "" };
+        remark(&format!("ottla: no entry matches {} {}{star}", one.resource_type.name(), one.name));
     }
     let texts: Vec<String> = acls.iter().map(|acl| format!("  {}\n", in_words(acl))).collect();
     session.confirm(&format!("{}remove these?", texts.concat()), yes)?;
@@ -374,5 +420,29 @@ mod tests {
             "User:bob may not DELETE all groups from 10.0.0.1",
         ];
         assert_eq!(texts, expected);
+    }
+
+    #[test]
+    fn operations_and_hosts_are_taken_as_they_are_shown() {
+        for given in OperationArg::value_variants() {
+            let operation = Operation::from(*given);
+            assert_eq!(OperationArg::from_str(operation.name(), true).map(Operation::from), Ok(operation));
+        }
+        assert_eq!(host("/10.0.0.7").as_deref(), Ok("10.0.0.7"));
+    }
+
+    #[test]
+    fn an_entry_that_would_apply_to_nothing_is_refused() {
+        let check = |who, topic| check_effect(who, &[ResourcePattern::new(ResourceType::Topic, topic)]);
+        for (who, topic) in [("User:*", "*"), ("User:CN=*.example.com,O=*", "a.*"), ("User:team:a", "a_b-1")]
+        {
+            assert!(check(who, topic).is_ok(), "{who} {topic}");
+        }
+        for (who, topic) in [("User:app-*", "a"), ("User:user:a", "a"), ("User:a", "a,b"), ("User:a", "*-eu")]
+        {
+            assert!(check(who, topic).is_err(), "{who} {topic}");
+        }
+        assert!(["*", "::1", "10.0.0.0/8"].map(host).iter().all(Result::is_ok));
+        assert!(["db1", "10.0.*", "10.0.0.7:9092"].map(host).iter().all(Result::is_err));
     }
 }

@@ -4,18 +4,46 @@ use std::fmt;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::civil::Date;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
-use ottla_client_sdk::Position;
+use ottla_client_sdk::{Error, Position, Topic};
 
 /// The units of durations, with their milliseconds.
-pub const DURATION_UNITS: &[(&str, u64)] =
-    &[("ms", 1), ("s", 1_000), ("m", 60_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+pub const DURATION_UNITS: &[(&str, u64)] = &[
+    ("ms", 1),
+    ("s", 1_000),
+    ("m", 60_000),
+    ("min", 60_000),
+    ("h", 3_600_000),
+    ("d", DAY_MS),
+    ("day", DAY_MS),
+    ("days", DAY_MS),
+];
+/// The units of sizes, with their bytes.
+pub const SIZE_UNITS: &[(&str, u64)] =
+    &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
+const DAY_MS: u64 = 86_400_000;
 
-/// The digits of a text, and the factor of the unit that follows them.
-pub fn with_unit<'a>(text: &'a str, units: &[(&str, u64)]) -> Option<(&'a str, u64)> {
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).filter(|at| *at > 0)?);
-    units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| (digits, *factor))
+/// A number with a unit, such as `7d` or `1.50 MiB`, in the smallest unit. It saturates far beyond 64 bits.
+#[derive(Clone, Copy)]
+pub struct Amount {
+    /// Rounded to the nearest.
+    pub whole: u128,
+    pub is_exact: bool,
+}
+
+/// `None` if the text is no number with one of these units.
+pub fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<Amount> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+    let (_, factor) = units.iter().find(|(name, _)| *name == unit.trim_start())?;
+    let (before, behind) = number.split_once('.').unwrap_or((number, ""));
+    // Sizes are printed with two decimals. With three, the point may separate thousands.
+    if before.is_empty() || behind.len() > 2 || behind.contains('.') {
+        return None;
+    }
+    let hundredths: u128 = format!("{before}{behind:0<2}").parse().unwrap_or(u128::MAX);
+    let hundredths = hundredths.saturating_mul((*factor).into());
+    Some(Amount { whole: hundredths.saturating_add(50) / 100, is_exact: hundredths.is_multiple_of(100) })
 }
 
 /// A duration: `500ms`, `10s`, `5m`, `2h`, `7d`.
@@ -23,15 +51,14 @@ pub fn with_unit<'a>(text: &'a str, units: &[(&str, u64)]) -> Option<(&'a str, u
 /// # Errors
 /// A text that lists the valid forms.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration: say for example 500ms, 10s, 5m, 2h or 7d");
-    let (number, unit_ms) = with_unit(text, DURATION_UNITS).ok_or_else(wrong)?;
-    let number: u64 = number.parse().map_err(|_error| wrong())?;
-    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(wrong)
+    let ms = with_unit(text, DURATION_UNITS).filter(|ms| ms.is_exact).and_then(|ms| ms.whole.try_into().ok());
+    ms.map(Duration::from_millis)
+        .ok_or_else(|| format!("{text:?} is not a duration: say for example 500ms, 10s, 5m, 2h or 7d"))
 }
 
 /// Milliseconds in the form that [`duration`] reads, rounded down to a unit of which there are at least two.
 pub fn duration_text(ms: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let units = [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let (unit_ms, unit) = units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((1, "ms"));
     format!("{}{unit}", ms / unit_ms)
 }
@@ -49,28 +76,40 @@ pub fn count(text: &str) -> Result<u64, String> {
     count.ok_or_else(|| format!("{text:?} is not a count: say for example 500, 10k or 2M"))
 }
 
+/// A rate without the `/s` that it is printed with.
+pub fn per_second(text: &str) -> &str {
+    text.strip_suffix("/s").unwrap_or(text)
+}
+
 /// A number of records per second: a count that is not 0.
 ///
 /// # Errors
 /// A text that says what is wrong.
 pub fn rate(text: &str) -> Result<u64, String> {
-    match count(text)? {
+    match count(per_second(text))? {
         0 => Err("nothing would be sent: say 1 or more".to_owned()),
         rate => Ok(rate),
     }
 }
 
-/// A number of bytes: `100`, `16KiB`, `1MiB`.
+/// A number of bytes: `100`, `16KiB`, `1.50 MiB`.
 ///
 /// # Errors
 /// A text that lists the valid forms.
 pub fn bytes(text: &str) -> Result<usize, String> {
-    let (number, factor) = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("B", 1)]
-        .iter()
-        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)))
-        .unwrap_or((text, 1));
-    let bytes = number.parse::<usize>().ok().and_then(|number| number.checked_mul(factor));
-    bytes.ok_or_else(|| format!("{text:?} is not a number of bytes: say for example 100, 16KiB or 1MiB"))
+    let bytes =
+        with_unit(text, SIZE_UNITS).map_or_else(|| text.parse().ok(), |bytes| bytes.whole.try_into().ok());
+    bytes.ok_or_else(|| {
+        let advice = likely_size(text).unwrap_or_else(|| "for example 100, 16KiB or 1MiB".to_owned());
+        format!("{text:?} is not a number of bytes: say {advice}")
+    })
+}
+
+/// `10MiB` for `10MB`, `10m` and the like.
+pub fn likely_size(text: &str) -> Option<String> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
+    let (name, _) = SIZE_UNITS.iter().find(|(name, _)| unit.to_uppercase().starts_with(&name[..1]))?;
+    Some(format!("{number}{name}")).filter(|likely| likely != text && with_unit(likely, SIZE_UNITS).is_some())
 }
 
 /// A transactional id.
@@ -128,33 +167,105 @@ pub const OFFSET_SPEC_FORMS: &str = "beginning, end, an offset, -COUNT (records 
 /// Parses a position in a log. Ages are relative to `now_ms`.
 ///
 /// # Errors
-/// A text that lists the valid forms.
+/// A text with the likely spelling, or that lists the valid forms.
 pub fn offset_spec_at(text: &str, now_ms: i64) -> Result<OffsetSpec, String> {
-    let wrong = || format!("{text:?} is not a place in a log: say {OFFSET_SPEC_FORMS}");
     match text {
         "beginning" | "earliest" | "start" => return Ok(OffsetSpec::Beginning),
         "end" | "latest" => return Ok(OffsetSpec::End),
         _ => {}
     }
-    if let Some(time) = text.strip_prefix('@') {
-        return time.parse().ok().filter(|ms| *ms >= 0).map(OffsetSpec::Time).ok_or_else(wrong);
-    }
-    if let Some(count) = text.strip_prefix('-') {
-        return count.parse().ok().filter(|count| *count >= 0).map(OffsetSpec::BeforeEnd).ok_or_else(wrong);
-    }
-    if let Ok(offset) = text.parse::<i64>() {
+    if let Some(offset) = unsigned(text) {
         return Ok(OffsetSpec::Offset(offset));
     }
-    if let Ok(time) = text.parse::<Timestamp>() {
-        return Ok(OffsetSpec::Time(time.as_millisecond()));
+    if let Some(count) = text.strip_prefix('-').and_then(unsigned) {
+        return Ok(OffsetSpec::BeforeEnd(count));
     }
-    // A longer text would parse too, and lose its time of day.
-    if let (10, Ok(date)) = (text.len(), text.parse::<Date>()) {
-        let midnight = date.to_zoned(TimeZone::UTC).map_err(|_error| wrong())?;
-        return Ok(OffsetSpec::Time(midnight.timestamp().as_millisecond().max(0)));
+    let wrong = || format!("{text:?} is not a place in a log: say {OFFSET_SPEC_FORMS}");
+    time_at(text, now_ms)?.map(OffsetSpec::Time).ok_or_else(wrong)
+}
+
+/// A date, a time or an age, in milliseconds since 1970.
+///
+/// # Errors
+/// A text with the likely spelling, or that lists the valid forms.
+pub fn time(text: &str) -> Result<i64, String> {
+    time_at(text, Timestamp::now().as_millisecond())?.ok_or_else(|| {
+        let advice = unsigned(text).and_then(likely_time).unwrap_or_else(|| {
+            "for example 2026-01-31, 2026-01-31T12:00:00Z, @MILLISECONDS or an age such as 5m".to_owned()
+        });
+        format!("{text:?} is not a time: say {advice}")
+    })
+}
+
+/// A [`time`], where a number cannot be an offset and so needs no `@`.
+///
+/// # Errors
+/// The same as for [`time`].
+pub fn timestamp(text: &str) -> Result<i64, String> {
+    text.parse().map_or_else(|_error| time(text), |number| milliseconds(number, ""))
+}
+
+/// `None` if the text does not resemble a time. It is never before 1970: on the wire, -1 means the end of a log.
+fn time_at(text: &str, now_ms: i64) -> Result<Option<i64>, String> {
+    let ms = if let Some(number) = text.strip_prefix('@') {
+        unsigned(number).map(|number| milliseconds(number, "@")).transpose()?
+    } else if let Ok(time) = text.parse::<Timestamp>() {
+        Some(time.as_millisecond())
+    } else if let (10, Ok(date)) = (text.len(), text.parse::<Date>()) {
+        // A longer text would parse too, and lose its time of day.
+        date.to_zoned(TimeZone::UTC).ok().map(|midnight| midnight.timestamp().as_millisecond())
+    } else if let (11.., Ok(time)) = (text.len(), text.parse::<DateTime>()) {
+        return Err(format!("{text:?} has no time zone: say {time}Z for UTC, or for example {time}+01:00"));
+    } else if let Some(age) = text.strip_prefix('-').filter(|age| duration(age).is_ok()) {
+        return Err(format!("an age has no minus: say {age}"));
+    } else {
+        duration(text).ok().and_then(|age| i64::try_from(age.as_millis()).ok()).map(|age| now_ms - age)
+    };
+    Ok(ms.map(|ms| ms.max(0)))
+}
+
+/// Digits only: `+5` is hardly meant as offset 5.
+fn unsigned(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The unit in which a number is a time of our age, as its length shows, and that time in milliseconds.
+fn since_1970(number: i64) -> Option<(&'static str, i64)> {
+    match number.checked_ilog10()? + 1 {
+        10 => Some(("seconds", number * 1_000)),
+        13 => Some(("milliseconds", number)),
+        16 => Some(("microseconds", number / 1_000)),
+        19 => Some(("nanoseconds", number / 1_000_000)),
+        _ => None,
     }
-    let age = duration(text).map_err(|_error| wrong())?;
-    Ok(OffsetSpec::Time(now_ms - i64::try_from(age.as_millis()).map_err(|_error| wrong())?))
+}
+
+/// Refuses a time in another unit, which would be in January 1970 or centuries ahead. `sign` is written before the number.
+fn milliseconds(number: i64, sign: &str) -> Result<i64, String> {
+    match since_1970(number) {
+        Some((unit, ms)) if ms != number => Err(format!(
+            "{number} looks like {unit} since 1970, but these are milliseconds: say {sign}{ms}{}",
+            in_brackets(ms)
+        )),
+        None if number >= 10_i64.pow(13) => Err(format!(
+            "{number} milliseconds since 1970 are centuries ahead: say 13 digits, or for example 2026-01-31T12:00:00Z"
+        )),
+        None => likely_time(number)
+            .map_or(Ok(number), |date| Err(format!("{number} looks like a date: say {date}"))),
+        Some(_) => Ok(number),
+    }
+}
+
+fn in_brackets(ms: i64) -> String {
+    Timestamp::from_millisecond(ms).map(|time| format!(" ({time})")).unwrap_or_default()
+}
+
+/// How to write the time or the date that this number looks like.
+pub fn likely_time(number: i64) -> Option<String> {
+    let date =
+        || number.to_string().parse::<Date>().ok().filter(|_| (20_000_000..21_000_000).contains(&number));
+    let time = since_1970(number).map(|(_, ms)| format!("@{ms}{}", in_brackets(ms)));
+    time.or_else(|| Some(date()?.to_string()))
 }
 
 /// Parses a position in a log. Ages are relative to the current time.
@@ -176,6 +287,26 @@ impl OffsetSpec {
         }
     }
 
+    /// Says so if this is an offset beyond all of these ends of partitions.
+    pub fn beyond(self, ends: impl IntoIterator<Item = i64>) -> Option<String> {
+        let OffsetSpec::Offset(offset) = self else { return None };
+        let end = ends.into_iter().max().filter(|end| *end < offset)?;
+        let advice = likely_time(offset).map(|time| format!("; for a time, say {time}")).unwrap_or_default();
+        Some(format!(
+            "offset {offset} is beyond the end of every selected partition, which is {end} at most{advice}"
+        ))
+    }
+
+    /// Whether this place is after the other one, in every log.
+    pub fn is_after(self, other: OffsetSpec) -> bool {
+        match (self, other) {
+            (OffsetSpec::Offset(one), OffsetSpec::Offset(other))
+            | (OffsetSpec::Time(one), OffsetSpec::Time(other))
+            | (OffsetSpec::BeforeEnd(other), OffsetSpec::BeforeEnd(one)) => one > other,
+            _ => false,
+        }
+    }
+
     /// The resulting offset, where `found` is the broker's answer for [`OffsetSpec::position`].
     pub fn offset(self, found: i64, beginning: i64) -> i64 {
         match self {
@@ -193,7 +324,7 @@ impl OffsetSpec {
 pub fn partitions(text: &str) -> Result<Partitions, String> {
     let wrong = || format!("{text:?} names no partitions: say for example 3 or 0,2 or 0-4");
     let mut indexes = Vec::new();
-    for part in text.split(',') {
+    for part in text.split(',').map(str::trim) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         let (first, last): (i32, i32) =
             (first.parse().map_err(|_error| wrong())?, last.parse().map_err(|_error| wrong())?);
@@ -210,6 +341,23 @@ pub fn partitions(text: &str) -> Result<Partitions, String> {
 /// Indexes of partitions, sorted and without duplicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partitions(pub Vec<i32>);
+
+impl Partitions {
+    /// The indexes that are `named`, or all of the topic.
+    ///
+    /// # Errors
+    /// One that the topic does not have.
+    pub fn of(named: Option<&Partitions>, topic: &Topic) -> Result<Vec<i32>, Error> {
+        let count = topic.partitions_count();
+        let Some(Partitions(indexes)) = named else { return Ok((0..count).collect()) };
+        match indexes.iter().find(|index| **index >= count) {
+            Some(&partition) => {
+                Err(Error::NoSuchPartition { topic: topic.name.to_string(), partition, count })
+            }
+            None => Ok(indexes.clone()),
+        }
+    }
+}
 
 impl fmt::Display for Partitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -257,26 +405,68 @@ mod tests {
             ("1970-01-02", OffsetSpec::Time(86_400_000)),
             ("1900-01-01", OffsetSpec::Time(0)),
             ("20260131", OffsetSpec::Offset(20_260_131)),
+            ("1969-12-31T23:59:59.999Z", OffsetSpec::Time(0)),
+            ("36500d", OffsetSpec::Time(0)),
+            ("@1769860800000", OffsetSpec::Time(1_769_860_800_000)),
+            ("2026-01-31T12:00:00.000Z", OffsetSpec::Time(1_769_860_800_000)),
             ("5m", OffsetSpec::Time(NOW - 300_000)),
         ];
         for (text, spec) in cases {
             assert_eq!(offset_spec_at(text, NOW), Ok(spec), "{text}");
         }
-        for text in [
-            "",
-            "middle",
-            "@x",
-            "--5",
-            "5 minutes",
-            "2026-02-30",
-            "2026-01-31T12:00",
-            "99999999999999999999d",
-        ] {
+        for text in ["", "middle", "@x", "--5", "5 minutes", "2026-02-30", "+5", "99999999999999999999d"] {
             assert!(
                 offset_spec_at(text, NOW).unwrap_err().contains("say beginning, end, an offset"),
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_time_that_can_hardly_be_meant_is_refused_with_its_likely_spelling() {
+        let noon = "say @1769860800000 (2026-01-31T12:00:00Z)";
+        for (text, likely) in [
+            ("@1769860800", noon),
+            ("@1769860800000000", noon),
+            ("@1769860800000000000", noon),
+            ("2026-01-31 12:00", "say 2026-01-31T12:00:00Z"),
+            ("-5m", "say 5m"),
+            ("@20260131", "say 2026-01-31"),
+            ("@20260131120000", "centuries ahead"),
+        ] {
+            for error in
+                [offset_spec(text).unwrap_err(), time(text).unwrap_err(), timestamp(text).unwrap_err()]
+            {
+                assert!(error.contains(likely), "{text}: {error}");
+            }
+        }
+        assert!(time("1769860800").unwrap_err().contains(noon));
+        assert!(timestamp("1769860800").unwrap_err().contains("say 1769860800000 "));
+        assert_eq!(
+            ["1769860800000", "2026-01-31T12:00:00Z"].map(timestamp),
+            [const { Ok(1_769_860_800_000) }; 2]
+        );
+    }
+
+    #[test]
+    fn an_offset_is_beyond_only_if_no_partition_reaches_it() {
+        let beyond = |offset| OffsetSpec::Offset(offset).beyond([3, 7]);
+        assert_eq!((beyond(7), OffsetSpec::Time(8).beyond([3])), (None, None));
+        assert!(beyond(8).unwrap().ends_with("which is 7 at most"));
+        assert!(beyond(20_260_131).unwrap().ends_with("say 2026-01-31"));
+        assert!(beyond(1_769_860_800_000).unwrap().contains("say @1769860800000"));
+    }
+
+    #[test]
+    fn what_is_printed_is_taken() {
+        for size in [0, 512, 1536, 10 << 20, 3 << 40] {
+            assert_eq!(bytes(&indicatif::HumanBytes(size).to_string()), Ok(size as usize));
+        }
+        assert_eq!((bytes("1.23 KiB"), rate("5k/s")), (Ok(1260), Ok(5000)));
+        let seconds = ["90 s", "15 min", "1.5h", "3 days"].map(|text| duration(text).unwrap().as_secs());
+        assert_eq!(seconds, [90, 900, 5400, 259_200]);
+        assert!(duration("0.5ms").is_err() && duration("1.000s").is_err() && bytes("1..KiB").is_err());
+        assert!(bytes("10mb").unwrap_err().ends_with("say 10MiB"));
     }
 
     #[test]

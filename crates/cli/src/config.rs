@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::failure::NotFound;
-use crate::output::Column;
+use crate::output::{Column, remark};
 use crate::session::Session;
 
 /// Arguments of `config`.
@@ -86,7 +86,9 @@ impl ResourceArgs {
         match self.kind {
             ResourceKind::Topic => Ok(Resource::Topic(self.name.clone())),
             ResourceKind::Group => Ok(Resource::Group(self.name.clone())),
-            ResourceKind::Broker if self.name == "all" => Ok(Resource::Brokers),
+            ResourceKind::Broker if ["all", "<default>"].contains(&self.name.as_str()) => {
+                Ok(Resource::Brokers)
+            }
             ResourceKind::Broker => {
                 let absent = || {
                     NotFound(format!("there is no broker {}: `ottla cluster` shows all brokers", self.name))
@@ -176,13 +178,26 @@ fn check_keys(resource: &Resource, keys: &[String], entries: &[ConfigEntry]) -> 
     }
 }
 
-/// Refuses to unset unknown keys, which brokers silently accept.
+/// Refuses to unset unknown keys, which brokers silently accept, and names those that are not set.
 ///
 /// # Errors
-/// When the topic or group has no such key. Keys of brokers are not checked, since they depend on the listeners.
+/// When the topic or group has no such key. Keys of brokers are not refused, since they depend on the listeners.
 pub async fn check_unset(resource: &Resource, keys: &[String], admin: &Admin) -> Result<()> {
-    if !keys.is_empty() && matches!(resource, Resource::Topic(_) | Resource::Group(_)) {
-        check_keys(resource, keys, &admin.describe_configs(resource).await?)?;
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let is_listed = matches!(resource, Resource::Topic(_) | Resource::Group(_));
+    let entries = match admin.describe_configs(resource).await {
+        // A remark is not worth an error.
+        Err(_) if !is_listed => return Ok(()),
+        entries => entries?,
+    };
+    if is_listed {
+        check_keys(resource, keys, &entries)?;
+    }
+    for key in keys.iter().filter(|key| !entries.iter().any(|entry| entry.key == **key && entry.is_set_here))
+    {
+        remark(&format!("ottla: {key} is not set for {resource}, so unsetting it changes nothing"));
     }
     Ok(())
 }

@@ -125,6 +125,9 @@ struct RecordPrinter<'a> {
 /// # Errors
 /// A topic or partition that does not exist; errors that keep brokers from answering.
 pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCode> {
+    if args.from.zip(args.to).is_some_and(|(from, to)| from.is_after(to)) {
+        bail!("--from is after --to, so nothing would be read: exchange them");
+    }
     let text = match (&args.format, &args.key_separator) {
         (Some(format), _) => format!("{}\n", arguments::unescape(format)),
         (None, Some(separator)) => {
@@ -283,15 +286,7 @@ fn ranges_to_read(
 fn places(args: &ConsumeArgs, topics: &[Arc<Topic>]) -> Result<Vec<TopicPartition>> {
     let mut places = Vec::new();
     for topic in topics {
-        let count = topic.partitions_count();
-        let indexes = match &args.partitions {
-            None => (0..count).collect(),
-            Some(Partitions(indexes)) => indexes.clone(),
-        };
-        if let Some(partition) = indexes.iter().find(|index| **index >= count) {
-            let topic = topic.name.to_string();
-            bail!(Error::NoSuchPartition { topic, partition: *partition, count });
-        }
+        let indexes = Partitions::of(args.partitions.as_ref(), topic)?;
         places.extend(indexes.into_iter().map(|index| TopicPartition::new(&topic.name, index)));
     }
     Ok(places)
@@ -320,6 +315,16 @@ async fn ranges(
         Some((place, range))
     });
     let ranges = ranges.collect();
+    // An offset that is not there yet may be meant as the limit, or be waited for.
+    let is_like_time =
+        |spec| matches!(spec, OffsetSpec::Offset(offset) if arguments::likely_time(offset).is_some());
+    for (option, spec, is_odd) in
+        [("--from", from, !args.follow || is_like_time(from)), ("--to", to, is_like_time(to))]
+    {
+        if let Some(beyond) = spec.beyond(ends.values().map(|end| end.log_end)).filter(|_| is_odd) {
+            remark(&format!("ottla: {option}: {beyond}"));
+        }
+    }
     if !args.follow {
         remark_on_open_transactions(&ranges, &ends);
     }

@@ -17,6 +17,7 @@ use ottla_dump::pcap::StreamFollower;
 use ottla_dump::printer::{Format, Printer};
 use ottla_dump::proxy::{Proxy, ProxyOptions};
 use ottla_dump::session::Sessions;
+use ottla_protocol::settings::typed::without_protocol;
 use tokio_util::sync::CancellationToken;
 
 use crate::failure::{Failures, is_broken_pipe, unreadable};
@@ -37,7 +38,7 @@ pub fn run(command: DumpCommand, settings: &Settings, color: Color) -> Result<Ex
     let how = (settings.output, color);
     match command {
         DumpCommand::File(args) => files(args, how),
-        DumpCommand::Proxy(args) => proxy(args, &settings.bootstrap, how),
+        DumpCommand::Proxy(args) => proxy(args, settings, how),
         DumpCommand::Pcap(args) => pcap(args, how),
         DumpCommand::Hex(args) => pasted(&args, how),
     }
@@ -81,7 +82,7 @@ fn filter(args: FilterArgs) -> Result<Filter> {
     })
 }
 
-fn proxy(args: ProxyArgs, bootstrap: &str, how: (OutputFormat, Color)) -> Result<ExitCode> {
+fn proxy(args: ProxyArgs, settings: &Settings, how: (OutputFormat, Color)) -> Result<ExitCode> {
     let printer = printer(&args.show, how);
     let sessions = Sessions::new(filter(args.filter)?, args.show.show_secrets);
     let recording = match &args.record {
@@ -99,8 +100,9 @@ fn proxy(args: ProxyArgs, bootstrap: &str, how: (OutputFormat, Color)) -> Result
     let stop = CancellationToken::new();
     runtime.block_on(stop_on_signals(stop.clone()))?;
     let ProxyArgs { listen, upstream, advertised_host, .. } = args;
-    let first = || bootstrap.split(',').next().unwrap_or(bootstrap).trim().to_owned();
-    let upstream = upstream.unwrap_or_else(first);
+    let listen = without_protocol(&listen).to_owned();
+    let upstream =
+        upstream.map_or_else(|| settings.first_address(), |it| Ok(without_protocol(&it).to_owned()))?;
     let options = ProxyOptions { listen: listen.clone(), upstream: upstream.clone(), advertised_host };
     let (proxy, events) = runtime
         .block_on(Proxy::bind(options, stop))

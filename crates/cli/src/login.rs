@@ -23,12 +23,12 @@ pub struct SecurityArgs {
     #[arg(long, global = true, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
     /// Login mechanism: plain, scram-sha-256 or scram-sha-512 [default: scram-sha-512]
-    #[arg(long, global = true, value_enum, hide_possible_values = true)]
+    #[arg(long, global = true, value_enum, ignore_case = true, hide_possible_values = true)]
     pub mechanism: Option<Mechanism>,
     /// Encrypts the connection (TLS)
     #[arg(long, global = true)]
     pub tls: bool,
-    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) instead of the system's; implies --tls
+    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) or directory instead of the system's; implies --tls
     #[arg(long, global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// Reads the password of --ca from this file, if it has one; by default from OTTLA_CA_PASSWORD
@@ -202,7 +202,7 @@ mod tests {
     fn a_password_is_literal_however_its_file_is_saved() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let password = "\"~pä\" # x ";
-        for end in ["", "\n", "\r\n", "\r\n\r\n \t\r\n"] {
+        for end in ["", "\n", "\r\r \r", "\r\n", "\r\n\r\n \t\r\n"] {
             let saved = format!("\u{feff}{password}{end}");
             let wide = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
             for bytes in [saved.as_bytes()[3..].to_vec(), saved.into_bytes(), wide] {

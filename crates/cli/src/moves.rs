@@ -141,10 +141,12 @@ pub fn throttle(text: &str) -> Result<Throttle, String> {
     if text == "off" {
         return Ok(Throttle(None));
     }
-    match arguments::bytes(text.strip_suffix("/s").unwrap_or(text)).map(i64::try_from) {
+    let size = arguments::per_second(text);
+    match arguments::bytes(size).map(i64::try_from) {
         Ok(Ok(rate @ 1..)) => Ok(Throttle(Some(rate))),
         _ => {
-            Err(format!("{text:?} is not a rate: say bytes per second, for example 500KiB or 10MiB, or off"))
+            let example = arguments::likely_size(size).unwrap_or_else(|| "500KiB or 10MiB".to_owned());
+            Err(format!("{text:?} is not a rate: say bytes per second, for example {example}, or off"))
         }
     }
 }

@@ -5,6 +5,7 @@ use ottla_client_sdk::{Admin, Topic};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::failure::NotFound;
+use crate::output::remark;
 
 /// Regular expressions, each of which has to match a whole name.
 pub struct Patterns(Vec<Regex>);
@@ -39,6 +40,31 @@ impl Patterns {
     pub fn matches(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.is_match(name.as_bytes()))
     }
+
+    /// Those that match none of these topics. `texts` are what the patterns were parsed from.
+    fn unmatched<'a>(&self, texts: &'a [String], topics: &[impl AsRef<str>]) -> Vec<&'a str> {
+        let is_vain =
+            |pattern: &Regex| !topics.iter().any(|topic| pattern.is_match(topic.as_ref().as_bytes()));
+        self.0
+            .iter()
+            .zip(texts)
+            .filter(|(pattern, _)| is_vain(pattern))
+            .map(|(_, text)| text.as_str())
+            .collect()
+    }
+
+    /// Says which of them match none of these topics.
+    pub fn remark_on_unmatched(&self, texts: &[String], topics: &[impl AsRef<str>]) {
+        for text in self.unmatched(texts, topics) {
+            remark(&format!("ottla: no topic matches {text}{}", instead_of_glob(text)));
+        }
+    }
+}
+
+/// For a pattern as shells have them, a remark with the regular expression; otherwise nothing.
+fn instead_of_glob(text: &str) -> String {
+    let is_glob = text.contains('*') && !text.contains(".*") && !text.contains(['\\', '[', '(']);
+    if is_glob { format!(" (did you mean '{}'?)", text.replace('*', ".*")) } else { String::new() }
 }
 
 /// Whether patterns leave the topic out. Brokers do not mark all of their own topics, such as `__remote_log_metadata`.
@@ -61,9 +87,14 @@ pub async fn topics(admin: &Admin, arguments: Vec<String>, is_regex: bool) -> Re
     if names.is_empty() {
         bail!(NotFound(format!(
             "no topic matches {}: a pattern has to match the whole name, as in 'orders.*', and leaves out internal topics",
-            arguments.join(" or ")
+            arguments
+                .iter()
+                .map(|text| format!("{text}{}", instead_of_glob(text)))
+                .collect::<Vec<_>>()
+                .join(" or ")
         )));
     }
+    patterns.remark_on_unmatched(&arguments, &names);
     Ok(names)
 }
 

@@ -76,8 +76,8 @@ pub struct ProduceArgs {
     /// The partition of all records; by default it depends on the key
     #[arg(short, long)]
     partition: Option<i32>,
-    /// The timestamp of all records, in milliseconds since 1970; now by default
-    #[arg(long, value_name = "MILLISECONDS")]
+    /// The timestamp of all records, in milliseconds since 1970 or as a time such as 2026-01-31T12:00:00Z; now by default
+    #[arg(long, value_name = "TIME", value_parser = arguments::timestamp)]
     timestamp: Option<i64>,
     /// Maximum number of records per second
     #[arg(long, value_name = "COUNT", value_parser = arguments::rate)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::{Subcommand, ValueEnum};
+use ottla_client_sdk::Client;
 use ottla_protocol::settings::typed;
 use ottla_protocol::text::{escaped, is_unprintable};
 use serde::Deserialize;
@@ -79,7 +80,7 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         bail!("leave --profile out: a new profile has only the options of this command line");
     }
     match global.bootstrap.as_deref().map(typed::plain) {
-        Some(addresses) if !addresses.split(',').all(is_address) => {
+        Some(addresses) if Client::options(addresses).addresses().is_err() => {
             bail!("--bootstrap {addresses:?}: give host:port, or several with commas")
         }
         None if security.command_config.is_none() => bail!("name the cluster with --bootstrap HOST:PORT"),
@@ -119,11 +120,6 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         lines.push(line(key, path.to_str().with_context(|| format!("--{key}: give a path in UTF-8"))?));
     }
     Ok(lines)
-}
-
-fn is_address(text: &str) -> bool {
-    let parts = text.trim().rsplit_once(':');
-    parts.is_some_and(|(host, port)| !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok())
 }
 
 /// A string of TOML, which has the escapes of JSON.
@@ -265,7 +261,7 @@ mod tests {
             assert!(entries.iter().all(|line| !line.contains("\"Cargo.toml")), "paths are absolute");
             settings::check(Path::new("file"), &with_profile("", "p", &entries)?)?;
         }
-        for wrong in [&[][..], &["-b", "host"], &["-b", "SSL://x:1"], &["-b", "x:1", "--ca", "/nowhere"]] {
+        for wrong in [&[][..], &["-b", "host"], &["-b", "SSL://x"], &["-b", "x:1", "--ca", "/nowhere"]] {
             assert!(entries_of(wrong).is_err(), "{wrong:?}");
         }
         Ok(())

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 use serde_json::{Value, json};
 
-use crate::arguments;
+use crate::arguments::{self, per_second};
 use crate::failure::NotFound;
 use crate::output::Column;
 use crate::session::Session;
@@ -101,23 +101,28 @@ pub struct LimitArgs {
     #[arg(long, value_name = "BYTES", value_parser = byte_rate)]
     fetch: Option<f64>,
     /// Time for requests, in percent of one thread
-    #[arg(long, value_name = "PERCENT", value_parser = positive)]
+    #[arg(long, value_name = "PERCENT", value_parser = |text: &str| positive(text.strip_suffix('%').unwrap_or(text)))]
     request_percentage: Option<f64>,
     /// Partitions per second that may be created or deleted
-    #[arg(long, value_name = "RATE", value_parser = positive)]
+    #[arg(long, value_name = "RATE", value_parser = |text: &str| positive(per_second(text)))]
     mutations: Option<f64>,
     /// New connections per second; only for addresses
-    #[arg(long, value_name = "RATE", value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, value_name = "RATE", value_parser = connection_rate)]
     connections: Option<i32>,
 }
 
-/// [`QuotaKey`] on the command line, named after the options of `set`.
+/// [`QuotaKey`] on the command line, named after the options of `set`, or as in JSON.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum KindArg {
+    #[value(alias = "producer_byte_rate")]
     Produce,
+    #[value(alias = "consumer_byte_rate")]
     Fetch,
+    #[value(alias = "request_percentage")]
     RequestPercentage,
+    #[value(alias = "controller_mutation_rate")]
     Mutations,
+    #[value(alias = "connection_creation_rate")]
     Connections,
 }
 
@@ -142,10 +147,15 @@ fn user_name(text: &str) -> Result<String, String> {
 }
 
 fn byte_rate(text: &str) -> Result<f64, String> {
-    match arguments::bytes(text)? {
+    match arguments::bytes(per_second(text))? {
         0 => Err("say 1 or more".to_owned()),
         bytes => Ok(bytes as f64),
     }
+}
+
+fn connection_rate(text: &str) -> Result<i32, String> {
+    let rate = per_second(text).parse().ok().filter(|rate| *rate > 0);
+    rate.ok_or_else(|| format!("say a whole number from 1 to {}", i32::MAX))
 }
 
 fn positive(text: &str) -> Result<f64, String> {
@@ -153,11 +163,33 @@ fn positive(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "say a number greater than 0".to_owned())
 }
 
+/// What tables show for a default, and for a part that is not named. A name that is one of these has a backslash before it.
+const DEFAULT: &str = "<default>";
+const ABSENT: &str = "-";
+
+/// The reverse of [`cell`].
+fn name_in(cell: String) -> Option<QuotaName> {
+    match (cell.as_str(), cell.strip_prefix('\\')) {
+        (DEFAULT, _) => Some(QuotaName::Default),
+        (ABSENT, _) => None,
+        (_, Some(name @ (DEFAULT | ABSENT))) => Some(QuotaName::Given(name.to_owned())),
+        _ => Some(QuotaName::Given(cell)),
+    }
+}
+
+fn cell(name: &QuotaName) -> String {
+    match name.given() {
+        None => DEFAULT.to_owned(),
+        Some(name @ (DEFAULT | ABSENT)) => format!("\\{name}"),
+        Some(name) => name.to_owned(),
+    }
+}
+
 impl EntityArgs {
     /// Without parts if nobody is named.
     fn filter(self) -> QuotaEntity {
         let name = |given: Option<String>, is_default: bool| {
-            given.map(QuotaName::Given).or(is_default.then_some(QuotaName::Default))
+            given.and_then(name_in).or(is_default.then_some(QuotaName::Default))
         };
         let mut entity = QuotaEntity::default();
         entity.user = name(self.user, self.default_user);
@@ -184,8 +216,15 @@ impl EntityArgs {
 pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
         QuotaCommand::List(who) => {
-            let quotas = session.admin().list_quotas(&who.filter()).await?;
-            show(&quotas, "no quotas; `ottla quota set` makes some", session)?;
+            let filter = who.filter();
+            let quotas = session.admin().list_quotas(&filter).await?;
+            let is_all = filter == QuotaEntity::default();
+            let empty = if is_all {
+                "no quotas; `ottla quota set` makes some"
+            } else {
+                "no such quotas; `ottla quota list` shows all"
+            };
+            show(&quotas, empty, session)?;
         }
         QuotaCommand::Set { who, limits } => set(who, &limits, session).await?,
         QuotaCommand::Delete { who, only } => delete(&who.entity()?, &only, session).await?,
@@ -205,8 +244,8 @@ pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCod
 
 async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Result<()> {
     // It could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
-    if [&who.user, &who.client_id].iter().any(|name| name.as_deref() == Some("*")) {
-        bail!("* is no wildcard here: say --default-user or --default-client-id");
+    if [&who.user, &who.client_id].iter().any(|name| name.as_ref().is_some_and(|name| name.ends_with('*'))) {
+        bail!("* is no wildcard here: say a whole name, --default-user or --default-client-id");
     }
     let entity = who.entity()?;
     let given = [
@@ -298,7 +337,7 @@ fn show(quotas: &[Quota], empty: &str, session: &mut Session) -> Result<()> {
         let (kind, limit) = in_words(quota.key, quota.value);
         let mut row = json!({"kind": kind, "limit": limit});
         for (field, name) in parts(&quota.entity) {
-            row[field] = json!(name.given().unwrap_or("<default>"));
+            row[field] = json!(cell(name));
         }
         row
     };

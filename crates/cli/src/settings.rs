@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
-use ottla_client_sdk::{Client, ClientOptions};
+use ottla_client_sdk::{Client, ClientOptions, SaslLogin, Tls};
 use ottla_protocol::settings::{properties, typed};
 use serde::{Deserialize, Serialize};
 
@@ -317,7 +317,7 @@ pub struct Settings {
     pub login: Option<Login>,
     /// Likewise; never set together with `login`.
     tokens: Option<TokenSource>,
-    /// TLS settings, which take precedence over `properties`.
+    /// TLS settings, each of which takes precedence over its like in `properties`.
     encryption: Option<Encryption>,
     /// Kafka's own settings, with the name of their file.
     properties: Option<(PathBuf, String)>,
@@ -422,13 +422,8 @@ impl Settings {
     /// The options of the client.
     ///
     /// # Errors
-    /// An address that begins with a protocol; invalid settings of Kafka's; a missing password without a terminal to
-    /// ask on.
+    /// Invalid settings of Kafka's; a missing password without a terminal to ask on.
     pub fn client(&self) -> Result<ClientOptions> {
-        // Copied from `listeners`. It would be looked up as part of the host name.
-        if let Some((protocol, _)) = self.bootstrap.split(',').find_map(|address| address.split_once("://")) {
-            bail!("{:?}: leave {}:// out, and give host:port", self.bootstrap, protocol.trim());
-        }
         let within = |options, limit| within(options, limit, self.bootstrap.split(',').count());
         let mut options = within(Client::options(&self.bootstrap).client_id("ottla-cli"), self.timeout);
         let login = self.login.as_ref().map(Login::complete).transpose()?;
@@ -438,9 +433,13 @@ impl Settings {
             (None, Some(oauth)) => options.oauth(oauth.clone()),
             (None, None) => options,
         };
+        let mut tls = self.encryption.as_ref().map(Encryption::complete).transpose()?;
+        let with_tls = |options, tls: &Option<Tls>| tls.iter().cloned().fold(options, ClientOptions::tls);
         if let Some((path, text)) = &self.properties {
-            // The file may leave out the credentials.
-            options = with_login(options).properties(text).with_context(|| path.display().to_string())?;
+            let name = || path.display().to_string();
+            // The file may leave out the credentials and the protocol.
+            options = with_login(with_tls(options, &tls)).properties(text).with_context(name)?;
+            tls = tls.map(|tls| tls.or_properties(text)).transpose().with_context(name)?;
             if let Some(bootstrap) = &self.said.0 {
                 options = options.bootstrap(bootstrap);
             }
@@ -448,10 +447,21 @@ impl Settings {
                 options = within(options, timeout);
             }
         }
-        if let Some(encryption) = &self.encryption {
-            options = options.tls(encryption.complete()?);
+        Ok(with_login(with_tls(options, &tls)))
+    }
+
+    /// The first address of a broker, without asking for any password.
+    ///
+    /// # Errors
+    /// Invalid addresses or settings of Kafka's.
+    pub fn first_address(&self) -> Result<String> {
+        let mut options = Client::options(&self.bootstrap);
+        if let (Some((path, text)), None) = (&self.properties, &self.said.0) {
+            // It stands in for credentials that the file leaves out, and is never sent.
+            let nobody = SaslLogin::plain("", "");
+            options = options.login(nobody).properties(text).with_context(|| path.display().to_string())?;
         }
-        Ok(with_login(options))
+        Ok(options.addresses()?[0].clone())
     }
 }
 

@@ -6,8 +6,9 @@ mod replicas;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Partition,
     Position, Resource, Topic, TopicPartition,
@@ -16,12 +17,15 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
-use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
+use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions, duration_text};
 use crate::config::{check_unset, units};
 use crate::failure::Failures;
-use crate::output::{Column, Highlight};
+use crate::output::{Column, Highlight, remark};
 use crate::patterns::{self, Patterns};
 use crate::session::{Session, can_ask};
+
+/// No time zone or wrong clock explains a time that is further ahead.
+const AHEAD_MS_MAX: i64 = 2 * 86_400_000;
 
 /// Arguments of `topic`.
 #[derive(Debug, Args)]
@@ -280,6 +284,17 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
         _ => "no such topics; with --regex, 'orders.*' lists those that begin with orders",
     };
     session.out.rows(&columns, &rows, none)?;
+    // An empty table says so itself.
+    if !rows.is_empty() {
+        let listed: Vec<&str> = rows.iter().map(|row| row.topic).collect();
+        match &patterns {
+            Some(patterns) => patterns.remark_on_unmatched(names, &listed),
+            None => {
+                let missing = names.iter().filter(|name| !listed.contains(&name.as_str()));
+                missing.for_each(|name| remark(&format!("ottla: there is no topic {name}")));
+            }
+        }
+    }
     Ok(())
 }
 
@@ -486,16 +501,28 @@ async fn delete(args: DeleteArgs, session: &mut Session) -> Result<()> {
 async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let topic = admin.describe_topic(&args.topic).await?;
-    let all = || (0..topic.partitions_count()).collect();
-    let indexes = args.partitions.map_or_else(all, |Partitions(indexes)| indexes);
+    let indexes = Partitions::of(args.partitions.as_ref(), &topic)?;
     let spec = args.before.unwrap_or(OffsetSpec::End);
-    session.confirm(&format!("delete records of {}?", args.topic), args.yes)?;
     let wanted: Vec<_> = indexes
         .iter()
         .map(|index| (TopicPartition { topic: topic.name.clone(), partition: *index }, spec.position()))
         .collect();
     let found = admin.find_offsets(&wanted, Isolation::Uncommitted).await?;
     let bounds = bounds(&admin, &topic).await?;
+    let refusal = |what| anyhow!("{what}. Nothing was deleted; without --before, all records are");
+    if let Some(beyond) = spec.beyond(indexes.iter().filter_map(|index| Some(bounds.get(index)?.1))) {
+        return Err(refusal(beyond));
+    }
+    if let OffsetSpec::Time(ms) = spec
+        && let ahead_ms @ AHEAD_MS_MAX.. = ms - Timestamp::now().as_millisecond()
+        && found.values().all(|found| found.timestamp_ms.is_none())
+    {
+        return Err(refusal(format!(
+            "this time is {} ahead, and after every record",
+            duration_text(ahead_ms.unsigned_abs())
+        )));
+    }
+    session.confirm(&format!("delete records of {}?", args.topic), args.yes)?;
     for (at, found) in &found {
         let (beginning, end) = bounds.get(&at.partition).copied().unwrap_or((0, found.offset));
         let offset = spec.offset(found.offset, beginning).clamp(beginning, end);

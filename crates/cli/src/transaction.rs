@@ -28,6 +28,7 @@ const STATES: [&str; 7] = [
     "Empty",
 ];
 const OPEN_STATES_COUNT: usize = 4;
+const ABORT_WARNING: &str = OpenTransaction::ABORT_WARNING;
 
 /// Arguments of `transaction`.
 #[derive(Debug, Args)]
@@ -62,9 +63,11 @@ pub enum TransactionCommand {
         topics: Vec<String>,
     },
     /// Aborts the open transaction of an id and fences its producer, or aborts a hanging transaction in one partition
-    #[command(after_help = "Examples:
+    #[command(after_help = format!("Examples:
   ottla transaction abort billing-7
-  ottla transaction abort --topic orders --partition 3 --start-offset 5012    # as `ottla transaction hanging` shows it")]
+  ottla transaction abort --topic orders --partition 3 --start-offset 5012    # as `ottla transaction hanging` shows it
+
+{ABORT_WARNING}"))]
     Abort(AbortArgs),
 }
 
@@ -238,6 +241,7 @@ async fn abort(id: &str, yes: bool, session: &mut Session) -> Result<ExitCode> {
     let admin = session.admin();
     let mut transaction = admin.describe_transaction(id).await?;
     if transaction.state == "Ongoing" {
+        remark(ABORT_WARNING);
         // Quoted, since a line feed in the id would begin a line of its own.
         session.confirm(&format!("abort the transaction of {id:?}, and fence its producer?"), yes)?;
         transaction = admin.abort_transaction(id).await?;
@@ -317,6 +321,7 @@ async fn hanging(names: &[String], session: &mut Session) -> Result<ExitCode> {
         session.out.line(
             "`ottla transaction abort --topic TOPIC --partition PARTITION --start-offset OFFSET` ends one",
         )?;
+        session.out.line(ABORT_WARNING)?;
     }
     if offline > 0 {
         remark(&format!("ottla: {offline} partitions have no leader, and were not searched"));
@@ -335,6 +340,7 @@ async fn abort_hanging(
     let question = format!(
         "no coordinator shows this user the transaction of producer {producer} in {place}: abort its records from offset {offset} on?"
     );
+    remark(ABORT_WARNING);
     session.confirm(&question, yes)?;
     // The answer may have taken long, and the marker would end whatever the producer has open by now.
     let open = find_hanging(&admin, &place, offset).await?;
@@ -356,7 +362,7 @@ async fn find_hanging(admin: &Admin, place: &TopicPartition, offset: i64) -> Res
     if let Some(id) = &open.transactional_id {
         bail!(
             "{place}: the transaction at offset {offset} is not hanging, and could still be committed in its other partitions: \
-             abort all of it with `{}`",
+             abort all of it with `{}`. {ABORT_WARNING}",
             abort_command(id)
         );
     }

@@ -55,7 +55,7 @@ pub struct PasswordArgs {
     new_password_file: Option<PathBuf>,
     /// Sets the password for this mechanism only, and the other one keeps its password; by default for both, since
     /// clients differ in which one they use
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     only: Option<Scram>,
 }
 
@@ -101,13 +101,15 @@ impl PasswordArgs {
 /// Errors that the cluster returns.
 pub async fn run(command: UserCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
-        UserCommand::Create(args) => {
+        UserCommand::Create(mut args) => {
+            args.name = meant(&args.name, &session.admin()).await?;
             if find(&args.name, &session.admin()).await?.is_some() {
                 bail!("user {0} exists already: `ottla user password {0}` changes the password", args.name);
             }
             set_password(&args, &[], "created", session).await?;
         }
-        UserCommand::Password(args) => {
+        UserCommand::Password(mut args) => {
+            args.name = meant(&args.name, &session.admin()).await?;
             let before = find(&args.name, &session.admin()).await?.ok_or_else(|| absent(&args.name))?;
             set_password(&args, &before, "has a new password", session).await?;
         }
@@ -115,6 +117,14 @@ pub async fn run(command: UserCommand, session: &mut Session) -> Result<ExitCode
         UserCommand::Delete { names, yes } => delete(&names, yes, session).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// `User:alice`, as access control entries show her, is alice, unless a user has that very name.
+async fn meant(typed: &str, admin: &Admin) -> Result<String> {
+    match typed.strip_prefix("User:") {
+        Some(name) if find(typed, admin).await?.is_none() => Ok(name.to_owned()),
+        _ => Ok(typed.to_owned()),
+    }
 }
 
 fn absent(name: &str) -> NotFound {
@@ -185,6 +195,7 @@ async fn delete(names: &[String], yes: bool, session: &mut Session) -> Result<()
 
 /// Deletes all passwords of a user, and thereby the user.
 async fn delete_passwords(name: &str, admin: &Admin) -> Result<()> {
+    let name = &meant(name, admin).await?;
     for mechanism in find(name, admin).await?.ok_or_else(|| absent(name))? {
         admin.delete_password(name, mechanism).await?;
     }

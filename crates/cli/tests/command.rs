@@ -87,11 +87,7 @@ fn exit_codes_tell_damage_from_misuse() {
         (vec!["dump", "proxy", "--record", "/nowhere/a"], "", "--record /nowhere/a: name a file that can be"),
         (vec!["dump", "proxy", "--listen", "127.0.0.1:99999"], "", "cannot listen on 127.0.0.1:99999"),
         (vec!["health", "--bootstrap", "localhost"], "", "\"localhost\" is not an address: give host:port"),
-        (
-            vec!["health", "--bootstrap", "a:1,PLAINTEXT://b:1"],
-            "",
-            "leave PLAINTEXT:// out, and give host:port",
-        ),
+        (vec!["health", "--bootstrap", "PLAINTEXT://b"], "", "\"b\" is not an address: give host:port"),
         (vec!["health", "--command-config", "/nowhere/c"], "", "/nowhere/c: name a file that exists"),
         (vec!["health", "--user", "u", "--password-file", "/nowhere/p"], "", "/nowhere/p: name a file"),
         (vec!["health", "--user", "u", "--password-file", "/dev/null"], "", "password in it: write it there"),
@@ -357,12 +353,7 @@ fn files_from_windows_and_habits_of_shells_are_understood() {
     };
     let cluster = mock_cluster::start([NOW; 3]);
     save("c.toml", "[profiles.p]\nbootstrap = \"nowhere\"\ncommand-config = \"~/c.properties\" # Kafka's");
-    save(
-        "c.properties",
-        &format!(
-            "bootstrap.servers=\"{cluster}\" # test\nacks=all\nsecurity.protocl=SSL\nssl.crl.location=a"
-        ),
-    );
+    save("c.properties", &format!("bootstrap.servers=\"{cluster}\" # test\nacks=all\nsecurity.protocl=SSL"));
     let output = ottla(&["topic", "delete", "a"])
         .env("OTTLA_PASWORD", "hush")
         .env("OTTLA_USERNAME", "u")
@@ -387,5 +378,26 @@ fn files_from_windows_and_habits_of_shells_are_understood() {
         save("c.toml", &format!("[profiles.p]\n{line}"));
         let said = text(&ottla(&["profile"]).output().unwrap().stderr);
         assert!(said.ends_with(&format!("did you mean `{meant}`?\n")), "{said}");
+    }
+}
+
+#[test]
+fn keys_of_a_client_file_are_obeyed_refused_or_named() {
+    let (cluster, file) = (mock_cluster::start([NOW; 3]), tempfile::NamedTempFile::new().unwrap());
+    let delete = |more: &str, options: &[&str]| {
+        std::fs::write(&file, format!("metadata.broker.list=PLAINTEXT://{cluster}\r{more}\r")).unwrap();
+        let command = ["topic", "delete", "a", "--command-config", file.path().to_str().unwrap()];
+        let output = run(&[&command, options].concat(), "");
+        (output.status.code().unwrap(), text(&output.stderr))
+    };
+    assert_eq!(delete("enable.ssl.certificate.verification=true", &[]), (0, String::new()));
+    for (more, options, code, said) in [
+        ("enable.ssl.certificate.verification=false", &[][..], 0, "verification is not obeyed"),
+        ("ssl.ca.location=ca.pem", &[], 0, "ssl.ca.location has no effect"),
+        ("ssl.ca.location=/nowhere/ca.pem", &["--tls"], 2, "cannot read /nowhere/ca.pem"),
+        ("security.protocol=SSL\rssl.crl.location=a", &[], 2, "ssl.crl.location: this client does not"),
+    ] {
+        let (ended, errors) = delete(more, options);
+        assert!(ended == code && errors.contains(said), "{more}: {ended}, {errors}");
     }
 }

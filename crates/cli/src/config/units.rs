@@ -1,16 +1,14 @@
 //! Durations and sizes in settings: `7d` and `1GiB` become numbers in the unit of their key, since brokers take only those.
 
-use crate::arguments::{self, DURATION_UNITS};
+use crate::arguments::{self, Amount, DURATION_UNITS, SIZE_UNITS};
 
-const SIZE_UNITS: &[(&str, u64)] =
-    &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
 /// The last words of keys that are durations, with their milliseconds.
 const DURATION_KEYS: [(&str, u64); 4] =
     [("ms", 1), ("seconds", 1_000), ("minutes", 60_000), ("hours", 3_600_000)];
 /// The ends of keys that count bytes without saying so. Other keys that end in `size` count threads or members.
 const SIZE_KEYS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.rate"];
 
-/// `KEY=VALUE`. The value is changed only if it is a whole number with a unit that fits the key.
+/// `KEY=VALUE`. The value is changed only if it is a number with a unit that fits the key.
 ///
 /// # Errors
 /// A text that says what is wrong.
@@ -27,10 +25,14 @@ fn in_unit_of(key: &str, value: &str) -> Result<Option<i64>, String> {
         None if is_size(key) => (SIZE_UNITS, ("bytes", 1)),
         None => return Ok(None),
     };
-    let Some((digits, factor)) = arguments::with_unit(value, units) else { return Ok(None) };
+    let is_rate = key.ends_with(".rate") || key.ends_with(".per.second");
+    let number = if is_rate { arguments::per_second(value) } else { value };
+    let Some(Amount { whole: amount, is_exact }) = arguments::with_unit(number, units) else {
+        return Ok(None);
+    };
     let too_large = || format!("{value} is too large: {key} can be at most {} {own_name}", i64::MAX);
-    let amount = u128::from(digits.parse::<u64>().map_err(|_error| too_large())?) * u128::from(factor);
-    if !amount.is_multiple_of(own.into()) {
+    // Sizes are printed rounded.
+    if !(is_exact || units == SIZE_UNITS) || !amount.is_multiple_of(own.into()) {
         return Err(format!("{key} counts whole {own_name}, which {value} is not"));
     }
     i64::try_from(amount / u128::from(own)).map(Some).map_err(|_error| too_large())
@@ -58,6 +60,7 @@ mod tests {
             ("retention.bytes=1GiB", "1073741824"),
             ("log.cleaner.io.max.bytes.per.second=2MiB", "2097152"),
             ("leader.replication.throttled.rate=1KiB", "1024"),
+            ("leader.replication.throttled.rate=1.50 KiB/s", "1536"),
         ] {
             assert_eq!(value(text).as_deref(), Ok(number), "{text}");
         }

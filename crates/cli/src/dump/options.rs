@@ -84,7 +84,7 @@ pub struct ProxyArgs {
     /// Address that clients connect to; port 0 selects a free one
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9192")]
     pub listen: String,
-    /// Address of the broker; by default the first one of --bootstrap or the profile
+    /// Address of the broker; by default the first one of --bootstrap, --command-config or the profile
     #[arg(long, value_name = "HOST:PORT")]
     pub upstream: Option<String>,
     /// Host that clients get instead of the brokers'; by default the address at which they reached the proxy

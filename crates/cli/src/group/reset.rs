@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_client_sdk::{Admin, Error, GroupType, Isolation, Position, TopicPartition};
+use ottla_client_sdk::{Admin, GroupType, Isolation, Position, TopicPartition};
+use ottla_protocol::settings::typed;
 use serde::Serialize;
 
 use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
-use crate::output::Column;
+use crate::failure::NotFound;
+use crate::output::{Column, remark};
 use crate::session::Session;
 
 /// Arguments of `group reset`.
@@ -51,6 +53,7 @@ struct Row<'a> {
     new: i64,
     lag: i64,
     result: &'static str,
+    is_new_group: bool,
 }
 
 /// Runs the command.
@@ -75,6 +78,11 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         bail!("group {} has committed nothing: name topics with --topic", args.group);
     }
     let targets = targets(&args, &admin, &places, &committed).await?;
+    // Before the group is among those that exist.
+    let creation = match group_type {
+        None => Some(creation(&args, &admin).await),
+        Some(_) => None,
+    };
     let result = if args.dry_run { "would be set" } else { "set" };
     if !args.dry_run {
         let offsets: Vec<_> = targets.iter().map(|(place, (offset, _))| (place.clone(), *offset)).collect();
@@ -83,6 +91,9 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         } else {
             admin.set_committed_offsets(&args.group, &offsets).await?;
         }
+    }
+    if let Some(creation) = creation {
+        remark(&creation);
     }
     let rows: Vec<Row> = targets
         .into_iter()
@@ -94,6 +105,7 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
             new,
             lag: end - new,
             result,
+            is_new_group: group_type.is_none(),
         })
         .collect();
     let columns = [
@@ -109,6 +121,17 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         session.out.line("nothing was changed; leave --dry-run out to do it")?;
     }
     Ok(())
+}
+
+/// Says that the group is new, since a mistyped id would leave the group that was meant as it is.
+async fn creation(args: &ResetArgs, admin: &Admin) -> String {
+    // The suggestion is not worth an error.
+    let groups = admin.list_groups().await.unwrap_or_default();
+    let ids: Vec<&str> = groups.iter().map(|group| group.id.as_str()).collect();
+    let meant = typed::misspelled(&args.group, &ids).map(|id| format!("; did you mean {id:?}?"));
+    let what =
+        if args.dry_run { "does not exist, and would be created" } else { "did not exist, and was created" };
+    format!("ottla: group {:?} {what}{}", args.group, meant.unwrap_or_default())
 }
 
 /// Refuses groups with members: these would continue from their own positions, and overwrite the new offsets. Returns the
@@ -132,26 +155,30 @@ async fn places(
     admin: &Admin,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Vec<TopicPartition>> {
-    let is_wanted =
-        |index: i32| args.partitions.as_ref().is_none_or(|Partitions(indexes)| indexes.contains(&index));
-    if args.all_topics {
-        return Ok(committed.keys().filter(|place| is_wanted(place.partition)).cloned().collect());
-    }
     let mut places = Vec::new();
-    for name in &args.topic {
-        let count = admin.describe_topic(name).await?.partitions_count();
-        let largest = args.partitions.as_ref().and_then(|Partitions(indexes)| indexes.last());
-        if let Some(partition) = largest.filter(|index| **index >= count) {
-            bail!(Error::NoSuchPartition { topic: name.clone(), partition: *partition, count });
+    if args.all_topics {
+        places.extend(committed.keys().cloned());
+        if let Some(Partitions(indexes)) = args.partitions.as_ref().filter(|_| !places.is_empty()) {
+            places.retain(|place| indexes.contains(&place.partition));
+            let mut vain = indexes.clone();
+            vain.retain(|index| !places.iter().any(|place| place.partition == *index));
+            let lack =
+                format!("group {} has no offsets for partitions {}", args.group, Partitions(vain.clone()));
+            if places.is_empty() {
+                bail!(NotFound(format!("{lack}: `ottla group describe` shows those that it has")));
+            } else if !vain.is_empty() {
+                remark(&format!("ottla: {lack}"));
+            }
         }
-        places.extend(
-            (0..count).filter(|index| is_wanted(*index)).map(|index| TopicPartition::new(name, index)),
-        );
+    }
+    for name in &args.topic {
+        let indexes = Partitions::of(args.partitions.as_ref(), &admin.describe_topic(name).await?)?;
+        places.extend(indexes.into_iter().map(|index| TopicPartition::new(name, index)));
     }
     Ok(places)
 }
 
-/// The new offset and the end of each partition. New offsets are kept within the log.
+/// The new offset and the end of each partition. New offsets are kept within the log, with a remark, as by Kafka's tool.
 async fn targets(
     args: &ResetArgs,
     admin: &Admin,
@@ -166,7 +193,13 @@ async fn targets(
         Some(spec) => admin.find_offsets(&wanted(spec.position()), Isolation::Committed).await?,
         None => BTreeMap::new(),
     };
-    let mut targets = BTreeMap::new();
+    if let Some(to @ OffsetSpec::Offset(offset)) = args.to
+        && arguments::likely_time(offset).is_some()
+        && let Some(beyond) = to.beyond(ends.values().map(|end| end.offset))
+    {
+        bail!("{beyond}. Nothing was changed; --to end skips all records");
+    }
+    let (mut targets, mut outside) = (BTreeMap::new(), Vec::new());
     for place in places {
         let (Some(beginning), Some(end)) = (beginnings.get(place), ends.get(place)) else { continue };
         let (beginning, end) = (beginning.offset, end.offset);
@@ -180,7 +213,16 @@ async fn targets(
             }
             _ => continue,
         };
-        targets.insert(place.clone(), (target.clamp(beginning, end.max(beginning)), end));
+        let within = target.clamp(beginning, end.max(beginning));
+        if within != target && !matches!(args.to, Some(OffsetSpec::Time(_) | OffsetSpec::End)) {
+            outside.push(format!("{place} has no offset {target}, and gets the nearest, {within}"));
+        }
+        targets.insert(place.clone(), (within, end));
+    }
+    match &outside[..] {
+        [] => {}
+        [only] => remark(&format!("ottla: {only}")),
+        [first, others @ ..] => remark(&format!("ottla: {first}; likewise {} more partitions", others.len())),
     }
     Ok(targets)
 }

@@ -6,32 +6,39 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
+use ottla_protocol::settings::typed;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::directories::Directories;
 use super::{ANY_DIRECTORY, Move, describe_topics, in_progress};
 use crate::failure::NotFound;
+use crate::output::remark;
 use crate::settings::read_text;
 
 const VERSION: i32 = 1;
 const FORM: &str = r#"{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
 
-/// Unknown fields are refused: a misspelled one would silently change what the plan means.
+/// Fields that have no meaning here. Kafka's tool ignores them, and people and other tools add some.
+type Others = BTreeMap<String, IgnoredAny>;
+
 #[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
 pub struct PlanFile {
     version: Option<i32>,
     partitions: Vec<Entry>,
+    #[serde(flatten, skip_serializing)]
+    others: Others,
 }
 
 /// Where a partition should be.
 #[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
 struct Entry {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
     log_dirs: Option<Vec<String>>,
+    #[serde(flatten, skip_serializing)]
+    others: Others,
 }
 
 impl PlanFile {
@@ -44,9 +51,14 @@ impl PlanFile {
                 partition: one.partition,
                 replicas: one.to.clone(),
                 log_dirs: Some(log_dirs),
+                others: Others::new(),
             }
         };
-        PlanFile { version: Some(VERSION), partitions: moves.iter().map(entry).collect() }
+        PlanFile {
+            version: Some(VERSION),
+            partitions: moves.iter().map(entry).collect(),
+            others: Others::new(),
+        }
     }
 
     /// Reads a file, or standard input for `-`.
@@ -66,19 +78,22 @@ impl PlanFile {
     }
 
     fn parse(text: &str) -> Result<PlanFile> {
-        if text.contains("Current partition replica assignment") {
-            bail!(
-                "this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean"
-            );
-        }
-        let plan: PlanFile =
-            serde_json::from_str(text).map_err(|wrong| anyhow!("{wrong}: a plan looks like {FORM}"))?;
+        let plan: PlanFile = serde_json::from_str(text).map_err(|wrong| {
+            match text.contains("Current partition replica assignment") {
+                true => anyhow!("this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean"),
+                false => anyhow!("{wrong}: a plan looks like {FORM}"),
+            }
+        })?;
         if let Some(version) = plan.version.filter(|version| *version != VERSION) {
             bail!("the plan has version {version}, but only version {VERSION} is known");
         }
         let mut seen = BTreeSet::new();
-        for Entry { topic, partition, replicas, log_dirs } in &plan.partitions {
+        for Entry { topic, partition, replicas, log_dirs, others } in &plan.partitions {
             let place = format!("{topic}-{partition}");
+            let is_misspelled = |field: &&String| typed::misspelled(field, &["log_dirs"]).is_some();
+            if let Some(field) = others.keys().find(is_misspelled).filter(|_| log_dirs.is_none()) {
+                bail!("{place} has the unknown field `{field}`: did you mean `log_dirs`?");
+            }
             if !seen.insert((topic, partition)) {
                 bail!("{place} is in the plan twice: keep one");
             }
@@ -99,11 +114,20 @@ impl PlanFile {
         Ok(plan)
     }
 
+    fn ignored_fields(&self) -> Vec<&str> {
+        let of_entries = self.partitions.iter().flat_map(|entry| entry.others.keys());
+        let fields: BTreeSet<&str> = self.others.keys().chain(of_entries).map(String::as_str).collect();
+        fields.into_iter().collect()
+    }
+
     /// Checks the whole plan against the cluster, and returns a move for each of its partitions.
     ///
     /// # Errors
     /// For the first partition, broker or directory that does not exist, or is offline.
     pub async fn moves(self, admin: &Admin) -> Result<Vec<Move>> {
+        if let fields @ [_, ..] = &self.ignored_fields()[..] {
+            remark(&format!("ottla: these fields of the plan are ignored: {}", fields.join(", ")));
+        }
         let online = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.id).collect();
         let fenced = match admin.list_fenced_brokers().await {
             Err(Error::Unsupported { .. }) => None,
@@ -131,7 +155,7 @@ struct Cluster {
 
 impl Cluster {
     fn check(&self, entry: Entry) -> Result<Move> {
-        let Entry { topic: name, partition, replicas, log_dirs } = entry;
+        let Entry { topic: name, partition, replicas, log_dirs, .. } = entry;
         let Some(topic) = self.topics.get(&name) else {
             bail!(NotFound(format!(
                 "there is no topic {name}: `ottla topic list` shows the topics there are"
@@ -239,6 +263,17 @@ mod tests {
         assert!(moves("{\"partitions\": []}\r\n\r\n").unwrap().is_empty());
         let written = serde_json::to_string(&PlanFile::of(&[moved])).unwrap();
         assert_eq!(written, plan(r#""replicas":[2,3],"log_dirs":["any","any"]"#));
+    }
+
+    #[test]
+    fn further_fields_are_named_and_change_nothing() {
+        let further = plan(r#""replicas":[2,3],"observers":[1],"_comment":{"by":null}"#).replacen(
+            '{',
+            r#"{"_comment":"from Current partition replica assignment","#,
+            1,
+        );
+        assert_eq!(PlanFile::parse(&further).unwrap().ignored_fields(), ["_comment", "observers"]);
+        assert_eq!(moves(&further).unwrap(), moves(&plan(r#""replicas":[2,3]"#)).unwrap());
     }
 
     #[test]

@@ -85,8 +85,13 @@ impl Lines {
                 return Ok(false);
             }
             let number = self.number + self.queue.len() as u64 + 1;
-            let has_end = self.raw.contains(&b'\n');
+            let has_end = self.raw.contains(&b'\n') || self.raw.contains(&b'\r');
             let line = self.take_line().with_context(|| format!("{}, line {number}", self.name))?;
+            let is_all = number == 1 && self.is_ended;
+            if is_all && !self.is_exact && line.contains(&b'\r') && is_text(&line, false) {
+                self.split_at_carriage_returns(line);
+                continue;
+            }
             if line.is_empty() && !has_end {
                 // Nothing but a byte order mark.
                 return Ok(false);
@@ -102,6 +107,13 @@ impl Lines {
         self.raw.clear();
         self.number += 1;
         Ok(true)
+    }
+
+    /// Begins again with a text that has no line feed: there CR ends lines, as in Excel's "CSV (Macintosh)".
+    fn split_at_carriage_returns(&mut self, mut text: Vec<u8>) {
+        text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        let again = Lines::new(std::mem::take(&mut self.name), Box::new(std::io::Cursor::new(text)), false);
+        *self = Lines { encoding: Some(Encoding::Bytes), ..again };
     }
 
     /// Reads until `raw` is a whole line or too long, or the source ends.
@@ -173,9 +185,9 @@ fn encoding_of(start: &[u8]) -> Encoding {
     };
     let is_letter = |sign: char| u8::try_from(sign).map_or(has_mark, |byte| !is_binary(byte));
     let is_text = match characters(start, encoding)
-        .find(|sign| !sign.is_some_and(|sign| sign != '\n' && is_letter(sign)))
+        .find(|sign| !sign.is_some_and(|sign| !matches!(sign, '\n' | '\r') && is_letter(sign)))
     {
-        Some(other) => other == Some('\n'),
+        Some(other) => matches!(other, Some('\n' | '\r')),
         None => !start.ends_with(b"\n"),
     };
     if is_text { encoding } else { Encoding::Bytes }
@@ -229,8 +241,14 @@ mod tests {
         // 上 and ਅ have the byte of a line feed.
         for (mark, first) in [("", "grün"), ("\u{feff}", "grün"), ("\u{feff}", "上ਅĀ😀")] {
             for expected in [&[first, "", " ", "Āਅ上 "][..], &[first]] {
-                for (end, last) in [("\n", ""), ("\n", "\n"), ("\r\n", "\r\n"), ("\r\n", "\r\n\r\n \t\r\n ")]
-                {
+                for (end, last) in [
+                    ("\n", ""),
+                    ("\n", "\n"),
+                    ("\r", "\r"),
+                    ("\r", "\r\r \r"),
+                    ("\r\n", "\r\n"),
+                    ("\r\n", "\r\n\r\n \t\r\n "),
+                ] {
                     for saved in encodings(&format!("{mark}{}{last}", expected.join(end))) {
                         let expected: Vec<_> = expected.iter().map(|line| line.as_bytes()).collect();
                         assert_eq!(read(&saved, false).unwrap(), expected, "{saved:x?}");
@@ -240,6 +258,15 @@ mod tests {
         }
         assert_eq!(read(b"gr\xfcn\r\n\xe4\xe0\r\n", false).unwrap(), [&b"gr\xfcn"[..], b"\xe4\xe0"]);
         assert_eq!(read(b"\r\n\r\n", false).unwrap(), [b""]);
+    }
+
+    #[test]
+    fn carriage_returns_end_lines_only_in_text_without_line_feeds() {
+        assert_eq!(read(b"a\rb", false).unwrap(), [b"a", b"b"]);
+        assert_eq!(read(b"a\rb\n", false).unwrap(), [b"a\rb"]);
+        assert_eq!(read(b"a\rb\nc\rd", false).unwrap(), [b"a\rb", b"c\rd"]);
+        assert_eq!(read(b"a\rb", true).unwrap(), [b"a\rb"]);
+        assert_eq!(read(b"\x01\rb", false).unwrap(), [b"\x01\rb"]);
     }
 
     #[test]

@@ -67,10 +67,16 @@ pub struct MoveArgs {
 /// # Errors
 /// When a plan is wrong, and errors that the cluster returns.
 pub async fn run(args: MoveArgs, session: &mut Session) -> Result<ExitCode> {
+    let admin = session.admin();
+    if args.to.is_none() && args.directory.is_none() {
+        for topic in &args.topics {
+            // A misspelled name would look like a topic whose moves are done or cancelled.
+            admin.describe_topic(topic).await?;
+        }
+    }
     if args.cancel {
         return cancel(&args, session).await.map(|()| ExitCode::SUCCESS);
     }
-    let admin = session.admin();
     let moves = if let Some(Partitions(brokers)) = &args.to {
         to_brokers(&admin, &args, brokers).await?
     } else if let Some(path) = &args.plan {

@@ -206,7 +206,7 @@ fn open_transaction(broker: &Broker) {
         "held",
         &[&member(broker, "held", "held", &[])],
         "open-transaction",
-        "transaction abort stuck",
+        "transaction abort stuck`. If it belongs to a Flink job",
     );
 }
 

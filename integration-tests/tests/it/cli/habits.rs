@@ -79,3 +79,46 @@ fn groups_are_listed_with_their_lag_and_forget_a_topic() {
     assert_eq!(run(&broker, &words("group delete-offsets partly -t a -t b")).status.code(), Some(3));
     assert_eq!(lags(), json!([[3, 3], [null, null], [0, 0], [2, 2], [2, 2]]));
 }
+
+/// Runs a command that has to end with this exit code, and to say this on standard error.
+#[track_caller]
+fn assert_says(broker: &Broker, line: &str, code: i32, part: &str) {
+    let output = run(broker, &words(line));
+    assert!(output.status.code() == Some(code) && text(&output.stderr).contains(part), "{line}: {output:?}");
+}
+
+#[test]
+fn commands_that_delete_or_rewind_never_guess() {
+    let broker = Broker::start_default();
+    let ottla = |line| said(&broker, &words(line));
+    ottla("topic create t --partitions 2");
+    said_with(&broker, &words("produce t --partition 0"), b"a\rb\rc\r");
+    assert_says(&broker, "group reset readers -t t --to 0", 0, "\"readers\" did not exist, and was created");
+    for (line, code, part) in [
+        ("topic purge t --before 4", 2, "beyond the end of every selected partition, which is 3 at most"),
+        ("topic purge t --before 1 --partitions 1", 2, "which is 0 at most"),
+        ("topic purge t --before 1769860800000", 2, "say @1769860800000"),
+        ("topic purge t --before @1769860800000000", 2, "looks like microseconds"),
+        ("topic purge t --before 2206-01-31", 2, "after every record"),
+        ("topic purge t --before 1 --partitions 0-2", 3, "partition"),
+        ("topic purge t --before 1969-12-31T23:59:59.999Z", 0, ""),
+        ("restore nowhere --until @1769860800", 2, "say @1769860800000"),
+        ("group reset readers -t t --to @1769860800", 2, "say @1769860800000"),
+        ("group reset readers -t t --to 1769860800000", 2, "say @1769860800000"),
+        ("group reset readers -t t --to 9 --dry-run", 0, "t-0 has no offset 9, and gets the nearest, 3"),
+        ("group reset readers --all-topics -p 7 --to end", 3, "no offsets for partitions 7"),
+        ("group reset reader -t t --to end --dry-run", 0, "would be created; did you mean \"readers\"?"),
+        ("consume t --from 5m --to 10m", 2, "--from is after --to"),
+        ("consume t --from 20260131", 0, "say 2026-01-31"),
+        ("topic delete -r t u-* --dry-run", 0, "no topic matches u-* (did you mean 'u-.*'?)"),
+        ("topic list t u", 0, "there is no topic u"),
+        ("topic move u --cancel", 3, "topic u"),
+        ("config unset broker all log.retention.mss", 0, "log.retention.mss is not set"),
+    ] {
+        assert_says(&broker, line, code, part);
+    }
+    assert_eq!(ottla("consume t"), "a\nb\nc\n");
+    assert_eq!(fields(&broker, "group describe readers", "committed"), json!([[0], [0]]));
+    assert_eq!(fields(&broker, "group reset readers -t t -p 0 --to 1", "is_new_group"), json!([[false]]));
+    assert_eq!(fields(&broker, "topic purge t --before 3", "deleted"), json!([[3], [0]]));
+}

@@ -35,6 +35,17 @@ alice      backup     -          fetch               1KiB/s
 -          -          <default>  connections         2000/s
 ";
     assert_eq!(quota("list"), all);
+    for row in all.lines().skip(1) {
+        let [user, client_id, ip, kind, limit] = row.split_whitespace().collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
+        let who = if ip == "-" { format!("{user} --client-id {client_id}") } else { format!("--ip {ip}") };
+        quota(&format!("delete {who} --only {kind}"));
+        quota(&format!("set {who} --{kind} {limit}"));
+    }
+    quota(r"set \<default> --produce 1");
+    assert_eq!(rows(&broker, &words(r"delete \<default>"))[0]["user"], "<default>");
+    assert_eq!(quota("list"), all, "what is shown is taken");
     let applying = [
         json!({"user": "alice", "key": "producer_byte_rate", "value": 10 << 20}),
         json!({"user": "alice", "client_id": "backup", "key": "consumer_byte_rate", "value": 1024}),
