@@ -80,7 +80,8 @@ impl Controller<'_> {
     }
 }
 
-/// The result for one entry. It repeats the entity as the client has spelled it, since clients find their entry by that.
+/// The result for one entry. It repeats the entity as the client has spelled it, since clients find their entry by that; but as in
+/// Kafka, client-id comes before user.
 #[must_use]
 pub fn quota_result(
     entry: &RequestEntryData,
@@ -92,12 +93,9 @@ pub fn quota_result(
         entity_name: part.entity_name.clone(),
         ..ResponseEntityData::default()
     });
-    ResponseEntryData {
-        error_code: code.code(),
-        error_message,
-        entity: entity.collect(),
-        ..Default::default()
-    }
+    let mut entity: Vec<_> = entity.collect();
+    entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
+    ResponseEntryData { error_code: code.code(), error_message, entity, ..Default::default() }
 }
 
 /// The value to store. Bytes and connections are whole numbers of Java's types `long` and `int`.

@@ -8,7 +8,7 @@ use ottla_protocol::generated::describe_client_quotas::{
 use ottla_protocol::wire::Str;
 
 use super::entity::{CLIENT_ID, IP, USER, canonical_address};
-use super::{ClientQuotas, Entity};
+use super::{ClientQuotas, Entity, QuotaKind};
 use crate::controller::error_text;
 
 /// `ComponentData::match_type`: the entity with the given name.
@@ -49,7 +49,12 @@ pub fn describe_client_quotas(
             value,
             ..ValueData::default()
         });
-        EntryData { entity: parts.collect(), values: values.collect(), ..EntryData::default() }
+        let mut entry =
+            EntryData { entity: parts.collect(), values: values.collect(), ..EntryData::default() };
+        // Kafka's order, on which some clients rely: client-id before user, and keys by name, but producer_byte_rate last.
+        entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
+        entry.values.sort_by_key(|value| value.key == QuotaKind::Produce.key());
+        entry
     });
     DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
 }

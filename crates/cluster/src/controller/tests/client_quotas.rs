@@ -54,7 +54,10 @@ impl Script {
         assert_eq!(response.entries.len(), entries.len());
         for (asked, result) in request.entries.iter().zip(&response.entries) {
             let told = result.entity.iter().map(|part| (&part.entity_type, &part.entity_name));
-            assert!(told.eq(asked.entity.iter().map(|part| (&part.entity_type, &part.entity_name))));
+            let mut parts: Vec<_> =
+                asked.entity.iter().map(|part| (&part.entity_type, &part.entity_name)).collect();
+            parts.sort_by_key(|(kind, _)| *kind);
+            assert!(told.eq(parts));
             self.say("", result.error_code, result.error_message.as_ref());
         }
         std::mem::take(&mut self.text).lines().map(|line| line.trim().to_owned()).collect()
@@ -98,7 +101,7 @@ fn quotas_are_set_changed_and_removed_and_a_snapshot_has_them() {
     let mut s = at_level(QUOTAS_LEVEL);
     let empty = s.image.clone();
     let all = [
-        "user=alice client-id | consumer_byte_rate=2000 request_percentage=0.5",
+        "client-id user=alice | consumer_byte_rate=2000 request_percentage=0.5",
         "ip=10.0.0.1 | connection_creation_rate=3",
     ];
     s.validate_only = true;
@@ -119,9 +122,17 @@ fn quotas_are_set_changed_and_removed_and_a_snapshot_has_them() {
     assert!(Arc::ptr_eq(s.image.client_quotas(), filled.client_quotas()));
 
     s.set_quotas(&["client-id user=alice | consumer_byte_rate=7.0000001 request_percentage"]);
-    assert_eq!(s.all_quotas(), ["user=alice client-id | consumer_byte_rate=7", all[1]]);
+    assert_eq!(s.all_quotas(), ["client-id user=alice | consumer_byte_rate=7", all[1]]);
     s.set_quotas(&["user=alice client-id | consumer_byte_rate", "ip=10.0.0.1 | connection_creation_rate"]);
     assert_eq!(s.image.client_quotas(), empty.client_quotas());
+}
+
+#[test]
+fn entities_and_keys_are_told_in_the_order_of_kafka() {
+    let mut s = at_level(QUOTAS_LEVEL);
+    s.set_quotas(&["user=a client-id=b | producer_byte_rate=1 request_percentage=2 consumer_byte_rate=3"]);
+    let told = "client-id=b user=a | consumer_byte_rate=3 request_percentage=2 producer_byte_rate=1";
+    assert_eq!(s.all_quotas(), [told]);
 }
 
 #[test]
@@ -225,11 +236,11 @@ fn filters_select_as_in_kafka() {
     };
     let (alice, default, users) = (("user", 0, Some("alice")), ("user", 1, None), ("user", 2, None));
     for (filter, loose, strict) in [
-        (&[alice][..], "user=alice, user=alice client-id=app", "user=alice"),
-        (&[default], "user, user client-id", "user"),
-        (&[users], "user=alice, user=alice client-id=app, user, user client-id", "user=alice, user"),
-        (&[users, ("client-id", 1, None)], "user client-id", "user client-id"),
-        (&[("client-id", 0, Some("app"))], "client-id=app, user=alice client-id=app", "client-id=app"),
+        (&[alice][..], "user=alice, client-id=app user=alice", "user=alice"),
+        (&[default], "user, client-id user", "user"),
+        (&[users], "user=alice, client-id=app user=alice, user, client-id user", "user=alice, user"),
+        (&[users, ("client-id", 1, None)], "client-id user", "client-id user"),
+        (&[("client-id", 0, Some("app"))], "client-id=app, client-id=app user=alice", "client-id=app"),
         (&[("ip", 2, None)], "", ""),
     ] {
         assert_eq!((found(filter, false), found(filter, true)), (Ok(loose.into()), Ok(strict.into())));
