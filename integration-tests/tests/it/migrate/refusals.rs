@@ -37,6 +37,24 @@ fn a_topic_with_other_records_is_refused_before_anything_is_changed() {
 }
 
 #[test]
+fn a_group_pattern_without_a_match_opens_nothing_and_flink_is_told_of_transactional_ids() {
+    let (source, target) = (with_topics(&["t"], &[]), broker(&[]));
+    ottla(&source, "group reset billing-eu --topic t --to 1");
+    for mode in ["", "--dry-run", "--finish"] {
+        assert_fails(&try_migrate(&source, &target, &format!("{mode} --group billing-*")), 3, "'billing-.*'");
+    }
+    assert_eq!(topic_names(&target), NONE);
+    let rehearsal = migrate(&source, &target, "--dry-run --exclude-topic other");
+    assert!(rehearsal.has_note("--exclude-topic other") && !rehearsal.has_note("Flink"));
+
+    produce(&source, "t --transaction", "3\n");
+    let report = migrate(&source, &target, "--group billing-.*");
+    report.assert_note("execution.state-recovery.ignore-unclaimed-state=true");
+    report.assert_note("behind a transaction's output");
+    assert_eq!(positions(&target, "billing-eu"), [1]);
+}
+
+#[test]
 fn a_topic_that_was_made_anew_on_the_source_is_not_continued() {
     let (source, target) = (with_topics(&["again"], &[]), broker(&[]));
     Running::start(&source, &target, "--follow").await_no_lag();
