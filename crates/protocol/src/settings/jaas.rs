@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use super::properties;
+
 /// One `MODULE FLAG KEY="VALUE" ... ;` of a file.
 pub struct Entry {
     /// The Java class.
@@ -35,6 +37,31 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
         _ => Err("an option is not of the form key=\"value\""),
     };
     pairs.chunks(3).map(pair).collect()
+}
+
+/// The entry without the escapes of a properties file, if it is an entry only without them. Kafka's images write variables into such a file.
+pub fn unescaped(text: &str) -> Option<String> {
+    if options(text).is_ok() && !has_stray_backslash(text) {
+        return None;
+    }
+    properties::values(text).find(|value| options(value).is_ok())
+}
+
+/// Whether a backslash outside of quotes is no part of a word such as `user_DOMAIN\ann`. [`options`] would put it into a name or a password.
+fn has_stray_backslash(text: &str) -> bool {
+    let is_border = |sign: char| sign.is_whitespace() || matches!(sign, '"' | '\'');
+    let mut at = 0;
+    while let Some(sign) = text[at..].chars().next() {
+        let (before, rest) = text.split_at(at);
+        at += match sign {
+            '"' | '\'' => quoted_length(rest, sign).unwrap_or(rest.len()),
+            '\\' if before.ends_with(is_border) || rest[1..].starts_with(|it| it == '=' || is_border(it)) => {
+                return true;
+            }
+            _ => sign.len_utf8(),
+        };
+    }
+    false
 }
 
 /// The entry from which [`options`] reads these options.
@@ -195,6 +222,31 @@ mod tests {
         let pairs: Vec<_> = options.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let expected = [("empty", ""), ("note", "it's"), ("password", "a\"b='c"), ("username", "alice")];
         assert_eq!(pairs, expected);
+    }
+
+    #[test]
+    fn the_escapes_of_a_properties_file_are_resolved_only_if_there_is_no_entry_with_them() {
+        let meant = options(r#"M required username="ann" password="p:w";"#);
+        for escaped in [
+            "M required \\\n  username=\"ann\" \\\n  password=\"p:w\";\n",
+            "M required \\\r\nusername=\"ann\" \\\r\npassword=\"p:\\\r\n  w\";\\",
+            "M required\\\n  username=\"ann\"\\\n  password=\"p:w\"\\\n;",
+            "M required\n  username=\"ann\" \\\n  password=\"p:w\";",
+            r#"M required \ username="ann" \ password="p:w";"#,
+            r#"M required username="ann" \password="p:w";"#,
+            r#"M required username=\"ann\" password=\"p\:w\";"#,
+            r#"M required username\="ann" password\="p\u003aw";"#,
+            r#"M required \nusername="ann"\n\tpassword="p:w"\n;"#,
+        ] {
+            assert_eq!(options(&unescaped(escaped).expect(escaped)), meant, "{escaped}");
+        }
+        for literal in [
+            r#"M required username="DOMAIN\\ann" password="a\"b\\";"#,
+            r"M required user_DOMAIN\ann=a\nb password=\t;",
+            "M required \\\n username=\"no semicolon\"",
+        ] {
+            assert_eq!(unescaped(literal), None, "{literal}");
+        }
     }
 
     #[test]

@@ -41,6 +41,13 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
     Ok(entries)
 }
 
+/// What a text may mean that is written like the value in a file, the exact meaning first. Java joins continued lines without a blank, but
+/// who continues a line often takes its end for one.
+pub(super) fn values(text: &str) -> impl Iterator<Item = String> {
+    let lines: Vec<String> = logical_lines(text).into_iter().map(|(_, line)| line).collect();
+    [unescape(&lines.join("\n")), unescape(text)].into_iter().flatten()
+}
+
 const BLANK: [char; 3] = [' ', '\t', '\x0c'];
 
 /// Joins continued lines, and drops comments and blank lines. Returns for each the number of its first line, and its text with
