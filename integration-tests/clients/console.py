@@ -11,7 +11,8 @@ import shutil
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlencode, urljoin, urlsplit
 
@@ -163,6 +164,16 @@ def records_are_sent_tailed_and_found(visitor: Visitor) -> None:
         expect(rows).to_have_text([re.compile(key)])
 
 
+def a_tail_leads_to_its_records(visitor: Visitor) -> None:
+    visitor.open("records/tail", topic="orders")
+    produce("orders", "dora", b"a plum")
+    visitor.main.locator("[data-tail] tr").filter(has_text="a plum").get_by_role("link").first.click()
+    expect(visitor.main.locator("[data-tail]")).to_have_count(0)
+    expect(visitor.main).to_contain_text("a plum")
+    visitor.send("orders", value="a fig")
+    expect(visitor.main).to_contain_text("a fig")
+
+
 def scripts_stay_text(visitor: Visitor) -> None:
     def expect_text(times: int) -> None:
         expect(visitor.main).to_contain_text(re.compile(".*".join([re.escape(SCRIPT[:30])] * times), re.DOTALL))
@@ -244,6 +255,16 @@ def the_keyboard_is_enough(visitor: Visitor) -> None:
 
 
 @contextmanager
+def serving(handler: type[BaseHTTPRequestHandler]) -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/"
+        finally:
+            server.shutdown()
+
+
+@contextmanager
 def other_site(html: str) -> Iterator[str]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -255,12 +276,36 @@ def other_site(html: str) -> Iterator[str]:
         def log_message(self, format: str, *args: object) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}/"
-        finally:
-            server.shutdown()
+    with serving(Handler) as address:
+        yield address
+
+
+@contextmanager
+def proxy(console: str) -> Iterator[str]:
+    """Shows the console under another path without telling it, and drops the port from Host, as nginx's $host does."""
+    prefix, target = "/tools/queue/", urlsplit(console)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            if not self.path.startswith(prefix):
+                return self.send_error(404)
+            headers = {name: value for name, value in self.headers.items() if name != "Host"} | {"Host": "127.0.0.1"}
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            with closing(HTTPConnection(target.netloc, timeout=WAIT_S)) as link, suppress(ConnectionError):
+                link.request(self.command, target.path + self.path.removeprefix(prefix), body, headers)
+                answer = link.getresponse()
+                self.send_response_only(answer.status)
+                for name, value in answer.getheaders():
+                    if name != "transfer-encoding":
+                        self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(answer.read())
+
+        def do_POST(self) -> None:
+            self.do_GET()
+
+    with serving(Handler) as address:
+        yield urljoin(address, prefix)
 
 
 def other_sites_are_refused(visitor: Visitor) -> None:
@@ -382,6 +427,10 @@ def main() -> None:
                 for step in steps:
                     print(step.__name__, flush=True)
                     step(visitor)
+        for address, step in [(OPEN, a_tail_leads_to_its_records), (SECURED, a_user_has_only_their_rights)]:
+            with proxy(address) as proxied, visiting(browser, proxied) as visitor:
+                print(step.__name__, "behind a proxy", flush=True)
+                step(visitor)
         browser.close()
     print("all checks hold")
 

@@ -1,7 +1,9 @@
 //! The one way of every request: where it comes from, whose it is, whether it may change something, its limits; then the page, and the
 //! layout around it. Pages check none of this.
+//!
+//! No link, redirect or cookie names the console's own path, which a proxy may have changed without saying so.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +73,8 @@ pub(crate) async fn answer(
 ) -> Response {
     let is_of_script = request.headers().contains_key("x-requested-with");
     let mut progress = Progress::default();
-    let answered = timeout(REQUEST_MAX, gate.admit(peer, request, &mut progress)).await;
+    let (peer, base) = (peer.ip().to_canonical(), relative_base(gate.console.base, request.uri().path()));
+    let answered = timeout(REQUEST_MAX, gate.admit(peer, &base, request, &mut progress)).await;
     let answered = answered.unwrap_or_else(|_elapsed| {
         let text = "The cluster or the console is too busy. A change may have been made nevertheless.";
         Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "No answer in time", text))
@@ -80,7 +83,7 @@ pub(crate) async fn answer(
     if let Some(page) = response.extensions_mut().remove::<Page>() {
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
-        let frame = Frame { console: &gate.console, session, message };
+        let frame = Frame { console: &gate.console, base: &base, session, message };
         response = (response.status(), layout::around(&page, &frame)).into_response();
     }
     if let Some(cookie) = progress.cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()) {
@@ -93,14 +96,15 @@ pub(crate) async fn answer(
 impl Gate {
     async fn admit(
         &self,
-        peer: SocketAddr,
+        peer: IpAddr,
+        base: &str,
         request: Request,
         progress: &mut Progress,
     ) -> Result<Response, Failure> {
-        let Console { base, admission, hosts, read_only, client } = &self.console;
+        let Console { admission, hosts, read_only, client, .. } = &self.console;
         let (head, body) = request.into_parts();
         let changes = !matches!(head.method, Method::GET | Method::HEAD);
-        let route = guard::check(&head.headers, peer.ip(), changes, hosts)?;
+        let route = guard::check(&head.headers, peer, changes, &self.console)?;
         // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
         if route.is_proxied && hosts.is_empty() && matches!(admission, Admission::Open) {
             return Err(Failure::forbidden(
@@ -108,7 +112,7 @@ impl Gate {
             ));
         }
         let go_to = |path: &str| Ok(Redirect::to(&format!("{base}{path}")).into_response());
-        let Some(path) = head.uri.path().strip_prefix(base).filter(|path| path.starts_with('/')) else {
+        let Some(path) = below(self.console.base, head.uri.path()) else {
             return go_to("/");
         };
         if let Some(asset) = layout::asset(path).filter(|_| !changes) {
@@ -123,7 +127,7 @@ impl Gate {
                     return Err(login::needs_token());
                 }
                 if known.is_none() {
-                    self.begin(Session::new(client.clone(), None), route, progress);
+                    self.begin(Session::new(client.clone(), None), route, path, progress);
                 }
                 // So that the token does not stay in the address bar.
                 return go_to("/");
@@ -132,9 +136,9 @@ impl Gate {
             (_, Some(session)) => session,
             (Admission::Token(_), None) => return Err(login::needs_token()),
             (Admission::Open, None) if changes => return Err(stale_form()),
-            (Admission::Open, None) => self.begin(Session::new(client.clone(), None), route, progress),
+            (Admission::Open, None) => self.begin(Session::new(client.clone(), None), route, path, progress),
             (Admission::Login { .. }, None) if path != "/login" => return go_to("/login"),
-            (Admission::Login { .. }, None) if !route.is_private => return Err(login::not_private()),
+            (Admission::Login { .. }, None) if !route.is_private => return Err(login::not_private(peer)),
             (Admission::Login { passwords, takes_bearer }, None) => {
                 let login = login::Form { base, passwords, takes_bearer: *takes_bearer };
                 if !changes {
@@ -144,7 +148,7 @@ impl Gate {
                 let _turn = self.logins.acquire().await.expect("it is never closed");
                 return match login.log_in(client.clone(), &form).await {
                     Ok(session) => {
-                        self.begin(session, route, progress);
+                        self.begin(session, route, path, progress);
                         go_to("/")
                     }
                     Err(failure) => Ok(login.page(&form, Some(&failure)).into_response()),
@@ -163,11 +167,11 @@ impl Gate {
             return Err(stale_form());
         }
         if form.get("password").is_some() && !route.is_private {
-            return Err(login::not_private());
+            return Err(login::not_private(peer));
         }
         if logs_out {
             self.sessions.remove(&session);
-            progress.cookie = Some(self.cookie(route, "") + "; Max-Age=0");
+            progress.cookie = Some(cookie(route, path, "") + "; Max-Age=0");
             return go_to("/");
         }
 
@@ -177,7 +181,7 @@ impl Gate {
             form,
             read_only: *read_only,
             is_private: route.is_private,
-            base,
+            base: base.to_owned(),
             path: path.to_owned(),
             session,
         };
@@ -188,17 +192,37 @@ impl Gate {
         Ok(response)
     }
 
-    fn begin(&self, session: Session, route: Route, progress: &mut Progress) -> Arc<Session> {
-        progress.cookie = Some(self.cookie(route, &session.id));
+    fn begin(&self, session: Session, route: Route, path: &str, progress: &mut Progress) -> Arc<Session> {
+        progress.cookie = Some(cookie(route, path, &session.id));
         self.sessions.add(session)
     }
+}
 
-    /// `Lax`, so that a link from elsewhere leads to the page: requests for pages change nothing.
-    fn cookie(&self, route: Route, id: &str) -> String {
-        let path = if self.console.base.is_empty() { "/" } else { self.console.base };
-        let secure = if route.is_https { "; Secure" } else { "" };
-        format!("{}{id}; Path={path}; HttpOnly; SameSite=Lax{secure}", cookie_prefix(route))
+/// The rest of a path that is below `base`.
+fn below<'a>(base: &str, path: &'a str) -> Option<&'a str> {
+    path.strip_prefix(base).filter(|rest| rest.starts_with('/'))
+}
+
+/// The way from the page at `path` to `base`, such as `..`.
+fn relative_base(base: &str, path: &str) -> String {
+    match below(base, path).map(depth) {
+        None => format!(".{base}"),
+        Some(0) => ".".to_owned(),
+        Some(depth) => vec![".."; depth].join("/"),
     }
+}
+
+/// How many directories of the console a page is in.
+fn depth(path: &str) -> usize {
+    path.matches('/').count() - 1
+}
+
+/// Without `Path`, a browser takes the directory of the page. For a login that is the console's; but a console without logins begins
+/// sessions on deeper pages, too. `Lax`, so that a link from elsewhere leads to the page: requests for pages change nothing.
+fn cookie(route: Route, path: &str, id: &str) -> String {
+    let scope = if depth(path) == 0 { "" } else { "; Path=/" };
+    let secure = if route.is_https { "; Secure" } else { "" };
+    format!("{}{id}{scope}; HttpOnly; SameSite=Lax{secure}", cookie_prefix(route))
 }
 
 /// All ports of a host share their cookies, so each console has a name of its own.

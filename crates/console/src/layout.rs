@@ -43,13 +43,15 @@ pub(crate) fn asset(path: &str) -> Option<Response> {
 
 pub(crate) struct Frame<'a> {
     pub console: &'a Console,
+    /// The way from this page to the console's root.
+    pub base: &'a str,
     /// Without one there is no navigation.
     pub session: Option<&'a Session>,
     pub message: Option<String>,
 }
 
 pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
-    let base = frame.console.base;
+    let base = frame.base;
     let asset = |name: &str| format!("{base}/assets/{name}?{:x}", *ASSETS_HASH);
     let brand = html! { a.brand href={ (base) "/" } { img src=(asset("logo.svg")) alt=""; "Ottla" span { "Console" } } };
     html! {
@@ -67,7 +69,7 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
             body.outside[frame.session.is_none()] {
                 @if let Some(session) = frame.session {
                     a.skip href="#main" { "Skip to content" }
-                    aside.side { (brand) (navigation(page, frame.console, session)) }
+                    aside.side { (brand) (navigation(page, frame, session)) }
                 } @else {
                     (brand)
                 }
@@ -84,12 +86,13 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
     }
 }
 
-fn navigation(page: &Page, console: &Console, session: &Session) -> Markup {
+fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Markup {
+    let Frame { console, base, .. } = frame;
     html! {
         nav aria-label="Main" {
             @for (section, label, path, icon) in NAVIGATION {
                 @if section == Section::Users { span.heading { "Access" } }
-                a href={ (console.base) (path) } aria-current=[(page.section == Some(section)).then_some("page")] {
+                a href={ (base) (path) } aria-current=[(page.section == Some(section)).then_some("page")] {
                     (icon) (label)
                 }
             }
@@ -99,7 +102,7 @@ fn navigation(page: &Page, console: &Console, session: &Session) -> Markup {
             @if let Some(user) = &session.user { span.user { (Icon::User) span.clip { (user) } } }
             button type="button" data-theme-toggle { (Icon::Theme) span { "Switch theme" } }
             @if !matches!(console.admission, Admission::Open) {
-                form method="post" action={ (console.base) "/logout" } {
+                form method="post" action={ (base) "/logout" } {
                     input type="hidden" name="csrf" value=(session.form_token);
                     button { (Icon::Leave) span { "Log out" } }
                 }

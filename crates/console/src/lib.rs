@@ -27,7 +27,7 @@ mod visit;
 mod tests;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
@@ -59,10 +59,12 @@ pub struct Console {
     pub client: ClientOptions,
     /// Who is let in.
     pub admission: Admission,
-    /// The path below which it is served, such as `/console`; empty for the root.
+    /// The path below which it is served, such as `/console`; empty for the root. A proxy may show it under any other.
     pub base: &'static str,
     /// Host names by which browsers may reach it, besides `localhost` and IP addresses.
     pub hosts: Vec<String>,
+    /// Whether a peer is a proxy, or the forwarder of a published port, to which the operator entrusts passwords.
+    pub is_trusted: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
     /// Whether every change is refused.
     pub read_only: bool,
 }

@@ -21,6 +21,7 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .route("/records", get(list::show))
         .route("/records/tail", get(list::tail))
+        // Its rows, with their relative links, become part of the tail's page: both paths must have the same depth.
         .route("/records/new", get(list::news))
         .route("/records/send", get(send::show).post(send::send))
         .route("/record", get(single::show))

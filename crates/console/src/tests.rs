@@ -18,6 +18,8 @@ use crate::gate::{BODY_BYTES_MAX, WORKING_MAX};
 use crate::page::{Page, Section};
 use crate::visit::Visit;
 
+const TRUSTED: [u8; 4] = [192, 0, 2, 9];
+
 /// Serves ApiVersions, and Metadata in version 1 without brokers and topics.
 async fn cluster(listener: TcpListener) {
     let mut connections = JoinSet::new();
@@ -74,7 +76,9 @@ impl Browser {
         let pages =
             Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
         let hosts = vec!["kafka.example".to_owned()];
-        let routes = Console { client, admission, base: "/console", hosts, read_only }.around(pages);
+        let is_trusted = Box::new(|peer| peer == IpAddr::from(TRUSTED));
+        let routes =
+            Console { client, admission, base: "/console", hosts, is_trusted, read_only }.around(pages);
         Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered }
     }
 
@@ -121,10 +125,10 @@ async fn the_token_is_exchanged_for_a_cookie_that_logging_out_ends() {
         assert_eq!(browser.get(path).await.status, 401, "{path}");
     }
     let answer = browser.get("/?token=secret").await;
-    assert_eq!(answer.headers["location"], "/console/");
+    assert_eq!(answer.headers["location"], "./");
     let cookie = answer.headers["set-cookie"].to_str().unwrap();
     assert!(cookie.starts_with("ottla-console-9095=") && !cookie.contains("secret"), "{cookie}");
-    assert!(cookie.ends_with("; Path=/console; HttpOnly; SameSite=Lax"), "{cookie}");
+    assert!(cookie.ends_with("; HttpOnly; SameSite=Lax") && !cookie.contains("Path"), "{cookie}");
     let (form, mut copy) = (browser.form().await, browser.clone());
     assert_eq!(browser.send("POST", "/logout", &[], &form).await.status, 303);
     assert_eq!(copy.get("/").await.status, 401);
@@ -160,6 +164,40 @@ async fn only_a_form_of_this_session_and_this_origin_changes_something() {
 }
 
 #[tokio::test]
+async fn the_port_of_the_origin_may_differ_only_if_the_browser_vouches_for_it() {
+    let browser = Browser::of(Admission::Open, false).await;
+    for (host, origin, site, status) in [
+        ("kafka.example", "https://kafka.example:8443", Some("same-origin"), 405),
+        ("kafka.example:443", "https://Kafka.example", Some("same-origin"), 405),
+        ("[::1]", "http://[::1]:8080", Some("same-origin"), 405),
+        ("kafka.example", "https://kafka.example:8443", Some("same-site"), 403),
+        ("kafka.example", "https://kafka.example:8443", Some("none"), 403),
+        ("kafka.example", "https://kafka.example:8443", None, 403),
+        ("kafka.example", "https://other.example", Some("same-origin"), 403),
+    ] {
+        let mut headers = vec![("host", host), ("origin", origin)];
+        headers.extend(site.map(|site| ("sec-fetch-site", site)));
+        // What passes the gate finds that this path has no page.
+        let answer = browser.clone().send("GET", "/change", &headers, "").await;
+        assert_eq!(answer.status, status, "{headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn links_and_redirects_lead_to_the_console_under_any_prefix() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    assert_eq!(browser.get("").await.headers["location"], "./console/");
+    let deep = browser.get("/no/such/page").await;
+    assert!(deep.headers["set-cookie"].to_str().unwrap().contains("; Path=/;"), "it is for all pages");
+    for (page, base) in [(deep.body, "../../"), (browser.get("/").await.body, "./")] {
+        let links =
+            ["href=\"", "src=\"", "action=\""].into_iter().flat_map(|start| page.split(start).skip(1));
+        let links: Vec<_> = links.filter(|link| !link.starts_with('#')).collect();
+        assert!(links.len() > 10 && links.iter().all(|link| link.starts_with(base)), "{page}");
+    }
+}
+
+#[tokio::test]
 async fn another_site_may_link_to_a_page_but_not_load_frame_or_rebind_it() {
     let mut browser = Browser::of(Admission::Open, false).await;
     for (place, status) in [("document", 200), ("iframe", 403), ("image", 403), ("empty", 403)] {
@@ -190,7 +228,8 @@ async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
     let mut browser = Browser::of(Admission::Open, false).await;
     assert_eq!(browser.send("GET", "/", &proxied, "").await.status, 200);
     let (client, admission) = (Client::options(""), Admission::Open);
-    let console = Console { client, admission, base: "/console", hosts: Vec::new(), read_only: false };
+    let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
+    let console = Console { client, admission, base: "/console", hosts, is_trusted, read_only: false };
     browser.routes = console.routes();
     assert_eq!(browser.get(asset).await.status, 200);
     for path in [asset, "/topics"] {
@@ -202,7 +241,7 @@ async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
 async fn a_read_only_console_refuses_all_but_logging_out() {
     let mut browser = Browser::of(token(), true).await;
     browser.get("/?token=secret").await;
-    assert!(!browser.get("/").await.body.contains("/console/change"));
+    assert!(!browser.get("/").await.body.contains("/change"));
     let form = browser.form().await;
     for method in ["POST", "PUT", "DELETE", "PATCH"] {
         let answer = browser.send(method, "/change", &[], &form).await;
@@ -216,7 +255,7 @@ async fn a_read_only_console_refuses_all_but_logging_out() {
 async fn no_password_is_asked_for_or_taken_where_the_network_can_read_it() {
     let login = Admission::Login { passwords: vec![SaslMechanism::Plain], takes_bearer: false };
     let mut browser = Browser::of(login, false).await;
-    assert_eq!(browser.get("/hang").await.headers["location"], "/console/login");
+    assert_eq!(browser.get("/hang").await.headers["location"], "./login");
     let (near, far) = ([127, 0, 0, 1], [192, 0, 2, 1]);
     let (named, https) = (("host", "kafka.example"), ("x-forwarded-proto", "https"));
     for (peer, headers, is_private) in [
@@ -226,6 +265,12 @@ async fn no_password_is_asked_for_or_taken_where_the_network_can_read_it() {
         (near, &[("x-forwarded-for", "192.0.2.1")], false),
         (far, &[], false),
         (far, &[named, https], false),
+        (TRUSTED, &[], true),
+        (TRUSTED, &[named, https], true),
+        (TRUSTED, &[named, ("x-forwarded-proto", "HTTPS, http")], true),
+        (TRUSTED, &[named, ("forwarded", "for=192.0.2.1;proto=https")], true),
+        (TRUSTED, &[named, ("x-forwarded-proto", "http")], false),
+        (TRUSTED, &[named], false),
     ] {
         browser.peer = peer;
         let page = browser.send("GET", "/login", headers, "").await.body;

@@ -55,7 +55,8 @@ pub(crate) struct Visit {
     pub read_only: bool,
     /// Whether a form may ask for a password.
     pub is_private: bool,
-    pub base: &'static str,
+    /// The way from this page to the console's root.
+    pub base: String,
     /// Without the base.
     pub path: String,
     pub session: Arc<Session>,

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use ottla_protocol::acl::Hosts;
 use ottla_transport::tls::ClientAuth;
 
 use super::{ConfigError, Listener, Reader, TlsConfig};
 
 const LISTENER: &str = "ottla.console.listener";
+const PROXIES: &str = "ottla.console.trusted.proxies";
 
 /// `ottla.console.*`.
 #[derive(Clone, Debug)]
@@ -15,6 +17,7 @@ pub(crate) struct ConsoleConfig {
     /// The named listener's place among those for clients.
     pub listener_index: Option<usize>,
     pub hosts: Vec<String>,
+    pub trusted_proxies: Vec<Hosts>,
     pub read_only: bool,
     pub authorities: Option<PathBuf>,
 }
@@ -32,12 +35,18 @@ pub(super) fn read(
         let advice = "give each name in full, without scheme and port";
         return Err(r.bad("ottla.console.hosts", "it is not a list of host names", advice));
     }
+    let proxy = |text: &String| {
+        let advice = "write for example 172.17.0.1 or 10.0.0.0/24, without host names and ports";
+        let network = Hosts::parse(text).filter(|hosts| *hosts != Hosts::All);
+        network.ok_or_else(|| r.bad(PROXIES, format!("{text} is not an address or a network"), advice))
+    };
     Ok(ConsoleConfig {
         enable,
         listener_index: name
             .map(|name| listener_index(r, &name.to_uppercase(), listeners, tls))
             .transpose()?,
         hosts,
+        trusted_proxies: r.list(PROXIES).iter().map(proxy).collect::<Result<_, _>>()?,
         read_only: r.boolean("ottla.console.read.only"),
         authorities: given("ottla.console.ssl.truststore.location").map(PathBuf::from),
     })

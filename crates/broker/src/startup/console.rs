@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use ottla_console::{Admission, Client, Console, Tls};
 use ottla_process::config::Mechanism;
 use ottla_process::http::HttpServer;
+use ottla_protocol::acl::Hosts;
 
 use crate::config::{BrokerConfig, SecurityProtocol};
 
@@ -68,11 +69,16 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
         let takes_bearer = sasl.mechanisms.contains(&Mechanism::OAuthBearer);
         Admission::Login { passwords: passwords.collect(), takes_bearer }
     });
+    let proxies = settings.trusted_proxies.clone();
     Some(Console {
         client,
         admission,
         base: PATH,
         hosts: settings.hosts.clone(),
+        is_trusted: Box::new(move |address| {
+            let peer = Hosts::Network { address, bits: if address.is_ipv4() { 32 } else { 128 } };
+            proxies.iter().any(|network| network.contains(peer))
+        }),
         read_only: settings.read_only,
     })
 }
@@ -133,6 +139,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_named_proxies_are_trusted() {
+        let trusts =
+            |settings, peer: &str| (decided(settings).unwrap().unwrap().is_trusted)(peer.parse().unwrap());
+        let named = "ottla.console.trusted.proxies=192.0.2.1,2001:db8::/64";
+        assert!(trusts(named, "192.0.2.1") && trusts(named, "2001:db8::7"));
+        assert!(!trusts(named, "192.0.2.2") && !trusts("", "192.0.2.1"));
+    }
+
+    #[test]
     fn settings_that_cannot_work_are_refused() {
         let mutual = format!(
             "{TLS} ssl.client.auth=required ssl.truststore.location=ca.p12 ottla.console.listener=SSL"
@@ -140,6 +155,7 @@ mod tests {
         for (settings, expected) in [
             ("ottla.console.listener=CONTROLLER", "name one of PLAINTEXT"),
             ("ottla.console.hosts=https://kafka.example", "without scheme and port"),
+            ("ottla.console.trusted.proxies=nginx", "nginx is not an address"),
             (&mutual, "requires a certificate"),
         ] {
             let error = decided(settings).err().unwrap();

@@ -19,8 +19,9 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         Honoured("The addresses that clients use to connect to this broker, as NAME://host:port. If unset, those of listeners."),
     ),
     Key::new("alter.config.policy.class.name", Class, NONE, ReadOnly, Any, JAVA),
-    Key::new("background.threads", Int, Some("10"), ClusterWide, AtLeast(1), NO_THREADS).accepted(),
-    Key::new("config.providers", List, Some(""), ReadOnly, Any, Honoured("Names of the providers that replace placeholders such as ${file:PATH:KEY} in settings at the start. Each needs config.providers.NAME.class, which is FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider in org.apache.kafka.common.config.provider.")),
+    Key::new("background.threads", Int, Some("10"), ClusterWide, AtLeast(1), NO_THREADS),
+    Key::new("config.providers", List, Some(""), ClusterWide, Any, Honoured("Names of the providers that replace placeholders such as ${file:PATH:KEY} in settings at the start. Each needs config.providers.NAME.class, which is FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider in org.apache.kafka.common.config.provider. A value that is set at run time has no effect."))
+        .read_at_start(),
     Key::new(
         "connections.max.idle.ms",
         Long,
@@ -114,8 +115,8 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     Key::new("metrics.sample.window.ms", Long, Some("30000"), ReadOnly, Any, METRICS),
     Key::new("node.id", Int, Some("1"), ReadOnly, AtLeast(0), Honoured("The id of this node, which no other broker or coordinator of the cluster may have."))
         .differs_from_kafka(NONE),
-    Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS).accepted(),
-    Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS).accepted(),
+    Key::new("num.io.threads", Int, Some("8"), ClusterWide, AtLeast(1), NO_THREADS),
+    Key::new("num.network.threads", Int, Some("3"), ClusterOrListener, AtLeast(1), NO_THREADS),
     Key::new("ottla.cluster.id", Text, NONE, ReadOnly, Any, Honoured("The id that a new cluster gets; if unset, a random one. A cluster keeps its id. A new broker does not join a cluster with another one.")),
     Key::new("ottla.connection.creation.rate.per.ip.max", Int, Some("2147483647"), ClusterWide, AtLeast(0), Honoured("Maximum number of new connections per second from one address. Further ones are closed. If the configuration file has another listener for clients (controller listeners do not count), the inter-broker listener is exempt.")),
     Key::new("ottla.console.enable", Boolean, Some("true"), ReadOnly, Any, Honoured("Whether the broker may serve the web console under /console of its HTTP listener. See ottla.console.listener for when it does.")),
@@ -123,6 +124,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     Key::new("ottla.console.listener", Text, NONE, ReadOnly, Any, Honoured("Name of the listener for clients through which the console works, with each visitor's own login. Rules by host see the broker's address. If unset, the console is on only if the HTTP listener and all listeners for clients are on loopback, without TLS, logins and authorizer.")),
     Key::new("ottla.console.read.only", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether the console refuses every change.")),
     Key::new("ottla.console.ssl.truststore.location", Text, NONE, ReadOnly, Any, Honoured("PEM file with the certificate authorities that the console trusts if its listener has TLS. If unset, those of the system.")),
+    Key::new("ottla.console.trusted.proxies", List, Some(""), ReadOnly, Any, Honoured("Addresses or networks (172.17.0.1, 10.0.0.0/24) of proxies, or from which a container's published port is forwarded. The console takes passwords through them if they send X-Forwarded-Proto: https, or if the browser has opened localhost.")),
     Key::new("ottla.create.topics", Text, NONE, ReadOnly, Any, Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A topic with more replicas than there are brokers is created when enough have joined.")),
     Key::new(
         "ottla.durability",
@@ -141,14 +143,14 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         Honoured("Users with SCRAM passwords that a broker creates at its start if the cluster has never had any: SCRAM-SHA-512=[name=admin,password=SECRET], several separated by semicolons."),
     )
     .sensitive(),
-    Key::new("ottla.groups.bytes.max", Long, Some("1073741824"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for consumer groups: metadata and assignments of their members, committed offsets, and the history of their rebalances. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry.")),
+    Key::new("ottla.groups.bytes.max", Long, Some("1073741824"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for consumer groups: metadata and assignments of their members, committed offsets, the state of share groups, and the history of their rebalances. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry.")),
     Key::new(
         "ottla.http.listener",
         Text,
         Some("127.0.0.1:9095"),
         ReadOnly,
         Any,
-        Honoured("Address (host:port) of the HTTP listener with /healthz, /readyz, /in-sync and /metrics. Empty: no HTTP listener."),
+        Honoured("Address (host:port) of the HTTP listener with /healthz, /readyz, /in-sync and /metrics. Empty: no HTTP listener. If unset, it moves to port 9195 when one of listeners has 9095."),
     ),
     Key::new(
         "ottla.log.format",
@@ -160,7 +162,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     ),
     Key::new("ottla.partitions.max", Int, Some("200000"), ReadOnly, AtLeast(0), Honoured("Maximum number of partitions in the cluster, so that clients who may create topics cannot exhaust the memory of all nodes. A user (without logins: an address) gets no further partitions if its topics would have more than eight times as many as would be left. The brokers' internal topics are exempt. Only takes effect on coordinators.")),
     Key::new("ottla.scrub.interval.ms", Long, Some("604800000"), ReadOnly, AtLeast(0), Honoured("Time in which a broker reads all its records once, at an even pace, to find records that the disk has corrupted while another replica still has them. 0: never.")),
-    Key::new("ottla.transactions.bytes.max", Long, Some("268435456"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for the transactional ids that it coordinates, and for the partitions of their open transactions. New ids may fill three quarters of it. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry.")),
+    Key::new("ottla.transactions.bytes.max", Long, Some("536870912"), ReadOnly, AtLeast(0), Honoured("Maximum memory in bytes that a broker uses for the transactional ids that it coordinates, and for the partitions of their open transactions. A quarter is for open transactions. The rest is for ids, of which the default keeps more than a million; beyond that, those of the client that has most expire early if they were not used for an hour. Requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry.")),
     Key::new("producer.purgatory.purge.interval.requests", Int, Some("1000"), ReadOnly, Any, NO_PURGATORY),
     Key::new(
         "queued.max.request.bytes",
