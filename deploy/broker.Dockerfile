@@ -13,12 +13,12 @@ COPY --chown=65532:65532 data /bitnami/kafka/data
 COPY --chown=65532:65532 data /kafka
 COPY ottla-broker /ottla-broker
 USER 65532:65532
-# A mounted server.properties overrides OTTLA_DEFAULT_*, but not KAFKA_*: the health check does not read that file, and
-# uses this address.
+# A mounted server.properties overrides OTTLA_DEFAULT_*, but not the addresses for HTTP: the health check does not read that
+# file. The second one is used if a listener has the port of the first. KAFKA_OTTLA_HTTP_LISTENER overrides both.
 ENV OTTLA_IMAGE_ROOT=/ \
     OTTLA_DEFAULT_LOG_DIR=/var/lib/ottla \
     OTTLA_DEFAULT_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
-    KAFKA_OTTLA_HTTP_LISTENER=0.0.0.0:9095
+    OTTLA_IMAGE_HTTP_LISTENERS=0.0.0.0:9095,0.0.0.0:9195
 VOLUME /var/lib/ottla
 EXPOSE 9092 9095
 STOPSIGNAL SIGTERM

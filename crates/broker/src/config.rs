@@ -174,7 +174,11 @@ impl BrokerConfig {
         let log_dirs = log_dirs(&r)?;
         let socket = socket(&r);
         check_default_replication_factor(&r)?;
-        let sasl = sasl::read(&r, &listeners.clients, &listeners.inter_broker)?;
+        let sasl = match sasl::read(&r, &listeners.clients, Some(&listeners.inter_broker)) {
+            // A broker needs no login for itself. Whether others have joined it is checked when it has the metadata.
+            Err(_) if quorum::is_founded_alone(&r, &listeners) => sasl::read(&r, &listeners.clients, None)?,
+            read => read?,
+        };
         let tls = tls::read(&r, &listeners)?;
         Ok(BrokerConfig {
             node_id,
@@ -227,6 +231,11 @@ impl BrokerConfig {
     pub(crate) fn by_memory(&self, least: usize) -> usize {
         let times = self.queued_max_request_bytes / QUEUED_REQUEST_BYTES_DEFAULT;
         least.saturating_mul(usize::try_from(times).unwrap_or(usize::MAX).max(1))
+    }
+
+    /// Whether the listener between brokers requires a login, and this broker has none.
+    pub(crate) fn must_stay_alone(&self) -> bool {
+        self.sasl.inter_broker.is_none() && self.sasl.listeners.contains_key(&self.inter_broker_listener)
     }
 
     /// The address of a listener for its clients; `None` if it is not advertised.

@@ -8,6 +8,9 @@ use std::process::{Child, ChildStderr, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::alter_configs::{
+    AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse, AlterableConfig,
+};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Builder, Compression};
@@ -257,6 +260,37 @@ async fn the_authorizer_has_its_effect_however_the_file_was_saved() {
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let response: CreateTopicsResponse = client.call(&request, 7).await.unwrap();
         assert_eq!(response.topics[0].error_code, expected.code());
+    }
+}
+
+#[tokio::test]
+async fn a_setting_without_effect_gets_a_warning_when_it_is_set_and_at_each_start() {
+    let directory = tempfile::tempdir().unwrap();
+    // No other test takes ports of this address.
+    let address = TcpListener::bind("127.0.0.44:0").unwrap().local_addr().unwrap();
+    let listener = format!("listeners=PLAINTEXT://{address}");
+    for sets in [true, false] {
+        let running = BrokerProcess::start(directory.path(), &["--override", &listener]);
+        if sets {
+            let set = |name: &str, value: &str| AlterableConfig {
+                name: name.into(),
+                value: Some(value.into()),
+                ..Default::default()
+            };
+            let configs = vec![set("log.preallocate", "true"), set("log.retention.ms", "5000")];
+            let resources = vec![AlterConfigsResource { resource_type: 4, configs, ..Default::default() }];
+            let request = AlterConfigsRequest { resources, ..Default::default() };
+            let response: AlterConfigsResponse =
+                Client::connect(address).await.unwrap().call(&request, 2).await.unwrap();
+            assert_eq!(response.responses[0].error_message, None);
+        }
+        running.signal("TERM");
+        let (_, log) = running.wait();
+        let warnings: Vec<_> = log.lines().filter(|line| line.contains("has no effect")).collect();
+        assert!(
+            matches!(warnings[..], [one] if one.contains("WARN") && one.contains("log.preallocate")),
+            "{log}"
+        );
     }
 }
 

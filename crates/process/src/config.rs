@@ -113,7 +113,7 @@ pub fn metadata_log_dir(r: &Reader<'_>, log_dirs: &[PathBuf]) -> Result<PathBuf,
 pub fn http_listener(r: &Reader<'_>) -> Result<HttpListener, ConfigError> {
     let key = "ottla.http.listener";
     let text = r.text(key).expect("it has a default");
-    let explicit = r.is_set(key);
+    let explicit = r.settings().get(key).is_some_and(|setting| setting.source != Source::Default);
     if text.is_empty() {
         return Ok(HttpListener { address: None, explicit });
     }

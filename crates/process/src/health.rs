@@ -233,25 +233,32 @@ impl std::fmt::Display for State {
     }
 }
 
+/// The header `Server` of the answers to probes.
+pub(crate) const SERVER: &str = "ottla";
+
 /// Most bytes of a response. A longer one does not come from this program.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// The subcommand `health`. The exit code is 0 if the process is ready (with `--live`: alive, with `--in-sync`: in sync), otherwise 1, with
 /// the reason on standard error. Docker reserves all other codes.
 pub fn ask(args: &HealthArgs, settings: impl FnOnce() -> anyhow::Result<StaticSettings>) -> ExitCode {
-    let answer = address(args, settings).and_then(|address| {
+    let answer = addresses(args, settings).and_then(|(address, spares)| {
         let path = match (args.live, args.in_sync) {
             (true, _) => "/healthz",
             (false, true) => "/in-sync",
             (false, false) => "/readyz",
         };
         let timeout = Duration::from_millis(args.timeout_ms.max(1));
-        get(address, path, timeout)
+        // Spare addresses first: if the process is at one, a listener for clients has the usual port, and would log each request.
+        let mut answers = spares.into_iter().filter_map(|spare| get(spare, path, timeout).ok());
+        answers
+            .find(|answer| answer.is_ours)
+            .map_or_else(|| get(address, path, timeout), Ok)
             .map_err(|error| anyhow::anyhow!("no answer from http://{address}{path}: {error}"))
     });
     let (code, text) = match answer {
-        Ok((200, body)) => (ExitCode::SUCCESS, body),
-        Ok((_, body)) => (ExitCode::FAILURE, body),
+        Ok(Answer { status: 200, body, .. }) => (ExitCode::SUCCESS, body),
+        Ok(Answer { body, .. }) => (ExitCode::FAILURE, body),
         Err(error) => (ExitCode::FAILURE, format!("{error:#}")),
     };
     // The exit code is the result. The text is only for people.
@@ -259,35 +266,48 @@ pub fn ask(args: &HealthArgs, settings: impl FnOnce() -> anyhow::Result<StaticSe
     code
 }
 
-/// The address to query: the argument, or the configured listener. If that listens on all interfaces, the loopback address is used.
-fn address(
+/// The address to query: the argument, or the configured listener. Then those to which an image's listener may have moved.
+fn addresses(
     args: &HealthArgs,
     settings: impl FnOnce() -> anyhow::Result<StaticSettings>,
-) -> anyhow::Result<SocketAddr> {
+) -> anyhow::Result<(SocketAddr, Vec<SocketAddr>)> {
     if let Some(text) = &args.address {
         let addresses = text.to_socket_addrs().map_err(|error| {
             anyhow::anyhow!("--address {text}: {error}; write host:port, for example 127.0.0.1:9095")
         })?;
         let address = config::listeners::preferred_address(addresses);
-        return address.ok_or_else(|| anyhow::anyhow!("--address {text}: no such host"));
+        return Ok((address.ok_or_else(|| anyhow::anyhow!("--address {text}: no such host"))?, Vec::new()));
     }
     let settings = settings()?;
     let listener = config::http_listener(&Reader::new(&settings)?)?.address;
-    let mut address = listener.ok_or_else(|| {
+    let address = listener.ok_or_else(|| {
         anyhow::anyhow!(
             "ottla.http.listener is empty, so that there is no address to query; set it, or give --address"
         )
     })?;
+    let spares = settings.spare_http_listeners.iter().filter_map(|spare| spare.parse().ok());
+    Ok((on_this_machine(address), spares.map(on_this_machine).collect()))
+}
+
+/// The loopback address, for a listener on all interfaces.
+fn on_this_machine(mut address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST)),
         IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(IpAddr::V6(Ipv6Addr::LOCALHOST)),
         IpAddr::V4(_) | IpAddr::V6(_) => {}
     }
-    Ok(address)
+    address
 }
 
-/// Sends one GET request; returns (status, body).
-fn get(address: SocketAddr, path: &str, timeout: Duration) -> io::Result<(u16, String)> {
+struct Answer {
+    status: u16,
+    body: String,
+    /// Whether it comes from a process of Ottla.
+    is_ours: bool,
+}
+
+/// Sends one GET request.
+fn get(address: SocketAddr, path: &str, timeout: Duration) -> io::Result<Answer> {
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
@@ -298,7 +318,8 @@ fn get(address: SocketAddr, path: &str, timeout: Duration) -> io::Result<(u16, S
     let no_http = || io::Error::new(io::ErrorKind::InvalidData, "this is not HTTP");
     let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(no_http)?;
     let status = head.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)).ok_or_else(no_http)?;
-    Ok((status.parse().map_err(|_| no_http())?, body.to_owned()))
+    let is_ours = head.lines().any(|line| line.strip_prefix("server: ") == Some(SERVER));
+    Ok(Answer { status: status.parse().map_err(|_| no_http())?, body: body.to_owned(), is_ours })
 }
 
 #[cfg(test)]
@@ -360,13 +381,14 @@ mod tests {
         };
         let asked = |listener: &str| {
             let text = format!("ottla.http.listener={listener}");
-            address(&args(None), || Ok(StaticSettings::gather(None, [], std::slice::from_ref(&text))?))
+            addresses(&args(None), || Ok(StaticSettings::gather(None, [], std::slice::from_ref(&text))?))
+                .map(|(address, _)| address)
         };
         assert_eq!(asked("0.0.0.0:99").unwrap().to_string(), "127.0.0.1:99");
         assert_eq!(asked("[::]:99").unwrap().to_string(), "[::1]:99");
         assert_eq!(asked("127.0.0.2:99").unwrap().to_string(), "127.0.0.2:99");
         assert!(asked("").unwrap_err().to_string().contains("ottla.http.listener is empty"));
-        let given = address(&args(Some("127.0.0.1:7")), || panic!("the configuration is not needed"));
-        assert_eq!(given.unwrap().to_string(), "127.0.0.1:7");
+        let given = addresses(&args(Some("127.0.0.1:7")), || panic!("the configuration is not needed"));
+        assert_eq!(given.unwrap().0.to_string(), "127.0.0.1:7");
     }
 }

@@ -13,6 +13,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, Request, StatusCode, header};
+use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use hyper::body::Incoming;
@@ -27,7 +28,7 @@ use tokio_util::io::ReaderStream;
 use tower_service::Service as _;
 
 use crate::config::HttpListener;
-use crate::health::{Health, SLOW_AFTER, STUCK_AFTER};
+use crate::health::{Health, SERVER, SLOW_AFTER, STUCK_AFTER};
 use crate::metrics::Format;
 use mount::Mount;
 use scrapes::ScrapeResponses;
@@ -149,6 +150,7 @@ fn routes(shared: Shared) -> Router {
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .route("/in-sync", get(in_sync))
+        .layer(map_response(async |response: Response| ([(header::SERVER, SERVER)], response)))
         .route("/metrics", get(metrics))
         .with_state(shared)
 }

@@ -22,13 +22,14 @@ struct Container {
     /// Of the image's default listener.
     port: u16,
     http: u16,
+    spare_http: u16,
     child: Option<Child>,
 }
 
 impl Container {
     fn new() -> Container {
         let root = tempfile::tempdir_in(work_directory()).expect("a temporary directory");
-        Container { root, port: free_port(), http: free_port(), child: None }
+        Container { root, port: free_port(), http: free_port(), spare_http: free_port(), child: None }
     }
 
     fn mount(&self, path: &str, content: impl AsRef<[u8]>) -> String {
@@ -44,7 +45,8 @@ impl Container {
         command.env_clear().env("OTTLA_IMAGE_ROOT", self.root.path());
         command.env("OTTLA_DEFAULT_LOG_DIR", self.root.path().join("var/lib/ottla"));
         command.env("OTTLA_DEFAULT_LISTENERS", format!("PLAINTEXT://127.0.0.1:{}", self.port));
-        command.env("KAFKA_OTTLA_HTTP_LISTENER", format!("127.0.0.1:{}", self.http));
+        let (http, spare) = (self.http, self.spare_http);
+        command.env("OTTLA_IMAGE_HTTP_LISTENERS", format!("127.0.0.1:{http},127.0.0.1:{spare}"));
         command.envs(variables.lines().filter_map(|line| line.trim().split_once('=')));
         command
     }
@@ -145,6 +147,30 @@ fn a_cluster_gets_its_id_once_and_serves_at_the_advertised_port() {
         }
     }
     wait_until(WAIT_MAX, "a warning", || container.log().contains("(CLUSTER_ID) is another").then_some(()));
+}
+
+/// As in a container, the health check does not get the broker's arguments.
+#[test]
+fn the_port_for_http_gives_way_to_a_listener_and_the_health_check_follows() {
+    let mut container = Container::new();
+    let listeners = format!("PLAINTEXT://127.0.0.1:{}", container.http);
+    let file = container.mount("own.properties", format!("listeners={listeners}"));
+    let variable = format!("KAFKA_LISTENERS={listeners}");
+    for (variables, arguments) in [(&*variable, &[][..]), ("", &[&*file])] {
+        let is_ready = |container: &Container| {
+            container.command(variables).arg("health").output().expect("it starts").status.success()
+        };
+        assert!(!is_ready(&container));
+        container.spawn(variables, arguments);
+        wait_until(WAIT_MAX, "readiness", || is_ready(&container).then_some(()));
+        assert_eq!(metadata(container.http, "t").brokers.len(), 1);
+        assert_eq!(http::get(container.spare_http, "/metrics").expect("an answer").0, 200);
+        container.kill();
+    }
+    container.spawn(&format!("{variable}\nKAFKA_OTTLA_HTTP_LISTENER=127.0.0.1:{}", container.http), &[]);
+    let log = container.root.path().join("log");
+    assert!(!wait_for_end(container.child.take().expect("it runs"), WAIT_MAX, "a collision", &log).success());
+    assert!(container.log().contains("in use"));
 }
 
 #[test]

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cluster::config::{CleanupPolicy, Layers, TopicConfig, broker_key, parse_host_counts};
+use ottla_cluster::config::{
+    CleanupPolicy, Layers, TopicConfig, broker_key, listener_key, parse_host_counts,
+};
 use ottla_cluster::controller::INTERNAL_TOPICS;
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_cluster::replica::Durability;
@@ -178,6 +180,22 @@ fn text(layers: &Layers<'_>, name: &str) -> String {
     let key = broker_key(name).expect("the broker asks for keys of the registry");
     let valid = layers.broker_value(name).filter(|value| key.validate(value).is_ok());
     valid.or_else(|| key.default.map(str::to_owned)).expect("the key has a default")
+}
+
+/// Warns of the settings without effect that this broker has got at run time since `before`, by whichever request and node.
+pub(crate) fn warn_of_ignored(me: BrokerId, before: &MetadataImage, image: &MetadataImage) {
+    for resource in [Resource::Brokers, Resource::Broker(me)] {
+        let earlier = before.config(&resource);
+        for (name, _) in
+            image.config(&resource).iter().filter(|(name, value)| earlier.get(*name) != Some(value))
+        {
+            if let Some(why) =
+                broker_key(name).or_else(|| listener_key(name)).and_then(|key| key.why_ignored())
+            {
+                tracing::warn!(name, why, "accepted a setting that has no effect");
+            }
+        }
+    }
 }
 
 #[cfg(test)]

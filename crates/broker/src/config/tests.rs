@@ -188,6 +188,21 @@ fn brokers_reach_each_other_on_a_listener_of_that_protocol() {
     assert_eq!(config(&two).inter_broker_listener, "PLAINTEXT");
     assert_eq!(config(&[two[0], two[1], "inter.broker.listener.name=other"]).inter_broker_listener, "OTHER");
     assert!(error(&["security.inter.broker.protocol=SSL"]).contains("no listener has the protocol SSL"));
+    let scram = ["listeners=SASL_PLAINTEXT://127.0.0.1:1", "sasl.enabled.mechanisms=SCRAM-SHA-512"];
+    assert!(config(&scram).must_stay_alone() && !config(&two).must_stay_alone());
+    let listeners = "listeners=SASL_PLAINTEXT://db1:9092,CONTROLLER://db1:9093";
+    for (address, is_own) in
+        [("db1:9093", true), ("localhost:9093", true), ("db2:9093", false), ("db1:1", false)]
+    {
+        let loaded =
+            load("", &[], &[listeners, scram[1], &format!("controller.quorum.bootstrap.servers={address}")]);
+        assert_eq!(loaded.is_ok(), is_own, "{address}");
+    }
+    let of_many = [scram[0], scram[1], "process.roles=broker", "controller.quorum.voters=9@a:1"];
+    assert!(error(&of_many).contains("no listener has the protocol PLAINTEXT"));
+    assert!(
+        error(&[&of_many[..], &["inter.broker.listener.name=SASL_PLAINTEXT"]].concat()).contains("by PLAIN")
+    );
 }
 
 #[test]

@@ -28,6 +28,7 @@ use ottla_transport::server::ConnectionInfo;
 
 use crate::limits::LOGIN_MAX;
 use jwks::Jwks;
+pub(crate) use jwks::check_key_files;
 pub(crate) use reserved_names::ReservedNames;
 use sessions::Sessions;
 use tokens::Bearer;

@@ -336,6 +336,7 @@ impl ListenerSecurity {
     fn read(&self, listener: &Listener, set: &ConfigMap, acls: &Acls) -> Result<ListenerSettings, String> {
         let name = &listener.name;
         let is_among_brokers = *name == self.config.inter_broker_listener;
+        let has_login = self.config.sasl.inter_broker.is_some();
         let (mut settings, mut users) = ((*self.config.settings).clone(), None);
         for (name, value) in set {
             let Some(key) = self.key_of(name, listener) else { continue };
@@ -350,12 +351,12 @@ impl ListenerSecurity {
                     "a placeholder that was set at run time is taken literally; set the value itself"
                 );
             }
-            match is_among_brokers && key.name == JAAS {
+            match is_among_brokers && has_login && key.name == JAAS {
                 true => users = Some(value),
                 false => settings.set(name, &value, Source::RunTime),
             }
         }
-        let read = read(&settings, listener, &self.config.inter_broker_listener);
+        let read = read(&settings, listener, &self.config.inter_broker_listener, has_login);
         let (mut tls, mut sasl) = read.map_err(|error| error.to_string())?;
         // More people may change settings than may act as a broker.
         let believed = |tls: &TlsConfig| {
@@ -518,16 +519,18 @@ fn read_at_start(among_brokers: &str) -> String {
     )
 }
 
-/// Reads the TLS and login settings of this listener alone, so that errors in those of others do not matter.
+/// Reads the TLS and login settings of this listener alone, so that errors in those of others do not matter. A broker that `has_login`
+/// at others has to keep it.
 fn read(
     settings: &StaticSettings,
     listener: &Listener,
     inter_broker: &str,
+    has_login: bool,
 ) -> Result<(TlsConfig, SaslConfig), ConfigError> {
     let r = Reader::new(settings)?;
     let (clients, inter_broker) = (vec![listener.clone()], inter_broker.to_owned());
     let alone = Listeners { clients, inter_broker, ..Listeners::default() };
-    Ok((tls::read(&r, &alone)?, sasl::read(&r, &alone.clients, &alone.inter_broker)?))
+    Ok((tls::read(&r, &alone)?, sasl::read(&r, &alone.clients, has_login.then_some(&alone.inter_broker))?))
 }
 
 /// Binds a listener for clients.

@@ -25,12 +25,12 @@ use crate::api::records::early_batches::EarlyBatches;
 use crate::api::records::fetch_sessions::FetchSessions;
 use crate::api::state::State;
 use crate::config::BrokerConfig;
-use crate::config::effective::DynamicConfig;
+use crate::config::effective::{DynamicConfig, warn_of_ignored};
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
 use crate::limits::{
-    DRAIN_MAX, FETCH_SESSIONS_BYTES_MAX, OBSERVATION_SWEEP_PERIOD, OBSERVATIONS_BYTES_MAX,
-    QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
+    DRAIN_MAX, EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_BYTES_MAX, OBSERVATION_SWEEP_PERIOD,
+    OBSERVATIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
 };
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
@@ -45,7 +45,7 @@ use crate::partitions::replication::Replication;
 use crate::partitions::topics::Topics;
 use crate::partitions::{disk_monitor, maintenance, mover, recovery};
 use crate::peers::Peers;
-use crate::security::authentication::{Authentication, ReservedNames};
+use crate::security::authentication::{Authentication, ReservedNames, check_key_files};
 use crate::security::authorization;
 use crate::security::authorization::Authorization;
 use crate::security::listener_reconciler::{ListenerParts, ListenerReconciler};
@@ -58,7 +58,7 @@ use crate::share::high_watermarks::HighWatermarks;
 use crate::share::jobs::ShareJobs;
 use crate::share::persister::Persister;
 use crate::shell::Shell;
-use crate::startup::joining::{BoundListeners, credentials, join};
+use crate::startup::joining::{BoundListeners, check_place, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
 use crate::transactions::markers::{self, LocalMarkers};
@@ -99,6 +99,7 @@ impl Broker {
         files: Arc<dyn Files>,
     ) -> anyhow::Result<Broker> {
         config.replication.warn_of_selector();
+        check_key_files(&config.sasl).await?;
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
         let joined = join(&mut config, &files, &mut bound, &shell).await?;
@@ -171,6 +172,7 @@ impl Broker {
             joined.registration,
         );
         authorization::check(&config, state.image().acls(), &bound.clients);
+        warn_of_ignored(me, &MetadataImage::default(), &image);
         state.security.watch_certificate(images.clone(), &shell.health);
         replication.start(Arc::new(state.controller.clone()), topics.clone());
         let limits = ConnectionLimits::new(&config, &state.image());
@@ -193,6 +195,12 @@ impl Broker {
             &state.groups,
             &stop,
             Groups::expire,
+        ));
+        tasks.push(maintenance::every(
+            EARLY_EXPIRY_PERIOD,
+            &state.transactions,
+            &stop,
+            Transactions::expire_early,
         ));
         tasks.push(maintenance::every(
             SHARE_STATE_SWEEP_PERIOD,
@@ -229,6 +237,7 @@ impl Broker {
         let feed = follow(joined.feed, joined.followed, stop.clone(), move |image, delta| {
             let before = publish.borrow().clone();
             metrics.replication.count(&before, &image, &delta, me);
+            warn_of_ignored(me, &before, &image);
             reconciler.apply(&image, &delta);
             if quotas.update(image.client_quotas()) {
                 // Debts stay, so that a client whose own quota is the same is muted again by its next request.
@@ -249,7 +258,7 @@ impl Broker {
         lifecycle.serve(state.controller.images()).await;
         let image = state.image();
         // Another broker that registered at the same time may have been missing from the metadata of the first check.
-        if let Err(refused) = reachable::check_alone(&image, me, &config.inter_broker_listener) {
+        if let Err(refused) = check_place(&config, &image) {
             // The next heartbeat would register it again.
             heartbeats.stop().await;
             reachable::withdraw(&handle, &image, me).await;
@@ -281,6 +290,11 @@ impl Broker {
     /// The addresses that it listens on, in the order of the configured listeners.
     pub(crate) fn addresses(&self) -> &[std::net::SocketAddr] {
         &self.addresses
+    }
+
+    #[cfg(test)]
+    pub(crate) fn transactions(&self) -> (Arc<Transactions>, Arc<MetadataImage>) {
+        (self.state.transactions.clone(), self.state.image())
     }
 
     /// Forgets inactive idempotent producers now. Normally a timer does this.
@@ -423,7 +437,12 @@ pub(crate) fn assemble(
         groups,
         transactions,
         followers: Arc::default(),
-        sessions: FetchSessions::new(slots, config.by_memory(FETCH_SESSIONS_BYTES_MAX), first_session_id()),
+        sessions: FetchSessions::new(
+            slots,
+            config.by_memory(FETCH_SESSIONS_BYTES_MAX),
+            first_session_id(),
+            metrics.clone(),
+        ),
         share_partitions,
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),

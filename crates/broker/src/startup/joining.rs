@@ -218,8 +218,9 @@ pub(crate) async fn join(
 }
 
 /// Checks whether this registered broker may serve in its cluster.
-fn check_place(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+pub(super) fn check_place(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     authorization::check_entries(config, image)?;
+    authorization::check_login(config, image)?;
     reachable::check_alone(image, BrokerId(config.node_id), &config.inter_broker_listener)
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ottla_client_sdk::{Acl, Permission};
 use ottla_protocol::acl::Hosts;
+use ottla_protocol::settings::protections;
 use serde::Serialize;
 
 /// Something that is open.
@@ -67,6 +68,13 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
         let what = "whoever has a certificate of the same authority can impersonate a node";
         let advice = "once certificates name hosts, set ssl.endpoint.identification.algorithm=https";
         say(Severity::Weak, format!("broker {id}"), what, advice);
+    }
+    // Kafka loads these classes.
+    for (key, value) in settings.iter().filter(|_| settings.contains_key(HTTP)) {
+        if let Some(missing) = protections::missing(key, value) {
+            let advice = "protect this by other means, such as access control or quotas, and remove it";
+            say(Severity::Weak, format!("broker {id}"), &format!("{key} has no effect: {missing}"), advice);
+        }
     }
     let http = value(settings, HTTP);
     if !http.is_empty() && !is_local(http) {
@@ -280,6 +288,25 @@ mod tests {
             "Open, broker 1, OUT db1:9093: passwords cross the network unencrypted (PLAIN without TLS)",
         ];
         assert_eq!(found(&[&CLOSED[..], &settings].concat()), expected);
+    }
+
+    #[test]
+    fn a_protection_without_effect_is_found_on_ottla_alone() {
+        let classes = [
+            ("create.topic.policy.class.name", "our.Policy"),
+            ("listener.name.out.plain.sasl.server.callback.handler.class", "our.Ldap"),
+            (
+                "principal.builder.class",
+                "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+            ),
+            ("metric.reporters", "our.Reporter"),
+        ];
+        let expected = [
+            "Weak, broker 1: create.topic.policy.class.name has no effect: no policy checks new topics",
+            "Weak, broker 1: listener.name.out.plain.sasl.server.callback.handler.class has no effect: this class does not check logins",
+        ];
+        assert_eq!(found(&[&CLOSED[..], &classes].concat()), expected);
+        assert_eq!(found(&[&CLOSED[..1], &classes].concat()), [""; 0]);
     }
 
     #[test]

@@ -48,7 +48,8 @@ their values are validated, but they have no effect, for the reason in the table
 const BROKER: &str = "The column *set* says how a key can be set. *start*: only at the start. *broker*: also at run time, for one \
                       broker. *cluster*: also at run time, for one broker or for all. *all brokers*: also at run time, but only \
                       for all together. *listener*: also at run time, for one listener, with the prefix `listener.name.NAME.` \
-                      (NAME in lower case).";
+                      (NAME in lower case). A key that is not used gets a warning when it is set at run time, or is refused if its \
+                      value promises a protection.";
 const TOPIC: &str = "Topic keys can be set when a topic is created, or later. A topic without a value of its own uses that of the \
                      broker key in the column *set*.";
 const GROUP: &str = "A group's value overrides the broker's, within the broker's minimum and maximum. Keys without effect are refused.";
@@ -101,16 +102,6 @@ fn default(key: &Key) -> String {
 
 fn scope(key: &Key) -> String {
     match key.scope {
-        // Kafka can set these at run time; Ottla refuses that, since they have no effect.
-        Scope::PerBroker
-        | Scope::ClusterWide
-        | Scope::AllBrokers
-        | Scope::Listener
-        | Scope::ClusterOrListener
-            if !key.is_honoured() && !key.accepted =>
-        {
-            "start".to_owned()
-        }
         Scope::Topic | Scope::Group => match key.synonyms.first() {
             Some(synonym) => format!("broker key `{}`", synonym.name),
             None => "—".to_owned(),

@@ -162,8 +162,8 @@ pub struct Key {
     pub status: Status,
     /// Whether its value is never shown.
     pub sensitive: bool,
-    /// Whether it may be set on brokers at run time although it has no effect: it is a throttle, or sizes a thread pool of Kafka's.
-    pub accepted: bool,
+    /// Whether it is honoured only at the start, although it can be set at run time as in Kafka.
+    pub is_read_at_start: bool,
     /// Whether it is a throttle, which Kafka's tools set as part of other operations.
     pub is_throttle: bool,
     /// For a topic or group key: the broker keys that provide its default. The first one that is set counts.
@@ -189,7 +189,7 @@ impl Key {
             check,
             status,
             sensitive: false,
-            accepted: false,
+            is_read_at_start: false,
             is_throttle: false,
             synonyms: &[],
         }
@@ -213,16 +213,16 @@ impl Key {
         self
     }
 
-    /// Allows the key to be set at run time although it has no effect.
-    pub(super) const fn accepted(mut self) -> Self {
-        self.accepted = true;
+    /// Marks the key as one that is honoured only at the start.
+    pub(super) const fn read_at_start(mut self) -> Self {
+        self.is_read_at_start = true;
         self
     }
 
-    /// Marks the key as a throttle, which is accepted.
+    /// Marks the key as a throttle.
     pub(super) const fn throttle(mut self) -> Self {
         self.is_throttle = true;
-        self.accepted()
+        self
     }
 
     /// Whether a change of it has an effect.
@@ -231,11 +231,24 @@ impl Key {
         matches!(self.status, Status::Honoured(_))
     }
 
-    /// Whether it cannot be changed while brokers run, as DescribeConfigs shows it. Only keys that are honoured or [`Key::accepted`] can
-    /// be changed. Keys that can only be changed for single listeners cannot be changed under their own name.
+    /// Why a value that is set at run time has no effect; `None` if it has one.
+    #[must_use]
+    pub const fn why_ignored(&self) -> Option<&'static str> {
+        match self.status {
+            Status::Honoured(_) if self.is_read_at_start => Some("it is read only at the start"),
+            Status::Honoured(_) => None,
+            Status::Fixed(why) | Status::NotUsed(why) => Some(why),
+        }
+    }
+
+    /// Whether it cannot be changed while brokers run, as DescribeConfigs shows it. Keys that can only be changed for single listeners
+    /// cannot be changed under their own name.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        let is_taken = self.is_honoured() || self.accepted;
-        !is_taken || matches!(self.scope, Scope::ReadOnly | Scope::Listener)
+        match self.scope {
+            Scope::ReadOnly | Scope::Listener => true,
+            Scope::Topic | Scope::Group => !self.is_honoured(),
+            Scope::PerBroker | Scope::ClusterWide | Scope::AllBrokers | Scope::ClusterOrListener => false,
+        }
     }
 }

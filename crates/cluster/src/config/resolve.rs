@@ -227,7 +227,7 @@ impl<'a> Layers<'a> {
         if options.synonyms {
             entry.synonyms.splice(0..0, set);
         }
-        let read_only = !(key.is_honoured() || key.accepted) || !key.scope.is_of_listeners();
+        let read_only = !key.scope.is_of_listeners() && (key.is_honoured() || key.is_read_only());
         Some(ConfigEntry { name, value, source, read_only, ..entry })
     }
 

@@ -35,8 +35,8 @@ fn every_key_of_kafka_is_there_once() {
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
-/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and sixteen of Ottla's own.
-const BROKER_COUNT: usize = 378;
+/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and seventeen of Ottla's own.
+const BROKER_COUNT: usize = 379;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {
@@ -174,18 +174,34 @@ fn a_throttle_of_a_broker_is_told_while_it_is_set() {
 }
 
 #[test]
-fn only_what_is_honoured_or_accepted_can_be_changed() {
+fn what_kafka_can_change_is_not_read_only() {
     let read_only = |name| broker_key(name).unwrap().is_read_only();
     assert!(read_only("num.partitions"), "Kafka's scope");
-    assert!(read_only("metric.reporters"), "no effect");
-    for key in broker_keys().iter().filter(|key| key.name.contains("thread") && key.scope != Scope::ReadOnly)
-    {
-        assert!(!key.is_read_only(), "{}", key.name);
-    }
+    assert!(!read_only("metric.reporters"), "although it has no effect");
     assert!(!read_only("log.retention.ms"));
     assert!(!read_only("leader.replication.throttled.rate"));
     assert!(read_only("ssl.keystore.location"), "for single listeners alone");
     assert!(!read_only("max.connections"));
+}
+
+/// A new key for a class has to be judged, too.
+#[test]
+fn classes_without_effect_are_missing_protections_unless_they_only_log_in_elsewhere() {
+    let is_found =
+        |key: &Key, value| ottla_protocol::settings::protections::missing(key.name, value).is_some();
+    for key in broker_keys() {
+        assert!(!is_found(key, key.default.unwrap_or_default()), "{}", key.name);
+        assert!(!(key.is_honoured() && is_found(key, "our.Class")), "{}", key.name);
+    }
+    let classes = broker_keys().into_iter().filter(|key| key.kind == Type::Class && !key.is_honoured());
+    let others: Vec<_> = classes.filter(|key| !is_found(key, "our.Class")).map(|key| key.name).collect();
+    let expected = [
+        "sasl.client.callback.handler.class",
+        "sasl.login.callback.handler.class",
+        "sasl.login.class",
+        "sasl.oauthbearer.jwt.retriever.class",
+    ];
+    assert_eq!(others, expected);
 }
 
 #[test]

@@ -9,13 +9,14 @@ use ottla_protocol::generated::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 use ottla_protocol::generated::records::ConfigRecord;
+use ottla_protocol::settings::protections;
 use ottla_protocol::wire::Str;
 
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::config::{
-    ConfigMap, EMPTY_CONFIG, Key, Layers, SEALED, Scope, Status, TopicConfig, Type, broker_key,
-    concerns_listeners, group_key, listener_key, topic_key,
+    ConfigMap, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key, concerns_listeners,
+    group_key, listener_key, topic_key,
 };
 use crate::image::{HAD_USERS, MetadataRecord, Resource};
 use crate::limits::CONFIG_VALUE_BYTES_MAX;
@@ -218,6 +219,9 @@ impl Controller<'_> {
             return Err((ErrorCode::InvalidConfig, format!("The value of {name} is too long")));
         }
         key.validate(&value).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+        if let Some(missing) = protections::missing(name, &value) {
+            return Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {missing}")));
+        }
         // A broker of an older version does not seal the value, and it would be stored in plain text.
         if key.sensitive && !value.starts_with(SEALED) {
             let text = format!("{name} is a secret that its broker has not encrypted");
@@ -281,8 +285,8 @@ fn once(twice: &BTreeSet<(i8, &str)>, resource: (i8, &str)) -> Result<(), Refusa
     Ok(())
 }
 
-/// The key, if it may be set on the resource. Topic keys without effect are accepted, because programs set them when they create topics.
-/// Broker and group keys without effect are refused, except throttles and the sizes of thread pools.
+/// The key, if it may be set on the resource. Topic and broker keys without effect are accepted, since programs set them as they do with
+/// Kafka; brokers warn of theirs. Group keys without effect are refused.
 fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
     let unknown = |what: &str| (ErrorCode::InvalidConfig, format!("Unknown {what} config name: {name}"));
     let key = match resource {
@@ -299,12 +303,9 @@ fn settable(resource: &Resource, name: &str) -> Result<&'static Key, Refusal> {
         let why = "cannot be set on a single broker: set it for all (--entity-default) or on a topic";
         return Err((ErrorCode::InvalidConfig, format!("{name} {why}")));
     }
-    match key.status {
-        Status::Honoured(_) => Ok(key),
-        Status::NotUsed(_) if key.accepted && (key.name == name || key.scope.is_of_listeners()) => Ok(key),
-        Status::Fixed(why) | Status::NotUsed(why) => {
-            Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {why}")))
-        }
+    match key.why_ignored().filter(|_| key.scope == Scope::Group) {
+        Some(why) => Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {why}"))),
+        None => Ok(key),
     }
 }
 
@@ -322,6 +323,7 @@ fn out_of_scope(key: &Key, is_for_listener: bool, is_for_all: bool) -> Option<&'
         Scope::PerBroker | Scope::ClusterWide | Scope::AllBrokers if is_for_listener && key.is_honoured() => {
             Some("Cannot update these configs for one listener")
         }
+        Scope::ClusterWide if is_for_listener && is_for_all => Some(ONE_BROKER),
         Scope::Topic
         | Scope::Group
         | Scope::PerBroker

@@ -494,7 +494,6 @@ fn values_are_set_unset_and_lists_changed() {
     s.alter(BROKER, "", &[("log.retention.ms", 0, Some("9"))]);
     s.alter(BROKER, "1", &[("message.max.bytes", 0, Some("99"))]);
     s.alter(BROKER, "", &[("num.partitions", 0, Some("9"))]);
-    s.alter(BROKER, "", &[("metric.reporters", 0, Some("x"))]);
     s.alter(BROKER, "7", &[("log.retention.ms", 0, Some("9"))]);
     s.alter(BROKER, "x", &[("log.retention.ms", 0, Some("9"))]);
     s.alter(16, "x", &[]);
@@ -510,7 +509,6 @@ fn values_are_set_unset_and_lists_changed() {
         4 '' NONE
         4 '1' NONE
         4 '' INVALID_REQUEST: Cannot update these configs dynamically: num.partitions
-        4 '' INVALID_CONFIG: metric.reporters would have no effect: metrics are served over HTTP, see ottla.http.listener
         4 '7' INVALID_REQUEST: No broker with id 7 is registered.
         4 'x' INVALID_REQUEST: Resource 'x' of type 4 has no configs that can be altered.
         16 'x' INVALID_REQUEST: Resource 'x' of type 16 has no configs that can be altered.

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod certificates;
+mod http;
 mod java;
 mod logins;
 #[cfg(test)]
@@ -149,6 +150,7 @@ impl Image {
         self.initial_controllers(settings)?;
         self.data_directory(settings);
         addresses::translate(&self, settings)?;
+        http::translate(&self, settings);
         let java = java::Properties::of(&self);
         settings.prefers_ipv4 =
             java.get("java.net.preferIPv4Stack").is_some_and(|it| it.value.eq_ignore_ascii_case("true"));

@@ -419,7 +419,7 @@ fn advertised(
 }
 
 /// Whether a listener with this host listens on all interfaces.
-fn is_any(host: &str) -> bool {
+pub(super) fn is_any(host: &str) -> bool {
     host.is_empty() || matches!(host, "0.0.0.0" | "::")
 }
 
@@ -527,7 +527,8 @@ fn protocol(
     })
 }
 
-/// `inter.broker.listener.name`, else the first listener with `security.inter.broker.protocol`.
+/// `inter.broker.listener.name`, else the first listener with `security.inter.broker.protocol`. A broker that is alone needs no open
+/// listener only because that is the default.
 fn inter_broker(r: &Reader<'_>, listeners: &[Listener]) -> Result<String, ConfigError> {
     let key = "inter.broker.listener.name";
     if let Some(name) = r.text(key).map(|name| name.to_uppercase()).filter(|name| !name.is_empty()) {
@@ -542,6 +543,8 @@ fn inter_broker(r: &Reader<'_>, listeners: &[Listener]) -> Result<String, Config
         r.bad(key, "this is not a security protocol", "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
     })?;
     let first = listeners.iter().find(|listener| listener.protocol == protocol);
+    let is_free = !r.is_set(key) && super::quorum::may_be_alone(r.settings());
+    let first = first.or_else(|| listeners.iter().find(|listener| is_free && listener.protocol.has_logins()));
     first.map(|listener| listener.name.clone()).ok_or_else(|| {
         let reason = format!("no listener has the protocol {}", protocol.name());
         r.bad(key, reason, "name one of listeners in inter.broker.listener.name")

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 
 use ottla_cluster::config::{Status, listener_key};
 use ottla_protocol::sasl::OAUTHBEARER;
+use ottla_protocol::settings::protections;
 use ottla_protocol::text::printable;
 
 use super::error::ConfigError;
@@ -100,6 +101,13 @@ pub enum Notice {
         /// The listener that is missing.
         missing: String,
     },
+    /// The default port for HTTP is that of a listener.
+    HttpMoved {
+        /// That listener.
+        listener: String,
+        /// Where HTTP is served instead.
+        address: String,
+    },
     /// Known keys without effect, on one line.
     NotUsed {
         /// The keys.
@@ -121,7 +129,7 @@ impl Notice {
             | Notice::Idle { key, .. }
             | Notice::TokensAmongNodes { key, .. }
             | Notice::Unprotected { key, .. } => Some(key),
-            Notice::NotUsed { .. } => None,
+            Notice::HttpMoved { .. } | Notice::NotUsed { .. } => None,
         }
     }
 
@@ -171,6 +179,13 @@ impl Notice {
             Notice::Idle { key, missing } => {
                 tracing::warn!("{key} protects nothing: this node has no listener {missing}");
             }
+            Notice::HttpMoved { listener, address } => {
+                tracing::warn!(
+                    listener,
+                    address,
+                    "a listener has the default port for HTTP, so health and metrics are at this address; ottla.http.listener chooses another"
+                );
+            }
             Notice::NotUsed { keys } => {
                 let keys = keys.join(", ");
                 tracing::info!(keys, "known settings without effect; docs/configuration.md explains why");
@@ -209,7 +224,8 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
     let mut unused = Vec::new();
     for (name, setting) in settings.iter() {
         let (key, origin) = (name.to_owned(), setting.source.to_string());
-        let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix));
+        let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix))
+            || protections::missing(name, &setting.value).is_some();
         let is_of_nodes =
             settings.items("controller.listener.names").any(|listener| name == scoped(listener, MECHANISMS));
         if is_of_nodes && setting.value.contains(OAUTHBEARER) {
@@ -252,9 +268,9 @@ pub(super) fn of_unread_variables(
 ) -> Vec<Notice> {
     let names = Names::of(settings);
     let notice = |(name, value): &(OsString, OsString)| {
-        let name = name
-            .to_str()
-            .filter(|name| !name.starts_with("KAFKA_") && !name.starts_with("OTTLA_DEFAULT_"))?;
+        let name = name.to_str().filter(|name| {
+            !["KAFKA_", "OTTLA_DEFAULT_", "OTTLA_IMAGE_"].iter().any(|it| name.starts_with(it))
+        })?;
         let rest = spelling::after_similar_prefix(name).filter(|_| !is_provided(settings, name))?;
         let meant = names.with_similar_letters(rest).or_else(|| names.with_similar_letters(name))?;
         let source = Source::Environment(name.to_owned());

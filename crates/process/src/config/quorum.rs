@@ -3,8 +3,9 @@
 use std::fmt;
 
 use super::error::ConfigError;
-use super::listeners::Listeners;
+use super::listeners::{Listeners, is_local_host};
 use super::reader::Reader;
+use super::sources::StaticSettings;
 
 const ROLES: &str = "process.roles";
 const VOTERS: &str = "controller.quorum.voters";
@@ -201,6 +202,25 @@ pub fn check_listeners(
         return Err(r.bad("listeners", reason, format!("add {name}://host:port to it")));
     }
     Ok(())
+}
+
+/// Whether the settings allow that this node is the whole cluster: it has both roles, and they name at most one coordinator, which may be
+/// its own.
+#[must_use]
+pub(super) fn may_be_alone(settings: &StaticSettings) -> bool {
+    let count = |key| settings.items(key).count();
+    count(ROLES) != 1 && count(VOTERS) < 2 && count(BOOTSTRAP) < 2
+}
+
+/// Whether the settings name no other node. Kafka's example has the node's own address in `controller.quorum.bootstrap.servers`.
+#[must_use]
+pub fn is_founded_alone(r: &Reader<'_>, listeners: &Listeners) -> bool {
+    let is_own = |(host, port): (String, u16)| {
+        let mut told = listeners.advertised_controllers.iter().chain(&listeners.advertised);
+        listeners.controllers.iter().any(|own| own.port == port)
+            && (is_local_host(&host) || told.any(|own| own.host.eq_ignore_ascii_case(&host)))
+    };
+    may_be_alone(r.settings()) && r.list(BOOTSTRAP).iter().all(|it| host_and_port(it).is_ok_and(is_own))
 }
 
 /// This node's entry in `controller.quorum.voters`.

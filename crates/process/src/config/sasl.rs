@@ -15,7 +15,7 @@ use super::reader::{Reader, scoped};
 
 pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const LIFETIME: &str = "connections.max.reauth.ms";
-const JAAS: &str = "sasl.jaas.config";
+pub(super) const JAAS: &str = "sasl.jaas.config";
 const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
 
@@ -51,7 +51,7 @@ impl Mechanism {
 pub struct SaslConfig {
     /// By listener; empty if all are open.
     pub listeners: BTreeMap<String, SaslListener>,
-    /// The login of brokers at each other; `None` if their listener is open.
+    /// The login of brokers at each other; `None` if their listener is open, or if this broker has to stay alone.
     pub inter_broker: Option<SaslLogin>,
     /// `sasl.server.max.receive.size`.
     pub receive_bytes_max: usize,
@@ -84,11 +84,15 @@ impl fmt::Debug for SaslListener {
     }
 }
 
-/// Reads how clients log in.
+/// Reads how clients log in, and how brokers do on the listener `inter_broker`.
 ///
 /// # Errors
 /// An unsupported mechanism, PLAIN without users, OAUTHBEARER without keys, or brokers without a login of their own. Never contains a password.
-pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Result<SaslConfig, ConfigError> {
+pub fn read(
+    r: &Reader<'_>,
+    listeners: &[Listener],
+    inter_broker: Option<&str>,
+) -> Result<SaslConfig, ConfigError> {
     let mut config = SaslConfig {
         receive_bytes_max: r.number("sasl.server.max.receive.size"),
         failure_delay: r.millis("connection.failed.authentication.delay.ms"),
@@ -105,7 +109,7 @@ pub fn read(r: &Reader<'_>, listeners: &[Listener], inter_broker: &str) -> Resul
                 return Err(r.bad(&key, "PLAIN is enabled, but there are no users", advice));
             }
         }
-        if listener.name == inter_broker {
+        if Some(listener.name.as_str()) == inter_broker {
             config.inter_broker = Some(inter_broker_login(r, &listener.name, &mechanisms)?);
         }
         let lifetimes = lifetimes(r, &listener.name, &mechanisms)?;

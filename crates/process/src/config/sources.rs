@@ -7,12 +7,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_protocol::settings::properties;
+use ottla_protocol::settings::{jaas, properties};
 
 use super::error::ConfigError;
 use super::images::Image;
 use super::notices::{self, Notice};
-use super::{env, lenient, providers, typed};
+use super::{env, lenient, providers, sasl, typed};
 
 /// Where a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +82,8 @@ pub struct StaticSettings {
     noted: Vec<Notice>,
     /// Java's `java.net.preferIPv4Stack`, for which there is no key.
     pub(super) prefers_ipv4: bool,
+    /// Where a process of this image serves HTTP if it has a listener that these settings do not show.
+    pub(crate) spare_http_listeners: Vec<String>,
 }
 
 impl StaticSettings {
@@ -123,12 +125,26 @@ impl StaticSettings {
         let home = variables.iter().find(|(name, _)| name == "HOME").and_then(|(_, home)| home.to_str());
         let home = home.map(str::trim).filter(|home| !home.is_empty());
         typed::understand(self, home, |_| true);
+        self.unescape_logins(|setting| !matches!(setting.source, Source::File { .. }));
         providers::resolve(self, variables)?;
+        self.unescape_logins(|setting| !setting.provided.is_empty());
         typed::understand(self, home, |setting| !setting.provided.is_empty());
         typed::keep_literal(self, &given);
         self.noted.extend(notices::of_unread_variables(self, variables));
         lenient::drop_invalid(self);
         Ok(())
+    }
+
+    /// Resolves the escapes of a properties file in those login configurations that `is_new` selects, where they are in the way.
+    fn unescape_logins(&mut self, is_new: fn(&Setting) -> bool) {
+        for (key, setting) in &mut self.by_key {
+            if key.ends_with(sasl::JAAS)
+                && is_new(setting)
+                && let Some(value) = jaas::unescaped(&setting.value)
+            {
+                setting.value = value;
+            }
+        }
     }
 
     fn add_variables(&mut self, variables: impl Iterator<Item = (String, String, String)>) {

@@ -36,6 +36,38 @@ fn odd_settings_are_noticed() {
 }
 
 #[test]
+fn classes_that_would_protect_something_get_a_warning() {
+    for key in ["create.topic.policy.class.name", "alter.config.policy.class.name", "principal.builder.class"]
+    {
+        let unprotected = Notice::Unprotected { key: key.to_owned(), origin: "--override".to_owned() };
+        assert_eq!(notices_of(&format!("{key}=our.Class")), [unprotected]);
+    }
+    let usual = "ssl.trustmanager.algorithm";
+    assert_eq!(notices_of(&format!("{usual}=SunX509")), [Notice::NotUsed { keys: vec![usual.to_owned()] }]);
+}
+
+#[test]
+fn a_login_in_a_variable_may_have_the_escapes_of_a_file() {
+    let escaped = "M required \\\n  user_ann=\"${env:WORD}\";\n";
+    let variables = [
+        ("KAFKA_CONFIG_PROVIDERS", "env"),
+        ("KAFKA_CONFIG_PROVIDERS_ENV_CLASS", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),
+        ("WORD", r"a\\b"),
+        ("LOGIN", r#"M required user_ann=\"c\";"#),
+        ("KAFKA_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG", escaped),
+        ("KAFKA_CFG_LISTENER_NAME_B_PLAIN_SASL_JAAS_CONFIG", escaped),
+        ("KAFKA_LISTENER_NAME_C_PLAIN_SASL_JAAS_CONFIG", "${env:LOGIN}"),
+        ("KAFKA_LISTENER_NAME_D_PLAIN_SASL_JAAS_CONFIG", r#"M required user_ann="d\\n";"#),
+    ];
+    let settings =
+        StaticSettings::gather(None, variables.map(|(name, value)| (name.into(), value.into())), &[]);
+    let settings = settings.unwrap();
+    let password =
+        |listener| sasl::plain_users(&Reader::new(&settings).unwrap(), listener).unwrap()["ann"].clone();
+    assert_eq!(["A", "B", "C", "D"].map(password), [r"a\b", r"a\b", "c", r"d\n"]);
+}
+
+#[test]
 fn an_error_names_the_unknown_keys_that_may_explain_it() {
     let mut settings = StaticSettings::default();
     for key in ["advertized.listeners", "key.of.mine", "listeners"] {
@@ -116,7 +148,8 @@ fn a_listener_with_logins_says_what_it_lacks() {
         let reader = Reader::new(&settings).unwrap();
         let roles = Roles { broker: true, controller: true };
         let listeners = listeners::read(&reader, roles).unwrap();
-        sasl::read(&reader, &listeners.clients, &listeners.inter_broker).map_err(|error| error.to_string())
+        sasl::read(&reader, &listeners.clients, Some(&listeners.inter_broker))
+            .map_err(|error| error.to_string())
     };
     let users = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
     let fails = |more: &[(&str, &str)], word: &str| {

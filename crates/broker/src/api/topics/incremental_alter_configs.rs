@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::config::{Status, broker_key, concerns_listeners};
+use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::controller::{error_text, named_twice};
 use ottla_cluster::image::Resource;
 use ottla_process::logging::loggers;
@@ -17,9 +17,6 @@ use ottla_transport::server::ClientKey;
 use crate::api::request::Context;
 use crate::api::state::State;
 use crate::membership::controller_client::ControllerClient;
-
-/// `AlterableConfig::config_operation`: sets the value.
-const SET: i8 = 0;
 
 /// Changes this broker's log levels, and has the controller change everything else.
 pub(crate) async fn handle(
@@ -42,14 +39,7 @@ async fn forward(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     if !is_about_listeners(&request) {
-        let accepted = accepted(&request);
-        let response = controller.decide(&request).await;
-        if let Some((name, why)) = accepted
-            && response.responses.iter().all(|resource| resource.error_code == 0)
-        {
-            tracing::warn!(name, why, "accepted a setting that has no effect");
-        }
-        return response;
+        return controller.decide(&request).await;
     }
     let looking = state.clone();
     let look = move || admitted(&looking, request);
@@ -58,16 +48,6 @@ async fn forward(
     state.security.applied(state.image().index()).await;
     response.responses.extend(refused);
     response
-}
-
-/// The first setting in the request that is accepted only for the sake of Kafka's tools, and why it has no effect.
-fn accepted(request: &IncrementalAlterConfigsRequest) -> Option<(&'static str, &'static str)> {
-    let changes = request.resources.iter().flat_map(|resource| &resource.configs);
-    let set = changes.filter(|change| change.config_operation == SET);
-    set.filter_map(|change| broker_key(&change.name)).find_map(|key| match key.status {
-        Status::NotUsed(why) if key.accepted => Some((key.name, why)),
-        _ => None,
-    })
 }
 
 fn is_about_listeners(request: &IncrementalAlterConfigsRequest) -> bool {
@@ -100,27 +80,4 @@ fn admitted(
         false
     });
     (request, refused)
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_protocol::generated::incremental_alter_configs::AlterableConfig;
-
-    use super::*;
-
-    #[test]
-    fn it_is_told_of_thread_pools_that_there_are_none() {
-        let told = |name: &str, config_operation| {
-            let configs = vec![AlterableConfig { name: name.into(), config_operation, ..Default::default() }];
-            let resources = vec![AlterConfigsResource { resource_type: 4, configs, ..Default::default() }];
-            accepted(&IncrementalAlterConfigsRequest { resources, ..Default::default() })
-        };
-        let pool = "num.io.threads";
-        assert_eq!(
-            told(pool, SET),
-            Some((pool, "work runs on one thread per core, there are no such pools"))
-        );
-        assert_eq!(told(pool, 1), None, "the setting is removed");
-        assert_eq!(told("leader.replication.throttled.rate", SET), None);
-    }
 }

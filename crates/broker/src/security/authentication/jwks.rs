@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_process::config::JwksConfig;
+use ottla_process::config::{JwksConfig, SaslConfig};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::tokens::KeySet;
+use super::tokens::{KeySet, NO_KEY};
 use crate::limits::{JWKS_PAUSE_MIN, JWKS_WAIT_MAX};
 
 /// The keys of one provider.
@@ -56,6 +56,25 @@ impl Jwks {
         let answered = timeout(JWKS_WAIT_MAX, fetched.wait_for(|it| it.began >= asked || has_key(it))).await;
         matches!(answered, Ok(Ok(fetched)) if !fetched.has_failed || has_key(&fetched))
     }
+}
+
+/// Checks the key sets that are files. A provider may be down for a while, but a wrong path stays wrong.
+///
+/// # Errors
+/// A file cannot be read, or is no key set. One without a usable key is accepted, as in Kafka.
+pub(crate) async fn check_key_files(sasl: &SaslConfig) -> anyhow::Result<()> {
+    let providers = sasl.listeners.values().filter_map(|asks| asks.oauth.as_ref());
+    for file in providers.map(|oauth| &oauth.jwks.endpoint).filter(|endpoint| endpoint.is_file()) {
+        let why = match file.fetch(None).await.map(|document| KeySet::parse(&document)) {
+            Ok(Ok(_) | Err(NO_KEY)) => continue,
+            Ok(Err(why)) => why.to_owned(),
+            Err(error) => error.reason,
+        };
+        anyhow::bail!(
+            "cannot read the keys that sign tokens from {file} (sasl.oauthbearer.jwks.endpoint.url): {why}; name a JSON Web Key Set that this process may read"
+        );
+    }
+    Ok(())
 }
 
 async fn follow(config: JwksConfig, fetched: watch::Sender<Fetched>, wanted: Arc<Notify>) {

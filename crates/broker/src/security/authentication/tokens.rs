@@ -14,6 +14,10 @@ use serde_json::Value;
 use crate::clock::now_ms;
 use crate::limits::{TOKEN_KEYS_TRIED_MAX, TOKEN_SESSION_MAX, TOKEN_SESSION_MIN};
 
+/// Why a well-formed key set is of no use.
+pub(super) const NO_KEY: &str =
+    "it has no public key for signatures: RSA of 2048 bits or more, P-256, P-384 or Ed25519";
+
 const NO_JWT: &str = "it is not a JWT that is signed with RSA, ECDSA or EdDSA";
 
 /// Shorter RSA keys are refused by the library.
@@ -48,9 +52,7 @@ impl KeySet {
         let listed = set["keys"].as_array().ok_or("it is not a JSON Web Key Set: {\"keys\":[...]}")?;
         let keys: Vec<Key> = listed.iter().filter_map(Key::parse).collect();
         match keys.is_empty() {
-            true => {
-                Err("it has no public key for signatures: RSA of 2048 bits or more, P-256, P-384 or Ed25519")
-            }
+            true => Err(NO_KEY),
             false => Ok(Self(keys)),
         }
     }

@@ -28,6 +28,8 @@ enum Proof {
     Certificate,
     /// A login as the same user as this broker's.
     Login(Principal),
+    /// A login, but this broker has none: whoever logs in is a client.
+    Impossible,
 }
 
 impl BrokerIdentity {
@@ -39,6 +41,7 @@ impl BrokerIdentity {
         let asks_for_certificates = tls.is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
         let proof = match &config.sasl.inter_broker {
             Some(login) => Proof::Login(Principal::user(&login.user)),
+            None if config.must_stay_alone() => Proof::Impossible,
             None if asks_for_certificates => Proof::Certificate,
             None => Proof::None,
         };
@@ -56,6 +59,7 @@ impl BrokerIdentity {
                     Proof::None => true,
                     Proof::Certificate => principal.is_some(),
                     Proof::Login(user) => is(user),
+                    Proof::Impossible => false,
                 }
     }
 }

@@ -195,6 +195,21 @@ pub(crate) fn check_entries(config: &BrokerConfig, image: &MetadataImage) -> any
     Ok(())
 }
 
+/// Checks that a broker without a login for other brokers has none around it.
+///
+/// # Errors
+/// Another broker is registered.
+pub(crate) fn check_login(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    match image.brokers().find(|broker| broker.id.0 != config.node_id) {
+        Some(other) if config.must_stay_alone() => anyhow::bail!(
+            "the cluster has broker {}, too, and brokers log in to each other by PLAIN on {}; set sasl.mechanism.inter.broker.protocol=PLAIN, enable PLAIN and give its sasl.jaas.config a username and password, or name a listener without logins in inter.broker.listener.name",
+            other.id.0,
+            config.inter_broker_listener
+        ),
+        _ => Ok(()),
+    }
+}
+
 /// Warns of settings that make the rules useless or separate brokers. `listeners` are those for clients.
 pub(crate) fn check(config: &BrokerConfig, acls: &Acls, listeners: &[Listener]) {
     check_brokers(config, acls, listeners);
@@ -219,6 +234,12 @@ fn check_brokers(config: &BrokerConfig, acls: &Acls, listeners: &[Listener]) {
     let principal = match (&config.sasl.inter_broker, protocol) {
         (Some(login), _) => Principal::user(&login.user),
         (None, Some(SecurityProtocol::Plaintext)) => Principal::anonymous(),
+        (None, _) if config.must_stay_alone() => {
+            return tracing::warn!(
+                listener = config.inter_broker_listener,
+                "this broker has to stay alone: brokers log in to each other by PLAIN, and it has no such login; docs/security.md describes how to give it one"
+            );
+        }
         (None, _) => {
             let listener = listeners.iter().find(|it| **it.name() == *config.inter_broker_listener);
             let named = listener.and_then(Listener::tls).and_then(|tls| tls.own_principal());

@@ -241,6 +241,40 @@ async fn a_new_cluster_has_its_first_users() {
     broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_with_only_scram_starts_as_long_as_it_is_alone() {
+    let scram = [
+        "log.dirs=/data",
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0,SASL_TOO://127.0.0.1:0",
+        "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_TOO:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-256",
+        "ottla.first.users=SCRAM-SHA-256=[name=root,password=first]",
+    ];
+    let kafkas =
+        ["inter.broker.listener.name=SASL_TOO", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256"];
+    for more in [&[][..], &kafkas] {
+        let broker = TestBroker::start_with(&FaultyFiles::new(), &[&scram, more].concat()).await;
+        assert_eq!(log_in(&broker, SCRAM, "root", "first").await, "let in, 1 broker");
+        broker.stop().await;
+    }
+
+    let first = TestBroker::combined(1, "").await;
+    let coordinator = format!("controller.quorum.bootstrap.servers={}", first.coordinator().await);
+    let joining = [
+        "log.dirs=/data",
+        "node.id=2",
+        "process.roles=broker",
+        "listeners=PLAINTEXT://127.0.0.1:0",
+        &coordinator,
+    ];
+    TestBroker::start_with(&FaultyFiles::new(), &joining).await.stop().await;
+    let files = first.files.clone();
+    first.stop().await;
+    let listeners = ["listeners=SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
+    let refusal = TestBroker::refusal(&files, &[&scram[..], &listeners].concat()).await;
+    assert!(refusal.contains("has broker 2, too, and brokers log in to each other by PLAIN"), "{refusal}");
+}
+
 /// Users in the metadata are made by more people than know the brokers' password.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_of_scram_cannot_pass_for_a_broker() {

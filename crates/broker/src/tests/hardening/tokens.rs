@@ -152,6 +152,7 @@ async fn a_session_ends_with_its_token_unless_its_user_shows_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_for_tokens_are_fetched_when_needed_and_kept_meanwhile() {
     let keys = NamedTempFile::new().unwrap();
+    std::fs::write(&keys, r#"{"keys":[]}"#).unwrap();
     let [old, new, unknown] = ["old", "new", "unknown"].map(Signer::new);
     let broker = started(&keys, &["sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=200"]).await;
     let of = async |signer: &Signer| outcome(&broker, "", &signer.token(json!({}))).await;
@@ -164,4 +165,24 @@ async fn keys_for_tokens_are_fetched_when_needed_and_kept_meanwhile() {
     until("the new key counts", || async { of(&new).await == "let in" }).await;
     until("the old one does not", || async { of(&old).await.contains("has no key") }).await;
     broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_keys_that_cannot_be_read_stops_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("pem"), "-----BEGIN PUBLIC KEY-----").unwrap();
+    for (name, why) in
+        [("none", "No such file"), ("", "not a regular file"), ("pem", "not a JSON Web Key Set")]
+    {
+        let path = directory.path().join(name).display().to_string();
+        let settings = [
+            "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            &format!("sasl.oauthbearer.jwks.endpoint.url=file:{path}"),
+            "sasl.oauthbearer.expected.issuer=idp",
+            "sasl.oauthbearer.expected.audience=kafka",
+        ];
+        let refusal = TestBroker::refusal(&FaultyFiles::new(), &settings).await;
+        assert!(refusal.contains(&path) && refusal.contains(why), "{refusal}");
+    }
 }

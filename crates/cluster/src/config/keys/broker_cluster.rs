@@ -62,7 +62,7 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     )
     .throttle(),
     Key::new("initial.broker.registration.timeout.ms", Int, Some("60000"), ReadOnly, Any, PATIENT),
-    Key::new("inter.broker.listener.name", Text, NONE, ReadOnly, Any, Honoured("The listener for connections between brokers. If unset, the first listener with the protocol security.inter.broker.protocol.")),
+    Key::new("inter.broker.listener.name", Text, NONE, ReadOnly, Any, Honoured("The listener for connections between brokers. If unset, the first listener with the protocol security.inter.broker.protocol; for a broker that is alone and has none, the first with logins.")),
     Key::new("inter.broker.protocol.version", Text, Some("4.3-IV0"), ReadOnly, Any, NotUsed("Kafka removed this key in 4.0, but some tools read it as the version of the cluster")),
     Key::new("leader.imbalance.check.interval.seconds", Long, Some("300"), ReadOnly, AtLeast(1), Honoured("How often the controller checks whether leadership can return to preferred leaders. Only takes effect on coordinators.")),
     Key::new(
@@ -97,7 +97,7 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
     Key::new("metadata.max.retention.bytes", Long, Some("104857600"), ReadOnly, Any, METADATA_LOG),
     Key::new("metadata.max.retention.ms", Long, Some("604800000"), ReadOnly, Any, METADATA_LOG),
     Key::new("num.replica.alter.log.dirs.threads", Int, NONE, ReadOnly, Any, NotUsed("a broker moves one replica at a time")),
-    Key::new("num.replica.fetchers", Int, Some("1"), ClusterWide, Any, NotUsed("a broker has one fetcher for each leader, which fetches all partitions together")).accepted(),
+    Key::new("num.replica.fetchers", Int, Some("1"), ClusterWide, Any, NotUsed("a broker has one fetcher for each leader, which fetches all partitions together")),
     Key::new("process.roles", List, Some(""), ReadOnly, Any, Honoured("The roles of this node: broker, controller or both. If unset, ottla-broker has both, and ottla-coordinator is a controller.")),
     Key::new("quota.window.num", Int, Some("11"), ReadOnly, Any, Honoured("A client may use what its quotas of bytes and request time allow in this many windows, less one, at once.")),
     Key::new("quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, Honoured("Length of a window of quota.window.num, and the longest pause for request_percentage.")),

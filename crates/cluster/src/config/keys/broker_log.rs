@@ -163,8 +163,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         ClusterWide,
         AtLeast(0),
         NotUsed("one thread compacts all logs; more would compete for the same disks"),
-    )
-    .accepted(),
+    ),
     Key::new(
         "log.cleanup.policy",
         List,

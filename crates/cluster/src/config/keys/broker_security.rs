@@ -1,7 +1,7 @@
 //! Keys of a broker about users and encryption.
 
 use super::super::Check::{Any, AtLeast, OneOf};
-use super::super::Scope::{ClusterWide, Listener, PerBroker, ReadOnly};
+use super::super::Scope::{Listener, PerBroker, ReadOnly};
 use super::super::Status::Honoured;
 use super::super::Type::{Boolean, Class, Double, Int, List, Long, Password, Short, Text};
 use super::NONE;
@@ -24,7 +24,7 @@ pub(super) const BROKER_SECURITY: &[Key] = &[
         "principal.builder.class",
         Class,
         Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"),
-        ClusterWide,
+        PerBroker,
         Any,
         JAVA,
     ),
@@ -48,7 +48,7 @@ pub(super) const BROKER_SECURITY: &[Key] = &[
     Key::new("sasl.login.retry.backoff.max.ms", Long, Some("10000"), ReadOnly, Any, OAUTH_CLIENT),
     Key::new("sasl.login.retry.backoff.ms", Long, Some("100"), ReadOnly, Any, OAUTH_CLIENT),
     Key::new("sasl.mechanism.controller.protocol", Text, Some("GSSAPI"), ReadOnly, Any, Honoured("Mechanism with which nodes log in at coordinators, if the controller listener requires a login. Only PLAIN is supported.")),
-    Key::new("sasl.mechanism.inter.broker.protocol", Text, Some("GSSAPI"), ReadOnly, Any, Honoured("Mechanism with which brokers log in at each other, if their listener requires a login. Only PLAIN is supported, so there is nothing to change at run time.")),
+    Key::new("sasl.mechanism.inter.broker.protocol", Text, Some("GSSAPI"), ReadOnly, Any, Honoured("Mechanism with which brokers log in at each other, if their listener requires a login. Only PLAIN is supported, so there is nothing to change at run time. A broker that is alone needs no such login.")),
     Key::new("sasl.oauthbearer.allow.unverified.audience", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether sasl.oauthbearer.expected.audience may be unset, so that tokens of any audience are accepted.")),
     Key::new("sasl.oauthbearer.allow.unverified.issuer", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether sasl.oauthbearer.expected.issuer may be unset, so that tokens of any issuer are accepted.")),
     Key::new("sasl.oauthbearer.assertion.algorithm", Text, Some("RS256"), ReadOnly, Any, OAUTH_CLIENT),
@@ -79,7 +79,7 @@ pub(super) const BROKER_SECURITY: &[Key] = &[
         Honoured("Longest pause between failed attempts to fetch the keys for tokens."),
     ),
     Key::new("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Long, Some("100"), ReadOnly, Any, Honoured("Pause after a failed attempt to fetch the keys for tokens, at least 100. It doubles with each further one.")),
-    Key::new("sasl.oauthbearer.jwks.endpoint.url", Text, NONE, ReadOnly, Any, Honoured("Where the identity provider's public keys are, as a JSON Web Key Set: an https:, http: or file: URL. Required with OAUTHBEARER. Like the other keys for tokens, it can have the prefix listener.name.NAME. or listener.name.NAME.oauthbearer.")),
+    Key::new("sasl.oauthbearer.jwks.endpoint.url", Text, NONE, ReadOnly, Any, Honoured("Where the identity provider's public keys are, as a JSON Web Key Set: an https:, http: or file: URL. A file that cannot be read stops the start. Required with OAUTHBEARER. Like the other keys for tokens, it can have the prefix listener.name.NAME. or listener.name.NAME.oauthbearer.")),
     Key::new(
         "sasl.oauthbearer.jwt.retriever.class",
         Class,

@@ -22,8 +22,7 @@ pub(super) const BROKER_TIERED: &[Key] = &[
         Any,
         TIERED,
     ),
-    Key::new("remote.log.manager.copier.thread.pool.size", Int, Some("10"), ClusterWide, Any, TIERED)
-        .accepted(),
+    Key::new("remote.log.manager.copier.thread.pool.size", Int, Some("10"), ClusterWide, Any, TIERED),
     Key::new(
         "remote.log.manager.copy.max.bytes.per.second",
         Long,
@@ -34,8 +33,7 @@ pub(super) const BROKER_TIERED: &[Key] = &[
     ),
     Key::new("remote.log.manager.copy.quota.window.num", Int, Some("11"), ReadOnly, Any, TIERED),
     Key::new("remote.log.manager.copy.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, TIERED),
-    Key::new("remote.log.manager.expiration.thread.pool.size", Int, Some("10"), ClusterWide, Any, TIERED)
-        .accepted(),
+    Key::new("remote.log.manager.expiration.thread.pool.size", Int, Some("10"), ClusterWide, Any, TIERED),
     Key::new(
         "remote.log.manager.fetch.max.bytes.per.second",
         Long,
@@ -46,8 +44,7 @@ pub(super) const BROKER_TIERED: &[Key] = &[
     ),
     Key::new("remote.log.manager.fetch.quota.window.num", Int, Some("11"), ReadOnly, Any, TIERED),
     Key::new("remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), ReadOnly, Any, TIERED),
-    Key::new("remote.log.manager.follower.thread.pool.size", Int, Some("2"), ClusterWide, Any, TIERED)
-        .accepted(),
+    Key::new("remote.log.manager.follower.thread.pool.size", Int, Some("2"), ClusterWide, Any, TIERED),
     Key::new("remote.log.manager.task.interval.ms", Long, Some("30000"), ReadOnly, Any, TIERED),
     Key::new("remote.log.manager.thread.pool.size", Int, Some("2"), ReadOnly, Any, TIERED),
     Key::new("remote.log.metadata.custom.metadata.max.bytes", Int, Some("128"), ReadOnly, Any, TIERED),
@@ -63,7 +60,7 @@ pub(super) const BROKER_TIERED: &[Key] = &[
     Key::new("remote.log.metadata.manager.impl.prefix", Text, Some("rlmm.config."), ReadOnly, Any, TIERED),
     Key::new("remote.log.metadata.manager.listener.name", Text, NONE, ReadOnly, Any, TIERED),
     Key::new("remote.log.reader.max.pending.tasks", Int, Some("100"), ReadOnly, Any, TIERED),
-    Key::new("remote.log.reader.threads", Int, Some("10"), ClusterWide, Any, TIERED).accepted(),
+    Key::new("remote.log.reader.threads", Int, Some("10"), ClusterWide, Any, TIERED),
     Key::new("remote.log.storage.manager.class.name", Text, NONE, ReadOnly, Any, TIERED),
     Key::new("remote.log.storage.manager.class.path", Text, NONE, ReadOnly, Any, TIERED),
     Key::new("remote.log.storage.manager.impl.prefix", Text, Some("rsm.config."), ReadOnly, Any, TIERED),

@@ -39,6 +39,38 @@ fn listeners_are_configured_by_themselves() {
     );
 }
 
+#[test]
+fn keys_without_effect_are_accepted_unless_they_promise_a_protection() {
+    let mut s = Script::with_brokers(1, &[]);
+    let relogin = ("sasl.kerberos.min.time.before.relogin", 0, Some("58000"));
+    let protocol = ("listener.name.out.ssl.protocol", 0, Some("TLSv1.2"));
+    s.alter(BROKER, "1", &[relogin, protocol, ("ssl.trustmanager.algorithm", 0, Some("PKIX"))]);
+    s.alter(BROKER, "", &[("log.preallocate", 0, Some("true")), ("config.providers", 2, Some("env"))]);
+    s.alter(BROKER, "", &[relogin]);
+    s.alter(BROKER, "", &[("listener.name.out.metric.reporters", 0, Some("our.Reporter"))]);
+    s.alter(BROKER, "", &[("log.preallocate", 0, Some("often"))]);
+    s.alter(BROKER, "1", &[("principal.builder.class", 0, Some("our.Builder"))]);
+    s.alter(BROKER, "1", &[("listener.name.out.ssl.engine.factory.class", 0, Some("our.Factory"))]);
+    s.show();
+    s.check(
+        r#"4 '1' NONE
+        4 '' NONE
+        4 '' INVALID_REQUEST: Cannot update these configs at default cluster level, broker id must be specified: sasl.kerberos.min.time.before.relogin
+        4 '' INVALID_REQUEST: Cannot update these configs at default cluster level, broker id must be specified: listener.name.out.metric.reporters
+        4 '' INVALID_CONFIG: Invalid value often for configuration log.preallocate: Expected value to be either true or false
+        4 '1' INVALID_CONFIG: principal.builder.class would have no effect: this class does not determine who a client is
+        4 '1' INVALID_CONFIG: listener.name.out.ssl.engine.factory.class would have no effect: this class does not set up TLS
+        Broker(BrokerId(1)) {"listener.name.out.ssl.protocol": "TLSv1.2", "sasl.kerberos.min.time.before.relogin": "58000", "ssl.trustmanager.algorithm": "PKIX"}
+        Brokers {"config.providers": "env", "log.preallocate": "true"}"#,
+    );
+    replace(&mut s, &[("compression.lz4.level", Some("3"))]);
+    replace(&mut s, &[("ssl.provider", Some("BCFIPS"))]);
+    s.check(
+        "replaced NONE
+        replaced INVALID_CONFIG: ssl.provider would have no effect: the TLS of this provider is not used",
+    );
+}
+
 /// The controller ignores the values of single brokers.
 #[test]
 fn what_the_controller_decides_by_is_set_for_all_brokers() {

@@ -46,13 +46,6 @@ pub(super) fn protocols(listeners: &Listeners) -> impl Iterator<Item = (&str, Se
     served.chain(listeners.to_controllers.iter().map(|(name, protocol)| (name.as_str(), *protocol)))
 }
 
-/// Whether the settings name no other node.
-pub(super) fn is_alone(settings: &StaticSettings) -> bool {
-    let keys = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    given(settings, "process.roles").is_none_or(|roles| roles.contains(','))
-        && keys.iter().all(|key| given(settings, key).is_none_or(|nodes| !nodes.contains(',')))
-}
-
 fn derive_listeners(image: &Image, settings: &mut StaticSettings) {
     let default = value(settings, LISTENERS);
     let [("PLAINTEXT", host, default_port)] = endpoints(&default)[..] else { return };
@@ -82,7 +75,7 @@ fn derive_listeners(image: &Image, settings: &mut StaticSettings) {
             return;
         }
         let map = value(settings, MAP);
-        if is_alone(settings) && map.split(',').any(|pair| pair.trim() == "PLAINTEXT:PLAINTEXT") {
+        if quorum::may_be_alone(settings) && map.split(',').any(|pair| pair.trim() == "PLAINTEXT:PLAINTEXT") {
             derived.push(format!("PUBLISHED://{host}:{default_port}"));
             settings.set(
                 ADVERTISED,
@@ -118,7 +111,7 @@ fn derive_advertised(image: &Image, settings: &mut StaticSettings) {
         && !has_file
     {
         // Bitnami's image advertises the container's name, apache/kafka a published port.
-        let host = if image.is_bitnami() || !is_alone(settings) { "" } else { "localhost" };
+        let host = if image.is_bitnami() || !quorum::may_be_alone(settings) { "" } else { "localhost" };
         settings.set(ADVERTISED, &format!("{name}://{host}:{port}"), Source::Default);
     }
 }
@@ -142,13 +135,13 @@ fn refuse_plaintext(image: &Image, settings: &StaticSettings) -> Result<(), Conf
 }
 
 /// The value of a key, or its default.
-fn value(settings: &StaticSettings, key: &str) -> String {
+pub(super) fn value(settings: &StaticSettings, key: &str) -> String {
     let default = || ottla_cluster::config::broker_key(key)?.default;
     settings.get(key).map(|setting| setting.value.as_str()).or_else(default).unwrap_or_default().to_owned()
 }
 
 /// Name, host and port of each valid `NAME://host:port`, as they are written.
-fn endpoints(list: &str) -> Vec<(&str, &str, &str)> {
+pub(super) fn endpoints(list: &str) -> Vec<(&str, &str, &str)> {
     let items = list.split(',').filter_map(|item| item.trim().split_once("://"));
     items.filter_map(|(name, rest)| rest.rsplit_once(':').map(|(host, port)| (name, host, port))).collect()
 }

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::sasl::SaslMechanism;
 use ottla_protocol::settings::jaas;
 
-use super::addresses::{is_alone, protocols};
+use super::addresses::protocols;
 use super::java::Properties;
 use super::{Image, Variable, fill, given, is_there, read_file, refused, warn_of_idle};
 use crate::config::reader::scoped;
 use crate::config::sasl::{Mechanism, jaas_key};
-use crate::config::{ConfigError, Listeners, Source, StaticSettings};
+use crate::config::{ConfigError, Listeners, Source, StaticSettings, quorum};
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -217,7 +217,7 @@ fn add_node(
     let (user, password) = match image.get(&name) {
         Some(password) => (user.map_or(default_user, |user| user.value), password.value.to_owned()),
         // No other node has to know the password.
-        None if is_alone(settings) => ("ottla-node", crate::random::id().to_string()),
+        None if quorum::may_be_alone(settings) => ("ottla-node", crate::random::id().to_string()),
         None => return Err(refused(&name, "nodes need it to log in to each other", NO_DEFAULT)),
     };
     if options.insert(format!("user_{user}"), password.clone()).is_some_and(|other| other != password) {

@@ -73,7 +73,7 @@ impl Node {
 
     fn sasl(&self) -> SaslConfig {
         let r = Reader::new(&self.settings).unwrap();
-        sasl::read(&r, &self.listeners.clients, &self.listeners.inter_broker).unwrap()
+        sasl::read(&r, &self.listeners.clients, Some(&self.listeners.inter_broker)).unwrap()
     }
 
     fn users(&self, listener: &str) -> Vec<String> {
@@ -457,5 +457,34 @@ fn conventions_see_what_listeners_mean_and_are_resolved_once() {
         assert_eq!([value("ssl.keystore.password"), value("ottla.cluster.id")], ["${env:ID}", "${env:BOTH}"]);
         let protection = "EXTRA_ARGS=-Djdk.tls.server.protocols=TLSv1.3";
         container.assert_refused(&format!("{variables}\n{protection}"), &["EXTRA_ARGS: "]);
+    }
+}
+
+#[test]
+fn the_default_port_for_http_gives_way_to_a_listener() {
+    let container = Container::new();
+    let http = |settings: Result<StaticSettings, String>| {
+        let settings = settings.unwrap();
+        let address = crate::config::http_listener(&Reader::new(&settings).unwrap()).unwrap().address;
+        (address.map(|it| it.to_string()).unwrap_or_default(), notices::of(&settings).len())
+    };
+    let image = "OTTLA_IMAGE_HTTP_LISTENERS=0.0.0.0:9095,0.0.0.0:9195";
+    let inside = |variables: &str| http(container.gather(&format!("{image}\n{variables}")));
+    let (usual, moved) = (("0.0.0.0:9095".to_owned(), 0), ("0.0.0.0:9195".to_owned(), 1));
+    let taken = "KAFKA_LISTENERS=PLAINTEXT://kafka:9095";
+    assert_eq!(inside(""), usual);
+    assert_eq!(inside(taken), moved);
+    assert_eq!(inside("KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9095"), moved);
+    assert_eq!(inside("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9095"), moved);
+    assert_eq!(inside(&format!("{taken}\nKAFKA_OTTLA_HTTP_LISTENER=0.0.0.0:9095")), usual);
+    assert_eq!(inside("KAFKA_OTTLA_HTTP_LISTENER="), (String::new(), 0));
+    container.mount("opt/kafka/config/server.properties", "ottla.http.listener=127.0.0.1:80");
+    assert_eq!((inside(""), inside(taken)), (usual.clone(), moved));
+    container.mount("opt/kafka/config/server.properties", "ottla.http.listener=0.0.0.0:9095");
+    assert_eq!(inside(taken), usual);
+
+    for (host, port) in [("", 9195), ("localhost", 9195), ("[::]", 9195), ("192.0.2.1", 9095)] {
+        let (address, _) = http(outside(&format!("KAFKA_LISTENERS=PLAINTEXT://{host}:9095")));
+        assert_eq!(address, format!("127.0.0.1:{port}"), "{host}");
     }
 }
