@@ -4,8 +4,8 @@
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 /// Bytes that the records of one request may take. They are one entry of the log, which every node has to receive as a whole and in time.
 pub const REQUEST_RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A user's topics may use up to this many times as much as is still free, of all partitions and of all bytes of settings. So a single
-/// user gets at most eight ninths of everything.
+/// A user's topics may use up to this many times as much as is still free, of all partitions and of all bytes of settings, and so may its
+/// transactions of their memory. So a single user gets at most eight ninths of everything.
 pub const OWNERS_SHARE: usize = 8;
 /// Length of a topic's name: with `-` and a partition's number it is still a file name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;

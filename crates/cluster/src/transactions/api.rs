@@ -45,7 +45,7 @@ pub struct AttemptId {
     pub number: u64,
 }
 
-/// One try to write a marker to the leaders of partitions. The driver tries each partition once, and passes what became of all of them to
+/// One try to write a marker to the leaders of some partitions. The driver tries each partition once, and passes what became of all of them to
 /// [`Request::MarkersWritten`]. The machine repeats what has failed, and an attempt of which it hears nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkerAttempt {
@@ -69,7 +69,14 @@ pub struct MarkerResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// InitProducerId. `current` is set by a producer that wants to go on after an error (KIP-360). Answered by [`Reply::Producer`].
-    Init { transactional_id: Str, timeout_ms: i32, current: Option<Producer>, spare_id: Option<ProducerId> },
+    Init {
+        transactional_id: Str,
+        /// Names the client for whose share of the memory the id and its transactions count from now on.
+        owner: Str,
+        timeout_ms: i32,
+        current: Option<Producer>,
+        spare_id: Option<ProducerId>,
+    },
     /// AddPartitionsToTxn and AddOffsetsToTxn. The driver has checked in its own metadata that the partitions exist. Answered by
     /// [`Reply::Done`].
     AddPartitions {

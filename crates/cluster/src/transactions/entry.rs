@@ -13,9 +13,11 @@ use super::limits::{
     HELD_REQUESTS_MAX, HOLD_INIT_MS, HOLD_MS, ID_BYTES, MARKER_ATTEMPT_TIMEOUT_MS, STORE_BACKOFF_MS,
 };
 use super::markers::Markers;
+use super::memory::{TransactionMemory, Usage};
 use super::record::record;
 use super::rules::{Decision, decide, fence};
 use super::transaction::Transaction;
+use super::turns::Lane;
 use super::{
     Action, AttemptId, Event, Marker, MarkerAttempt, MarkerResult, Partitions, Reply, Request, State,
     TransactionConfig,
@@ -30,8 +32,7 @@ pub(super) struct Context<'a> {
     pub now: Now,
     pub config: &'a TransactionConfig,
     pub coordinator_epoch: i32,
-    /// The most that [`Entry::held_bytes`] may grow to.
-    pub bytes_max: usize,
+    pub memory: &'a TransactionMemory,
     pub writes: &'a mut BTreeMap<StoreId, Write>,
     /// The last number that a write or an attempt was given.
     pub number: &'a mut u64,
@@ -50,6 +51,10 @@ impl Context<'_> {
     fn next_number(&mut self) -> u64 {
         *self.number += 1;
         *self.number
+    }
+
+    fn next_attempt(&mut self) -> AttemptId {
+        AttemptId { began_ms: self.now.mono_ms, number: self.next_number() }
     }
 }
 
@@ -71,6 +76,7 @@ pub(super) enum Cause {
     Timeout,
     Completion,
     Expiry,
+    EarlyExpiry,
 }
 
 #[derive(Debug)]
@@ -83,12 +89,16 @@ pub(super) struct Held {
 #[derive(Debug)]
 pub(super) struct Entry {
     pub id: Str,
+    /// That of `stored`, or of the first record while it is written.
+    pub owner: Str,
     /// `None` until the first record is stored, and after the tombstone.
     pub stored: Option<Transaction>,
-    /// While requests have to wait for a write: the memory of its partitions.
+    /// While requests have to wait for a write: its [`Transaction::open_bytes`].
     storing_bytes: Option<usize>,
     /// As long as `stored` is prepared.
     markers: Option<Box<Markers>>,
+    /// Whether the markers have to be queued for a turn.
+    wants_turn: bool,
     /// When [`Self::step`] is due, by the monotonic clock.
     step_ms: Option<i64>,
     pub held: VecDeque<Held>,
@@ -98,12 +108,30 @@ impl Entry {
     pub fn new(id: &Str, stored: Option<Transaction>) -> Self {
         Self {
             id: id.detached(),
+            owner: stored.as_ref().map(|stored| stored.owner.clone()).unwrap_or_default(),
             stored,
             storing_bytes: None,
             markers: None,
+            wants_turn: false,
             step_ms: None,
             held: VecDeque::new(),
         }
+    }
+
+    /// An id that was idle, for as long as something happens to it.
+    pub fn woken(id: &Str, stored: Transaction, expires_ms: i64) -> Self {
+        Self { step_ms: Some(expires_ms), ..Self::new(id, Some(stored)) }
+    }
+
+    /// If it only waits for its expiry: its state, and when that is.
+    pub fn idle(&self) -> Option<(&Transaction, i64)> {
+        let is_waiting = self.storing_bytes.is_some() || !self.held.is_empty();
+        self.stored.as_ref().filter(|stored| !stored.state.is_open() && !is_waiting).zip(self.step_ms)
+    }
+
+    /// Only for an idle id.
+    pub fn expire_early(&mut self, cx: &mut Context<'_>) {
+        self.store(cx, None, Cause::EarlyExpiry);
     }
 
     /// Continues from a replayed record. The wall clock is consulted only here, and can neither prolong a wait beyond its full length nor
@@ -144,16 +172,30 @@ impl Entry {
         }
     }
 
+    /// The lane in which it has to wait for [`Self::begin_attempt`]. Returned once for each attempt.
+    pub fn take_wanted_turn(&mut self) -> Option<Lane> {
+        let wants_turn = std::mem::take(&mut self.wants_turn);
+        self.markers.as_ref().filter(|_| wants_turn).map(|markers| markers.lane.clone())
+    }
+
+    pub fn begin_attempt(&mut self, cx: &mut Context<'_>) {
+        let (Some(stored), Some(markers)) = (&self.stored, &mut self.markers) else { return };
+        let attempt = cx.next_attempt();
+        write_markers(cx, attempt, &self.id, stored, markers.begin(attempt));
+        self.step_ms = Some(cx.now.mono_ms + MARKER_ATTEMPT_TIMEOUT_MS);
+    }
+
+    pub fn markers_in_flight(&self) -> Option<(&Lane, usize)> {
+        let markers = self.markers.as_ref()?;
+        Some((&markers.lane, markers.in_flight()?))
+    }
+
     pub fn markers_written(&mut self, cx: &mut Context<'_>, attempt: AttemptId, results: &[MarkerResult]) {
-        let Some(markers) = self.markers.as_mut().filter(|markers| markers.attempt == Some(attempt)) else {
-            return;
-        };
-        markers.note(results);
-        let pause_ms = if markers.left.is_empty() { 0 } else { markers.back_off_ms() };
-        self.step_ms = Some(cx.now.mono_ms + pause_ms);
-        if let Some(event) = markers.overdue(&self.id, results, cx.now.mono_ms) {
+        let Some(markers) = self.markers.as_mut().filter(|markers| markers.awaits(attempt)) else { return };
+        if let Some(event) = markers.end(&self.id, results, cx.now.mono_ms) {
             cx.tell(event);
         }
+        self.step_ms = Some(cx.now.mono_ms + markers.pause_ms());
     }
 
     pub fn write_ended(&mut self, cx: &mut Context<'_>, write: Write, outcome: Result<(), StoreError>) {
@@ -177,27 +219,27 @@ impl Entry {
         self.stored.as_ref().filter(|stored| stored.state.is_open()).map(|stored| stored.start_ms)
     }
 
-    pub fn held_bytes(&self) -> usize {
+    pub fn usage(&self) -> Usage {
         if self.is_forgettable() {
-            return 0;
+            return Usage::default();
         }
-        let stored_bytes = self.stored.as_ref().map_or(0, Transaction::partitions_bytes);
-        self.bytes_with(stored_bytes.max(self.storing_bytes.unwrap_or(0)))
+        let stored_bytes = self.stored.as_ref().map_or(0, Transaction::open_bytes);
+        self.usage_with(stored_bytes.max(self.storing_bytes.unwrap_or(0)))
     }
 
     pub const fn is_forgettable(&self) -> bool {
         self.stored.is_none() && self.storing_bytes.is_none()
     }
 
-    fn bytes_with(&self, partitions_bytes: usize) -> usize {
-        ID_BYTES + self.id.len() + partitions_bytes
+    fn usage_with(&self, open_bytes: usize) -> Usage {
+        Usage { ids_bytes: ID_BYTES + self.id.len(), open_bytes }
     }
 
     /// Plans what follows the stored state, in which the id has been for `elapsed_ms`.
     fn enter_state(&mut self, cx: &Context<'_>, elapsed_ms: i64) {
         let Some(stored) = &self.stored else { return };
         let is_prepared = stored.state.is_prepared();
-        self.markers = is_prepared.then(|| Box::new(Markers::new(stored.partitions.clone(), cx.now.mono_ms)));
+        self.markers = is_prepared.then(|| Box::new(Markers::new(stored, cx.now.mono_ms)));
         let wait_ms = if is_prepared {
             0
         } else if stored.state == State::Ongoing {
@@ -212,16 +254,15 @@ impl Entry {
     fn step(&mut self, cx: &mut Context<'_>) {
         let Some(stored) = &self.stored else { return };
         match &mut self.markers {
-            Some(markers) if markers.left.is_empty() => {
+            Some(markers) if markers.are_written() => {
                 self.store(cx, Some(stored.completed(cx.now.wall_ms)), Cause::Completion);
             }
             Some(markers) => {
-                let is_lost = markers.attempt.is_some();
-                if is_lost && let Some(event) = markers.overdue(&self.id, &[], cx.now.mono_ms) {
+                // An attempt that is still awaited is lost.
+                if let Some(event) = markers.end(&self.id, &[], cx.now.mono_ms) {
                     cx.tell(event);
                 }
-                markers.attempt = Some(attempt(cx, &self.id, stored, &markers.left));
-                self.step_ms = Some(cx.now.mono_ms + MARKER_ATTEMPT_TIMEOUT_MS);
+                self.wants_turn = true;
             }
             None if stored.state != State::Ongoing => self.store(cx, None, Cause::Expiry),
             None if planted(Bug::TimeoutNeverAborts) => {}
@@ -237,10 +278,16 @@ impl Entry {
         let is_add = matches!(request, Request::AddPartitions { .. });
         let prepared = self.stored.as_ref().filter(|stored| stored.state.is_prepared());
         let completed = prepared.map(|prepared| prepared.completed(cx.now.wall_ms));
-        let is_marking = self.markers.as_ref().is_some_and(|markers| !markers.left.is_empty());
+        let is_marking = self.markers.as_ref().is_some_and(|markers| !markers.are_written());
         match self.decide(cx, completed.as_ref().or(self.stored.as_ref()), request) {
             Decision::Reply(reply) => {
                 self.held.pop_front();
+                // A repeated commit stores nothing, but shows that the id is still needed.
+                if matches!(reply, Reply::Producer(_))
+                    && self.stored.as_ref().is_some_and(|stored| !stored.state.is_open())
+                {
+                    self.enter_state(cx, 0);
+                }
                 cx.reply(request_id, reply);
             }
             Decision::Store(..) | Decision::AbortFirst(_) if is_marking => return false,
@@ -258,7 +305,12 @@ impl Entry {
     }
 
     /// Lets the AddPartitions that are next in line share the write: each leader of a transaction's partitions sends its own.
-    fn add_more(&mut self, cx: &Context<'_>, next: &mut Transaction, replies: &mut Vec<(RequestId, Reply)>) {
+    fn add_more(
+        &mut self,
+        cx: &mut Context<'_>,
+        next: &mut Transaction,
+        replies: &mut Vec<(RequestId, Reply)>,
+    ) {
         while let Some(&Held { request_id, request: ref request @ Request::AddPartitions { .. }, .. }) =
             self.held.front()
         {
@@ -275,23 +327,30 @@ impl Entry {
     }
 
     /// By the rules, and within the memory that is left.
-    fn decide(&self, cx: &Context<'_>, present: Option<&Transaction>, request: &Request) -> Decision {
-        match decide(present, request, cx.now.wall_ms) {
-            Decision::Store(next, _) if self.bytes_with(next.partitions_bytes()) > cx.bytes_max => {
-                Decision::Reply(Reply::Refused(ErrorCode::CoordinatorNotAvailable))
-            }
-            decision => decision,
+    fn decide(&self, cx: &mut Context<'_>, present: Option<&Transaction>, request: &Request) -> Decision {
+        let decision = decide(present, request, cx.now.wall_ms);
+        if let Decision::Store(next, _) = &decision
+            && let Err(part) =
+                cx.memory.check_growth(&next.owner, self.usage(), self.usage_with(next.open_bytes()))
+        {
+            cx.tell(Event::NoRoom { transactional_id: self.id.clone(), owner: next.owner.clone(), part });
+            return Decision::Reply(Reply::Refused(ErrorCode::CoordinatorNotAvailable));
         }
+        decision
     }
 
     fn store(&mut self, cx: &mut Context<'_>, transaction: Option<Transaction>, cause: Cause) {
         if !matches!(cause, Cause::Completion) {
-            self.storing_bytes = Some(transaction.as_ref().map_or(0, Transaction::partitions_bytes));
+            self.storing_bytes = Some(transaction.as_ref().map_or(0, Transaction::open_bytes));
+        }
+        if let (None, Some(first)) = (&self.stored, &transaction) {
+            self.owner = first.owner.clone();
         }
         if planted(Bug::MarkersBeforePrepare)
             && let Some(prepared) = transaction.as_ref().filter(|next| next.state.is_prepared())
         {
-            attempt(cx, &self.id, prepared, &prepared.partitions);
+            let attempt = cx.next_attempt();
+            write_markers(cx, attempt, &self.id, prepared, prepared.partitions.clone());
         }
         let id = StoreId(cx.next_number());
         cx.actions.push(Action::Store { id, records: vec![record(&self.id, transaction.as_ref())] });
@@ -300,7 +359,11 @@ impl Entry {
 
     fn apply(&mut self, cx: &mut Context<'_>, Write { transaction, cause, .. }: Write) {
         let before = std::mem::replace(&mut self.stored, transaction).map(|before| before.state);
-        let Some(&Transaction { state, timeout_ms, .. }) = self.stored.as_ref() else { return };
+        if matches!(cause, Cause::EarlyExpiry) {
+            cx.tell(Event::ExpiredEarly { transactional_id: self.id.clone(), owner: self.owner.clone() });
+        }
+        let Some(&Transaction { ref owner, state, timeout_ms, .. }) = self.stored.as_ref() else { return };
+        self.owner = owner.clone();
         // More partitions do not move the timeout.
         if (before, state) != (Some(State::Ongoing), State::Ongoing) {
             self.enter_state(cx, 0);
@@ -310,7 +373,7 @@ impl Entry {
                 replies.into_iter().for_each(|(request_id, reply)| cx.reply(request_id, reply));
             }
             Cause::Timeout => cx.tell(Event::TimedOut { transactional_id: self.id.clone(), timeout_ms }),
-            Cause::Fence(_) | Cause::Completion | Cause::Expiry => {}
+            Cause::Fence(_) | Cause::Completion | Cause::Expiry | Cause::EarlyExpiry => {}
         }
         if state.is_prepared() {
             cx.tell(Event::Ended { is_commit: state == State::PrepareCommit });
@@ -330,20 +393,25 @@ impl Entry {
             Cause::Timeout | Cause::Completion | Cause::Expiry => {
                 self.step_ms = Some(cx.now.mono_ms + STORE_BACKOFF_MS);
             }
+            Cause::EarlyExpiry => {}
         }
     }
 }
 
 /// Has the marker of a prepared transaction written to these partitions.
-fn attempt(cx: &mut Context<'_>, id: &Str, prepared: &Transaction, partitions: &Partitions) -> AttemptId {
-    let attempt = AttemptId { began_ms: cx.now.mono_ms, number: cx.next_number() };
+fn write_markers(
+    cx: &mut Context<'_>,
+    attempt: AttemptId,
+    id: &Str,
+    prepared: &Transaction,
+    partitions: Partitions,
+) {
     let marker = Marker {
         producer: prepared.producer,
         is_commit: prepared.state == State::PrepareCommit,
         coordinator_epoch: cx.coordinator_epoch,
         version: prepared.version,
     };
-    let (transactional_id, partitions) = (id.clone(), partitions.clone());
+    let transactional_id = id.clone();
     cx.tell(Event::WriteMarkers(MarkerAttempt { id: attempt, transactional_id, marker, partitions }));
-    attempt
 }

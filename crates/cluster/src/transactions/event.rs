@@ -5,7 +5,7 @@ use std::fmt;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
-use super::MarkerAttempt;
+use super::{MarkerAttempt, MemoryPart};
 use crate::groups::limits::SHOWN_BYTES_MAX;
 
 /// Its text is lowercase, has no trailing dot, and quotes and shortens transactional ids.
@@ -30,6 +30,17 @@ pub enum Event {
         partition: i32,
         /// REQUEST_TIMED_OUT if there was no answer.
         error: ErrorCode,
+    },
+    /// A request was answered COORDINATOR_NOT_AVAILABLE, because the id's owner may have no more of this part of the memory.
+    NoRoom {
+        transactional_id: Str,
+        owner: Str,
+        part: MemoryPart,
+    },
+    /// An idle id is removed before `transactional.id.expiration.ms`, to make room.
+    ExpiredEarly {
+        transactional_id: Str,
+        owner: Str,
     },
 }
 
@@ -56,6 +67,27 @@ impl fmt::Display for Event {
                 shown(transactional_id),
                 waited_ms / 1000,
                 error.name()
+            ),
+            Self::NoRoom { transactional_id, owner, part: MemoryPart::Ids } => write!(
+                f,
+                "the new transactional id {:?} is refused: client {:?} has its share of ottla.transactions.bytes.max, \
+                 and only ids that were not used for an hour can expire early",
+                shown(transactional_id),
+                owner.as_str()
+            ),
+            Self::NoRoom { transactional_id, owner, part: MemoryPart::OpenTransactions } => write!(
+                f,
+                "further partitions in the transaction of {:?} are refused: the open transactions of client {:?} have \
+                 their share of ottla.transactions.bytes.max",
+                shown(transactional_id),
+                owner.as_str()
+            ),
+            Self::ExpiredEarly { transactional_id, owner } => write!(
+                f,
+                "the idle transactional id {:?} has expired early, because client {:?} has most ids and memory is short: \
+                 raise ottla.transactions.bytes.max, or lower transactional.id.expiration.ms",
+                shown(transactional_id),
+                owner.as_str()
             ),
         }
     }

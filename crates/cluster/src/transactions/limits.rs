@@ -23,9 +23,30 @@ pub const MARKERS_OVERDUE_MS: i64 = 60_000;
 pub const STORE_BACKOFF_MS: i64 = 500;
 /// Ids that one tick handles, since requests wait meanwhile: each may cause a write.
 pub const DUE_AT_ONCE_MAX: usize = 200;
-/// Approximate size of a transactional id without its name and partitions.
-pub const ID_BYTES: usize = 600;
+/// Markers of one owner's wide transactions, or of its narrow ones, beyond which a shard begins no attempt for them. Also the most in one
+/// attempt. A broker has up to 50 shards, and has to write what all of them have in flight within seconds.
+pub const LANE_MARKERS_MAX: usize = 250;
+/// The same for all owners together.
+pub const SHARD_MARKERS_MAX: usize = 4 * LANE_MARKERS_MAX;
+/// Partitions of a transaction that does not count as wide.
+pub const NARROW_PARTITIONS_MAX: usize = 32;
+/// One part in this many of the memory is for open transactions, the rest for ids.
+pub const OPEN_TRANSACTIONS_SHARE: usize = 4;
+/// While ids take more of their memory than this, some expire early. It is below what a single owner may have, which is then not refused.
+pub const IDS_KEPT_PERCENT: usize = 75;
+/// An id that was used within this time never expires early: Flink commits its last transactions again when it restores a job.
+pub const IDLE_MS_MIN: i64 = 60 * 60 * 1000;
+/// Owners whose ids expire early in one round.
+pub const EXPIRING_OWNERS_MAX: usize = 1000;
+/// Bytes of an owner's name that count, since the record of each of its ids has them.
+pub const OWNER_NAME_BYTES_MAX: usize = 255;
+/// Approximate size of an idle transactional id without its name.
+pub const ID_BYTES: usize = 190;
+/// Approximate size of an owner in each shard in which it has ids, without its name.
+pub const OWNER_BYTES: usize = 700;
+/// Approximate size of an open transaction without its partitions.
+pub const TRANSACTION_BYTES: usize = 600;
 /// Approximate size of a topic in a transaction, without its name. While the transaction changes or ends there are two copies.
 pub const TOPIC_BYTES: usize = 1000;
-/// The same for a partition.
-pub const PARTITION_BYTES: usize = 24;
+/// What a partition in a transaction counts for. Most of it stands for the producer's state that its marker will leave in the partition.
+pub const PARTITION_BYTES: usize = 100;

@@ -4,12 +4,15 @@
 mod api;
 mod entry;
 mod event;
+mod idle;
 pub mod limits;
 mod markers;
+mod memory;
 mod record;
 mod rules;
 mod shard;
 mod transaction;
+mod turns;
 
 pub use crate::state_record::ReplayError;
 pub use api::{
@@ -17,6 +20,7 @@ pub use api::{
     TransactionConfig, TransactionVersion,
 };
 pub use event::Event;
+pub use memory::{MemoryPart, TransactionMemory};
 pub use shard::{TransactionCounts, TransactionShard};
 pub use transaction::{State, TransactionView};
 

@@ -17,6 +17,9 @@ const VALUE: i16 = 1;
 /// The epoch that belongs to `PreviousProducerId`. Kafka has it only in memory, and so fences a producer that repeats InitProducerId at the
 /// next coordinator. It skips this tag, which is far from its own.
 const LAST_EPOCH_TAG: u32 = 10_000;
+/// The id's owner, in UTF-8. Without it, all loaded ids would be one client's, and those of others would expire early with Flink's. Readers
+/// that do not know the tag skip it.
+const OWNER_TAG: u32 = 10_001;
 
 /// The record of an id, or its tombstone.
 pub(super) fn record(transactional_id: &Str, transaction: Option<&Transaction>) -> StateRecord {
@@ -58,6 +61,9 @@ fn value(transaction: &Transaction) -> TransactionLogValue {
         value.previous_producer_id = last.id.0;
         value.unknown_tags.push(LAST_EPOCH_TAG, Bytes::copy_from_slice(&last.epoch.to_be_bytes()));
     }
+    if !transaction.owner.is_empty() {
+        value.unknown_tags.push(OWNER_TAG, Bytes::copy_from_slice(transaction.owner.as_bytes()));
+    }
     value
 }
 
@@ -75,8 +81,11 @@ pub(super) fn read_transaction(value: &[u8]) -> Result<Transaction, ReplayError>
     let state = State::ALL.into_iter().find(|state| *state as i8 == status && *state < State::Dead);
     let last_epoch = value.unknown_tags.iter().find(|field| field.tag == LAST_EPOCH_TAG);
     let last_epoch = last_epoch.and_then(|field| field.value.first_chunk().copied()).map(i16::from_be_bytes);
+    let owner = value.unknown_tags.iter().find(|field| field.tag == OWNER_TAG);
+    let owner = owner.and_then(|field| Str::from_utf8(Bytes::copy_from_slice(&field.value)));
     let topics = value.transaction_partitions.into_iter().flatten();
     Ok(Transaction {
+        owner: owner.unwrap_or_default(),
         producer: Producer { id: ProducerId(value.producer_id), epoch: value.producer_epoch },
         last: last_epoch.map(|epoch| Producer { id: ProducerId(value.previous_producer_id), epoch }),
         next_id: Some(ProducerId(value.next_producer_id)).filter(|id| *id != ProducerId::NONE),

@@ -3,8 +3,9 @@
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
+use ottla_protocol::wire::Str;
 
-use super::limits::RECORD_PARTITIONS_BYTES_MAX;
+use super::limits::{OWNER_NAME_BYTES_MAX, RECORD_PARTITIONS_BYTES_MAX};
 use super::transaction::Transaction;
 use super::{Partitions, Producer, Reply, Request, State, TransactionVersion, record};
 use crate::machine::StoreError;
@@ -29,8 +30,8 @@ const INVALID_STATE: Reply = Reply::Refused(ErrorCode::InvalidTxnState);
 /// `present` is `None` for an unknown id.
 pub(super) fn decide(present: Option<&Transaction>, request: &Request, wall_ms: i64) -> Decision {
     let decided = match (request, present) {
-        (&Request::Init { timeout_ms, current, spare_id, .. }, _) => {
-            init(present, timeout_ms, current, spare_id, wall_ms)
+        (&Request::Init { ref owner, timeout_ms, current, spare_id, .. }, _) => {
+            init(present, owner, timeout_ms, current, spare_id, wall_ms)
         }
         (Request::MarkersWritten { .. }, _) => Err(Reply::Done),
         (_, None) => Err(UNKNOWN_PRODUCER),
@@ -65,6 +66,7 @@ pub(super) fn fence(ongoing: &Transaction, last: Option<Producer>, wall_ms: i64)
 
 fn init(
     present: Option<&Transaction>,
+    owner: &Str,
     timeout_ms: i32,
     current: Option<Producer>,
     spare_id: Option<ProducerId>,
@@ -90,6 +92,7 @@ fn init(
         Some(present) => next_epoch(present.producer, spare_id)?,
     };
     let empty = Transaction {
+        owner: Str::from(&owner[..owner.floor_char_boundary(OWNER_NAME_BYTES_MAX)]),
         producer,
         last: current,
         next_id: None,

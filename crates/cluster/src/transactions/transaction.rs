@@ -3,7 +3,7 @@
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
-use super::limits::{PARTITION_BYTES, TOPIC_BYTES};
+use super::limits::{PARTITION_BYTES, TOPIC_BYTES, TRANSACTION_BYTES};
 use super::{Partitions, Producer, TransactionVersion};
 
 /// The numbers are those of Kafka's records.
@@ -75,9 +75,9 @@ impl State {
 }
 
 /// A transactional id as it is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionView<'a> {
-    pub transactional_id: &'a Str,
+    pub transactional_id: Str,
     pub state: State,
     pub producer: Producer,
     pub timeout_ms: i32,
@@ -89,6 +89,8 @@ pub struct TransactionView<'a> {
 /// The content of an id's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Transaction {
+    /// The client that has initialized the id last; empty if its record does not say.
+    pub owner: Str,
     /// No client is given the epoch `i16::MAX`: it is kept for the markers that end or fence the epoch before it.
     pub producer: Producer,
     /// What the same client was before, as long as it may not know `producer`: it has lost an answer, or its transaction has timed out.
@@ -109,6 +111,7 @@ impl Transaction {
     /// What a prepared transaction becomes when its markers are written.
     pub fn completed(&self, wall_ms: i64) -> Self {
         Self {
+            owner: self.owner.clone(),
             producer: self.next_producer(),
             next_id: None,
             state: State::complete(self.state == State::PrepareCommit),
@@ -123,13 +126,15 @@ impl Transaction {
         self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Approximate memory of the partitions.
-    pub fn partitions_bytes(&self) -> usize {
+    /// Approximate memory beyond that of an idle id.
+    pub fn open_bytes(&self) -> usize {
         let topics = self.partitions.iter();
-        topics.map(|(topic, indexes)| TOPIC_BYTES + topic.len() + indexes.len() * PARTITION_BYTES).sum()
+        let topics =
+            topics.map(|(topic, indexes)| TOPIC_BYTES + topic.len() + indexes.len() * PARTITION_BYTES);
+        if self.state.is_open() { TRANSACTION_BYTES + topics.sum::<usize>() } else { 0 }
     }
 
-    pub const fn view<'a>(&'a self, transactional_id: &'a Str) -> TransactionView<'a> {
+    pub const fn view(&self, transactional_id: Str) -> TransactionView<'_> {
         let Self { state, producer, timeout_ms, start_ms, ref partitions, .. } = *self;
         TransactionView { transactional_id, state, producer, timeout_ms, start_ms, partitions }
     }

@@ -84,7 +84,10 @@ impl Process {
             match event {
                 Event::WriteMarkers(attempt) => self.send_markers(env, attempt),
                 Event::TimedOut { .. } => env.trace.count("transactions timed out"),
-                Event::Ended { .. } | Event::MarkersOverdue { .. } => {}
+                Event::Ended { .. }
+                | Event::MarkersOverdue { .. }
+                | Event::NoRoom { .. }
+                | Event::ExpiredEarly { .. } => {}
             }
         }
     }

@@ -301,7 +301,8 @@ impl Workload for Transactor {
                 return write(Content::Offset(Box::new(request)));
             }
             Step::Init => {
-                Request::Init { transactional_id, timeout_ms: TIMEOUT_MS, current: actor.producer, spare_id }
+                let (owner, current) = ("transactor".into(), actor.producer);
+                Request::Init { transactional_id, owner, timeout_ms: TIMEOUT_MS, current, spare_id }
             }
             Step::Add(added) => {
                 let topic = if *added == self.places.offsets { crate::OFFSETS } else { crate::TOPIC };

@@ -72,8 +72,8 @@ fn a_successor_fences_the_last_epoch() {
         > given 7/32766 to=t-0 v=1
         > init
         store a PrepareAbort 7/32767 t-0
-        mark abort 7/32767 V2 coordinator=0 t-0
         #1 needs an id
+        mark abort 7/32767 V2 coordinator=0 t-0
         > init spare=8
         > markers
         store a CompleteAbort 7/32767

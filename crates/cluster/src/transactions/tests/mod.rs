@@ -5,15 +5,18 @@ mod ending;
 mod exhaustion;
 mod init;
 mod loading;
+mod memory;
 mod partitions;
 mod random;
 mod shard;
 mod storing;
 mod timeouts;
+mod turns;
 mod waiting;
 mod world;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
@@ -37,7 +40,10 @@ fn check(text: &str) {
 }
 
 fn load(log: &[StateRecord], coordinator_epoch: i32, now: Now) -> TransactionShard {
-    let mut shard = TransactionShard::new(CONFIG, coordinator_epoch);
+    replayed(TransactionShard::new(CONFIG, coordinator_epoch), log, now)
+}
+
+fn replayed(mut shard: TransactionShard, log: &[StateRecord], now: Now) -> TransactionShard {
     for record in log {
         shard.replay(&record.key, record.value.as_deref(), None).unwrap();
     }
@@ -45,13 +51,15 @@ fn load(log: &[StateRecord], coordinator_epoch: i32, now: Now) -> TransactionSha
     shard
 }
 
-fn stored(shard: &TransactionShard) -> BTreeMap<&Str, &Transaction> {
-    shard.entries.iter().filter_map(|(id, entry)| Some((id, entry.stored.as_ref()?))).collect()
+fn stored(shard: &TransactionShard) -> BTreeMap<Str, Transaction> {
+    let busy = shard.entries.iter().filter_map(|(id, entry)| Some((id.clone(), entry.stored.clone()?)));
+    busy.chain(shard.idle.transactions()).collect()
 }
 
 /// The record of an id whose producer has just been initialized.
 fn initialized(id: &str, producer: Producer) -> StateRecord {
     let transaction = Transaction {
+        owner: Str::default(),
         producer,
         last: None,
         next_id: None,
@@ -66,6 +74,8 @@ fn initialized(id: &str, producer: Producer) -> StateRecord {
 }
 
 struct Script {
+    config: TransactionConfig,
+    memory: Arc<TransactionMemory>,
     shard: TransactionShard,
     coordinator_epoch: i32,
     now: Now,
@@ -79,8 +89,11 @@ struct Script {
 
 impl Default for Script {
     fn default() -> Self {
+        let memory = TransactionMemory::new(usize::MAX);
         Self {
-            shard: TransactionShard::new(CONFIG, 0),
+            config: CONFIG,
+            shard: TransactionShard::new(CONFIG, 0).within(memory.clone()),
+            memory,
             coordinator_epoch: 0,
             now: Now { mono_ms: 0, wall_ms: WALL_MS },
             last_request_id: 0,
@@ -104,7 +117,7 @@ impl Script {
             // `given 7/0` is an initialized producer, and with `to` one that has added these partitions.
             "given" => {
                 self.log.push(initialized(words.text("id").unwrap_or("a"), producer(words.subject)));
-                self.shard = load(&self.log, self.coordinator_epoch, self.now);
+                self.load();
                 if words.text("to").is_some() {
                     self.handle(0, request("add", &words));
                     self.out.clear();
@@ -116,21 +129,27 @@ impl Script {
             "fail" => self.finish(Err(StoreError::NotAvailable)),
             "at" => self.advance(words.subject.parse().unwrap()),
             "wall" => self.now.wall_ms += words.subject.parse::<i64>().unwrap(),
-            "room" => {
-                self.shard.set_bytes_max(self.shard.held_bytes() + words.subject.parse::<usize>().unwrap())
+            "memory" => {
+                self.memory = TransactionMemory::new(words.subject.parse().unwrap());
+                self.load();
             }
             "reload" => {
                 let actions = self.shard.resign();
                 self.perform(actions);
                 self.in_flight.clear();
                 self.coordinator_epoch += 1;
-                self.shard = load(&self.log, self.coordinator_epoch, self.now);
+                self.load();
                 self.advance(self.now.mono_ms);
             }
             _ => panic!("unknown event {event}"),
         }
         assert_eq!(stored(&self.shard), stored(&load(&self.log, 0, self.now)), "after {event}");
         std::mem::take(&mut self.out)
+    }
+
+    fn load(&mut self) {
+        let shard = TransactionShard::new(self.config.clone(), self.coordinator_epoch);
+        self.shard = replayed(shard.within(self.memory.clone()), &self.log, self.now);
     }
 
     /// The reply to request 0 is not shown.
@@ -168,7 +187,7 @@ impl Script {
     fn advance(&mut self, mono_ms: i64) {
         loop {
             let due_ms = self.shard.next_deadline_ms().filter(|due_ms| *due_ms <= mono_ms);
-            let passed_ms = due_ms.unwrap_or(mono_ms) - self.now.mono_ms;
+            let passed_ms = due_ms.map_or(mono_ms, |due_ms| due_ms.max(self.now.mono_ms)) - self.now.mono_ms;
             assert!(passed_ms >= 0);
             self.now = Now { mono_ms: self.now.mono_ms + passed_ms, wall_ms: self.now.wall_ms + passed_ms };
             if due_ms.is_none() {
@@ -196,6 +215,10 @@ impl Script {
                 }
                 // It comes with each prepared record; the random schedules count it.
                 Action::Tell(Event::Ended { .. }) => {}
+                Action::Tell(Event::NoRoom { part, .. }) => self.out.push(format!("no room for {part:?}")),
+                Action::Tell(Event::ExpiredEarly { transactional_id, owner }) => {
+                    self.out.push(format!("{transactional_id} of {owner} has expired early"));
+                }
                 Action::Tell(event) => self.out.push(event.to_string()),
                 Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => panic!("{action:?}"),
             }
@@ -213,6 +236,7 @@ fn request(verb: &str, words: &Words<'_>) -> Request {
     if verb == "init" {
         return Request::Init {
             transactional_id,
+            owner: words.text("by").unwrap_or_default().into(),
             timeout_ms: words.number("timeout", TIMEOUT_MS),
             current,
             spare_id,

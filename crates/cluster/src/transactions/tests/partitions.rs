@@ -64,10 +64,12 @@ fn without_memory_nothing_grows_but_transactions_end() {
     check(
         "
         > given 7/0 to=t-0
-        > room 0
+        > memory 0
         > init id=b spare=8
+        no room for Ids
         #1 COORDINATOR_NOT_AVAILABLE
         > add 7/0 to=t-1
+        no room for OpenTransactions
         #2 COORDINATOR_NOT_AVAILABLE
         > add 7/0 to=t-0
         #3 done
@@ -77,9 +79,6 @@ fn without_memory_nothing_grows_but_transactions_end() {
         mark commit 7/1 V2 coordinator=0 t-0
         > markers
         store a CompleteCommit 7/1 last=7/0
-        > init id=b spare=8
-        store b Empty 8/0
-        #5 8/0
         ",
     );
 }
@@ -88,11 +87,12 @@ fn without_memory_nothing_grows_but_transactions_end() {
 fn memory_is_taken_when_a_write_begins_and_freed_when_it_fails() {
     check(
         "
-        > room 1000
+        > memory 1000
         > hold
         > init spare=7
         store a Empty 7/0
         > init id=b spare=8
+        no room for Ids
         #2 COORDINATOR_NOT_AVAILABLE
         > fail
         #1 COORDINATOR_NOT_AVAILABLE

@@ -31,6 +31,7 @@ struct Reached {
 struct Run<'a> {
     rng: Rng,
     shard: TransactionShard,
+    memory: Arc<TransactionMemory>,
     coordinator_epoch: i32,
     now: Now,
     log: Vec<StateRecord>,
@@ -68,10 +69,12 @@ impl<'a> Run<'a> {
             step: Step::Init,
             serial: 0,
         });
+        let memory = TransactionMemory::new(usize::MAX);
         Self {
             applications: applications.collect(),
             rng,
-            shard: load(&log, 0, now),
+            shard: replayed(TransactionShard::new(CONFIG, 0).within(memory.clone()), &log, now),
+            memory,
             coordinator_epoch: 0,
             now,
             log,
@@ -179,6 +182,7 @@ impl<'a> Run<'a> {
                 Action::Tell(Event::Ended { is_commit }) => self.reached.commits += usize::from(is_commit),
                 Action::Tell(Event::TimedOut { .. }) => self.reached.timeouts += 1,
                 Action::Tell(Event::MarkersOverdue { .. }) => {}
+                Action::Tell(Event::NoRoom { .. } | Event::ExpiredEarly { .. }) => panic!("{action:?}"),
                 Action::StoreInTransaction { .. } | Action::StoreMarker { .. } => panic!("{action:?}"),
             }
         }
@@ -248,7 +252,7 @@ impl<'a> Run<'a> {
         let replayed = load(&self.log, 0, self.now);
         let [mut held, mut logged] = [&self.shard, &replayed].map(stored);
         for all in [&mut held, &mut logged] {
-            all.retain(|id, _| !self.in_doubt.contains(*id));
+            all.retain(|id, _| !self.in_doubt.contains(id));
         }
         assert_eq!(held, logged);
     }
@@ -307,7 +311,8 @@ impl<'a> Run<'a> {
         // A broker may also load again in the same epoch.
         self.coordinator_epoch += self.rng.below(2) as i32;
         self.now.mono_ms += 1;
-        self.shard = load(&self.log, self.coordinator_epoch, self.now);
+        let shard = TransactionShard::new(CONFIG, self.coordinator_epoch).within(self.memory.clone());
+        self.shard = replayed(shard, &self.log, self.now);
         self.reached.reloaded_in.extend(self.shard.list(None).map(|view| view.state));
     }
 
@@ -331,7 +336,7 @@ impl<'a> Run<'a> {
                 "{tag} was acknowledged otherwise"
             );
         }
-        assert_eq!((self.shard.counts(), self.shard.held_bytes()), (TransactionCounts::default(), 0));
+        assert_eq!((self.shard.counts(), self.memory.held_bytes()), (TransactionCounts::default(), 0));
     }
 }
 

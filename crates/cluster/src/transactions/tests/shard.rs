@@ -21,10 +21,11 @@ fn views_and_counts_show_what_is_stored() {
         script
             .shard
             .list(after)
-            .map(|view| (view.transactional_id.as_str(), view.state.name(), view.start_ms))
+            .map(|view| (view.transactional_id, view.state.name(), view.start_ms))
             .collect()
     };
     let all = [("a", "Ongoing", WALL_MS + 20), ("b", "PrepareCommit", WALL_MS + 10), ("c", "Empty", -1)];
+    let all = all.map(|(id, state, start_ms)| (Str::from(id), state, start_ms));
     assert_eq!(listed(None), all);
     assert_eq!(listed(Some(&"a".into())), all[1..]);
     let view = script.shard.describe("b").unwrap();
@@ -46,7 +47,7 @@ fn views_and_counts_show_what_is_stored() {
 #[test]
 fn a_transaction_ends_although_the_shard_holds_more_than_it_may() {
     let mut script = after(&["given 7/0 to=t-0"]);
-    script.shard.set_bytes_max(0);
+    script.run("memory 0");
     assert_eq!(script.run("commit 7/0")[1], "#1 7/1");
     script.run("markers");
     assert_eq!(script.run("init")[1], "#2 7/2");

@@ -48,8 +48,8 @@ fn waiting_partitions_share_a_write_and_an_end_keeps_its_place() {
         store a PrepareAbort 7/1 last=7/0 t-0 t-1 t-3
         > stored
         #6 7/1
-        mark abort 7/1 V2 coordinator=0 t-0 t-1 t-3
         #7 PRODUCER_FENCED
+        mark abort 7/1 V2 coordinator=0 t-0 t-1 t-3
         ",
     );
 }

@@ -81,6 +81,7 @@ impl Application {
         let Some(producer) = self.producer.filter(|_| self.step != Step::Init) else {
             return Request::Init {
                 transactional_id,
+                owner: format!("owner {}", self.tag % 2).into(),
                 timeout_ms: TIMEOUT_MS,
                 current: self.producer,
                 spare_id,
