@@ -7,8 +7,9 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
 use super::context::Context;
+use super::explain::History;
 use super::group::Group;
-use super::limits::{ACTIONS_AT_ONCE_MAX, CLEANUP_BYTES_MAX};
+use super::limits::{ACTIONS_AT_ONCE_MAX, CLEANUP_BYTES_MAX, HISTORY_KEPT_MS};
 use super::{Action, DeletedTopics, GroupShard, Now};
 
 /// Whether something with this topic name and id belongs to a deleted topic. An id of zeros matches every deleted topic of that name.
@@ -22,11 +23,12 @@ pub(super) fn is_deleted(deleted: &DeletedTopics, topic: &Str, topic_id: Uuid) -
 struct CleanupTasks {
     deleted: DeletedTopics,
     expires: bool,
+    forgets: bool,
 }
 
 impl CleanupTasks {
     fn is_empty(&self) -> bool {
-        self.deleted.is_empty() && !self.expires
+        self.deleted.is_empty() && !self.expires && !self.forgets
     }
 
     fn apply(&self, group: &mut Group, cx: &mut Context<'_>) {
@@ -35,6 +37,10 @@ impl CleanupTasks {
         }
         if self.expires {
             group.expire_offsets(cx);
+        }
+        let is_unchanged = group.state_since_ms.is_none_or(|ms| cx.now.wall_ms - ms >= HISTORY_KEPT_MS);
+        if self.forgets && is_unchanged && group.members_count() == 0 {
+            group.history = History::default();
         }
     }
 }
@@ -65,6 +71,12 @@ impl GroupShard {
     /// Lets [`Self::tick`] remove expired offsets, and groups without members and offsets.
     pub fn expire_offsets(&mut self) {
         self.cleanup.next.expires = true;
+    }
+
+    /// Lets [`Self::tick`] drop the events and owners of groups that have long been without members. Consumers with random group ids leave
+    /// many such groups, of which this is the larger half.
+    pub fn forget_histories(&mut self) {
+        self.cleanup.next.forgets = true;
     }
 
     /// Lets [`Self::tick`] remove the offsets of deleted topics.

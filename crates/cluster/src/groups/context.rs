@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
 use super::pending_stores::{PendingStores, Write};
@@ -49,7 +48,7 @@ impl Context<'_> {
         if growth <= self.room_bytes {
             return Ok(());
         }
-        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, "The coordinator's memory for groups is full."))
+        Err(Refusal::NO_MEMORY)
     }
 
     pub fn store(&mut self, group_id: &Str, records: Vec<StateRecord>, write: Write) -> StoreId {

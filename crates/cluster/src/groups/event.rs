@@ -68,6 +68,13 @@ pub enum Event {
         /// How much more it needs.
         bytes: usize,
     },
+    /// A request is refused, or partitions of a share group get no state, because of a limit.
+    Refused {
+        /// The group.
+        group_id: Str,
+        /// What its members are told.
+        why: Str,
+    },
     /// A target assignment leaves partitions out, since their members have as many as a record can hold.
     Unassigned {
         /// The group.
@@ -108,6 +115,9 @@ impl fmt::Display for Event {
                 "group {} keeps its old assignment: the new one needs {bytes} more bytes, and the memory for groups is full",
                 shown(group_id)
             ),
+            Self::Refused { group_id, why } => {
+                write!(f, "group {} is refused: {}", shown(group_id), why.trim_end_matches('.'))
+            }
             Self::Unassigned { group_id, count } => write!(
                 f,
                 "{count} partitions of group {} are not assigned: its members have as many as one can have, so it needs more members",

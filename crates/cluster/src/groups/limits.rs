@@ -14,6 +14,8 @@ pub const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 pub const REMOVALS_PER_STORE_MAX: usize = 1000;
 /// Events that a group remembers for explanations.
 pub const EVENTS_PER_GROUP_MAX: usize = 64;
+/// How long a group without members keeps its events and owners even if memory is short.
+pub const HISTORY_KEPT_MS: i64 = 60 * 60 * 1000;
 /// Partitions of a group whose owners are remembered.
 pub const PARTITIONS_EXPLAINED_MAX: usize = 4096;
 /// Memory for decoding a consumer's metadata or assignment: enough for half a million partitions. What needs more counts as undecodable.

@@ -24,8 +24,8 @@ use super::sync::sync_error;
 use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
 use super::{
-    Action, Client, Event, GroupConfig, Machine, Now, ReplayError, Replayed, Reply, Request, RequestId,
-    StateRecord, StoreError, StoreId, leave,
+    Action, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply, Request,
+    RequestId, StateRecord, StoreError, StoreId, leave,
 };
 use crate::image::MetadataImage;
 
@@ -117,11 +117,12 @@ impl GroupShard {
         let group = self.groups.get(group_id);
         let (exists, growth) = (group.is_some(), join.growth(group));
         let has_room = self.has_room_for(growth) || group.is_some_and(|group| join.needs_no_room(group));
+        let mut no_room = |refusal| Some(tell_no_room(&refusal, group_id, out));
         let refused = match check(&self.config, join) {
             Err(code) => Some(code),
             Ok(()) if !exists && !member_id.is_empty() => Some(ErrorCode::UnknownMemberId),
-            Ok(()) if !exists && self.groups.len() >= GROUPS_MAX => Some(ErrorCode::CoordinatorNotAvailable),
-            Ok(()) if !has_room => Some(ErrorCode::CoordinatorNotAvailable),
+            Ok(()) if !exists && self.groups.len() >= GROUPS_MAX => no_room(Refusal::TOO_MANY_GROUPS),
+            Ok(()) if !has_room => no_room(Refusal::NO_MEMORY),
             Ok(()) if group.is_some_and(|group| !group.members.have_room_for(growth)) => {
                 Some(ErrorCode::GroupMaxSizeReached)
             }
@@ -150,7 +151,7 @@ impl GroupShard {
             // The log would refuse this, too, but only after the records have been built.
             Some(StoreError::TooLarge.code())
         } else if !self.has_room_for(growth) {
-            Some(ErrorCode::CoordinatorNotAvailable)
+            Some(tell_no_room(&Refusal::NO_MEMORY, group_id, out))
         } else if exists {
             None
         } else if request.generation_id_or_member_epoch >= 0 {
@@ -161,7 +162,7 @@ impl GroupShard {
             };
             Some(if version >= since { ErrorCode::GroupIdNotFound } else { ErrorCode::IllegalGeneration })
         } else {
-            (self.groups.len() >= GROUPS_MAX).then_some(ErrorCode::CoordinatorNotAvailable)
+            (self.groups.len() >= GROUPS_MAX).then(|| tell_no_room(&Refusal::TOO_MANY_GROUPS, group_id, out))
         };
         if let Some(code) = refused {
             out.push(Action::Reply { request_id, reply: Reply::Commit(commit_refused(request, code)) });
@@ -265,6 +266,12 @@ impl GroupShard {
         let Self { groups, transactions, held_bytes, .. } = self;
         change_counted(groups, held_bytes, group_id, |group| f(group, transactions));
     }
+}
+
+/// Returns the code for the client, whose response has no message.
+fn tell_no_room(refusal: &Refusal, group_id: &Str, out: &mut Vec<Action>) -> ErrorCode {
+    out.push(Action::Tell(refusal.event(group_id)));
+    refusal.code
 }
 
 /// Changes a group if it exists, counts what it holds afterwards, and forgets it if nothing is left of it.

@@ -77,7 +77,11 @@ impl<T: GroupType> AnyModernGroup for ModernGroup<T> {
     }
 
     fn held_bytes(&self) -> usize {
-        GROUP_BYTES + FIRST_MEMBER_BYTES + self.members_bytes + self.own.held_bytes()
+        GROUP_BYTES
+            + FIRST_MEMBER_BYTES
+            + self.members_bytes
+            + self.own.held_bytes()
+            + self.own.remote_bytes(&self.id)
     }
 
     /// Only members use topics, whatever a type remembers.

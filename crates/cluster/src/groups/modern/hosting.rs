@@ -47,8 +47,11 @@ impl GroupShard {
             } else if group_id.is_empty() || group_id.len() > GROUP_ID_BYTES_MAX {
                 let text = format!("A group id must have 1 to {GROUP_ID_BYTES_MAX} bytes.");
                 Some(Refusal::new(ErrorCode::InvalidGroupId, text))
+            } else if self.groups.len() >= GROUPS_MAX {
+                out.push(Action::Tell(Refusal::TOO_MANY_GROUPS.event(group_id)));
+                Some(Refusal::TOO_MANY_GROUPS)
             } else {
-                (self.groups.len() >= GROUPS_MAX).then(|| ErrorCode::CoordinatorNotAvailable.into())
+                None
             };
             if let Some(refusal) = refusal {
                 return out.push(Action::Reply { request_id, reply: refused(refusal) });
@@ -57,7 +60,12 @@ impl GroupShard {
         }
         self.with_group(now, group_id, out, |group, cx| {
             // A refusal waits as well: it may reveal that a member was removed.
-            let reply = group.as_modern(cx, creates, handle).unwrap_or_else(refused);
+            let reply = group.as_modern(cx, creates, handle).unwrap_or_else(|refusal| {
+                if refusal == Refusal::NO_MEMORY || refusal.code == ErrorCode::GroupMaxSizeReached {
+                    cx.log(refusal.event(group_id));
+                }
+                refused(refusal)
+            });
             group.reply_when_stored(request_id, reply, move |code| refused(code.into()));
         });
     }

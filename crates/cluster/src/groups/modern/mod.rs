@@ -62,6 +62,10 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     fn subscription_bytes(subscription: &Self::Subscription) -> usize;
     /// Approximate size of the type's own state. Called for every request.
     fn held_bytes(&self) -> usize;
+    /// Approximate size of what other coordinators hold for the group. It counts here, since they do not know its clients.
+    fn remote_bytes(&self, _group_id: &str) -> usize {
+        0
+    }
     /// A member was added, changed or removed, also by replay.
     fn member_changed(
         &mut self,
@@ -206,6 +210,23 @@ pub struct Refusal {
 }
 
 impl Refusal {
+    pub(super) const NO_MEMORY: Self = Self::no_room(
+        "The coordinator's memory for groups (ottla.groups.bytes.max) is full, or this client has its share of it.",
+    );
+    pub(super) const TOO_MANY_GROUPS: Self =
+        Self::no_room("The group's partition of __consumer_offsets has as many groups as it may have.");
+    pub(super) const NO_SHARE_STATE: Self =
+        Self::no_room("A share coordinator's memory for share partitions is full.");
+
+    const fn no_room(message: &'static str) -> Self {
+        Self { code: ErrorCode::CoordinatorNotAvailable, message: Some(Str::from_static(message)) }
+    }
+
+    /// What operators are told of a refusal by a limit.
+    pub(super) fn event(&self, group_id: &Str) -> super::Event {
+        super::Event::Refused { group_id: group_id.detached(), why: self.message.clone().unwrap_or_default() }
+    }
+
     /// A refusal with a message.
     pub fn new(code: ErrorCode, message: impl Into<Str>) -> Self {
         Self { code, message: Some(message.into()) }

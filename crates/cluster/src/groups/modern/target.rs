@@ -33,6 +33,11 @@ impl<T: GroupType> ModernGroup<T> {
         }
     }
 
+    /// Whether the target assignment is behind for lack of memory.
+    pub fn lacks_room(&self) -> bool {
+        self.target_epoch < self.epoch && self.deferred.is_some_and(|(epoch, _)| epoch == self.epoch)
+    }
+
     /// Notices changed topics, and computes the target assignment if it is behind and its time has come.
     pub fn update_target(&mut self, cx: &mut Context<'_>) {
         if self.refreshed != Some(cx.metadata_version) {

@@ -76,13 +76,29 @@ fn beat(
     }
     group.check(cx, &beat)?;
     if let Some(names) = &beat.subscription {
-        group.own.uninitialized(cx, names.iter()).1?;
+        group.own.uninitialized(cx, &group.id, names.iter()).1?;
     }
     group.admit(cx, &beat);
+    // Room depends on the time and on the client, not only on the topics.
+    let was_refused = group.own.refusal.is_some();
+    if was_refused || group.own.is_behind {
+        group.topics_changed();
+    }
     group.update_target(cx);
     let has_changed = group.reconcile(cx, member_id, None);
 
     let current = &group.members()[member_id].current;
+    let needs_state = group.own.is_behind && (*member_epoch == JOIN_EPOCH || !group.own.is_busy(cx.now));
+    // A member that has partitions goes on with them. Another one would wait without knowing why.
+    if current.assigned.is_empty()
+        && let Some(refusal) = lack_of_room(group)
+    {
+        cx.log(refusal.event(&group.id));
+        return Ok(Reply::ShareHeartbeat { response: failed(refusal), needs_state });
+    }
+    if !was_refused && let Some(refusal) = &group.own.refusal {
+        cx.log(refusal.event(&group.id));
+    }
     response.member_epoch = current.epoch;
     response.heartbeat_interval_ms = group.settings.heartbeat_interval_ms;
     // A member sends its subscription again after a failed heartbeat, whose response may have had the assignment.
@@ -95,12 +111,21 @@ fn beat(
         });
         response.assignment = Some(Assignment { topic_partitions: topics.collect(), ..Default::default() });
     }
-    let needs_state = group.own.is_behind && (*member_epoch == JOIN_EPOCH || !group.own.is_busy(cx.now));
     Ok(Reply::ShareHeartbeat { response, needs_state })
 }
 
-fn refused(Refusal { code, message }: Refusal) -> Reply {
-    let response =
-        ShareGroupHeartbeatResponse { error_code: code.code(), error_message: message, ..Default::default() };
-    Reply::ShareHeartbeat { response, needs_state: false }
+/// Why subscribed partitions are not assigned, if a limit is the reason.
+fn lack_of_room(group: &ModernGroup<Share>) -> Option<Refusal> {
+    if group.own.is_behind && group.own.is_state_refused {
+        return Some(Refusal::NO_SHARE_STATE);
+    }
+    group.own.refusal.clone().or_else(|| group.lacks_room().then_some(Refusal::NO_MEMORY))
+}
+
+fn refused(refusal: Refusal) -> Reply {
+    Reply::ShareHeartbeat { response: failed(refusal), needs_state: false }
+}
+
+fn failed(Refusal { code, message }: Refusal) -> ShareGroupHeartbeatResponse {
+    ShareGroupHeartbeatResponse { error_code: code.code(), error_message: message, ..Default::default() }
 }

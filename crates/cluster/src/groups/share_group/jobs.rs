@@ -8,7 +8,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
-use super::{Partition, Share, Topics, topic_bytes};
+use super::{Partition, Share, Topics, state_bytes, topic_bytes};
 use crate::groups::context::Context;
 use crate::groups::limits::SHARE_TOPICS_BYTES_MAX;
 use crate::groups::modern::{Call, ModernGroup};
@@ -42,6 +42,8 @@ pub struct ShareJob {
     pub deletions: BTreeMap<Uuid, i32>,
     /// Partitions, with their start offsets or -1.
     pub initializations: BTreeMap<(Uuid, i32), i64>,
+    /// Set by the broker if one of them has no memory.
+    pub is_refused: bool,
 }
 
 impl GroupShard {
@@ -71,7 +73,7 @@ impl GroupShard {
 impl ModernGroup<Share> {
     fn begin_initialization(&mut self, cx: &Context<'_>) -> Result<ShareJob, Refusal> {
         self.own.check_idle(cx.now)?;
-        let (missing, _) = self.own.uninitialized(cx, self.own.subscribed.names());
+        let (missing, _) = self.own.uninitialized(cx, &self.id, self.own.subscribed.names());
         // All records of an added partition are new to the group, whatever `share.auto.offset.reset` says.
         let start = |partition| (partition, if self.own.is_added(partition) { 0 } else { -1 });
         let mut job = self.begin_job(cx, missing.into_iter().map(start).collect());
@@ -92,7 +94,7 @@ impl ModernGroup<Share> {
         let ids: BTreeSet<_> = offsets.keys().map(|(id, _)| id).collect();
         let names: Vec<_> =
             ids.into_iter().filter_map(|id| Some(Str::from(&*cx.image.topic_by_id(id)?.name))).collect();
-        self.own.uninitialized(cx, names.iter()).1?;
+        self.own.uninitialized(cx, &self.id, names.iter()).1?;
         // The new state gets this epoch, which fences leaders that have the old one.
         self.bump_epoch();
         Ok(self.begin_job(cx, offsets))
@@ -136,7 +138,7 @@ impl ModernGroup<Share> {
             own.deleting.keys().map(|id| (*id, i32::try_from(count(id)).unwrap_or(i32::MAX))).collect();
         let due_ms = cx.now.mono_ms + SHARE_JOB_MS_MAX;
         own.job_due_ms = Some(due_ms);
-        ShareJob { due_ms, state_epoch: self.epoch, deletions, initializations }
+        ShareJob { due_ms, state_epoch: self.epoch, deletions, initializations, is_refused: false }
     }
 
     fn finish(&mut self, job: &ShareJob) -> Result<ShareJob, Refusal> {
@@ -145,6 +147,7 @@ impl ModernGroup<Share> {
         if own.job_due_ms.take_if(|due_ms| *due_ms == job.due_ms).is_none() {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
+        own.is_state_refused = job.is_refused;
         own.deleting.retain(|id, _| !job.deletions.contains_key(id));
         for &(id, index) in job.initializations.keys() {
             if let Some(name) = take(&mut own.initializing, (id, index)).or_else(|| own.name_of(id).cloned())
@@ -205,9 +208,10 @@ impl Share {
     pub(super) fn uninitialized<'a>(
         &self,
         cx: &Context<'_>,
+        group_id: &str,
         names: impl Iterator<Item = &'a Str>,
     ) -> (Vec<Partition>, Result<(), Refusal>) {
-        let (mut missing, mut outcome, mut growth) = (Vec::new(), Ok(()), 0);
+        let (mut missing, mut outcome, mut growth, mut count) = (Vec::new(), Ok(()), 0, 0);
         for topic in names.filter_map(|name| cx.image.topic_by_name(name)) {
             let [ready, begun] =
                 [&self.initialized, &self.initializing].map(|topics| topics.get(&topic.id).map(|it| &it.1));
@@ -218,11 +222,11 @@ impl Share {
             let new_count = topic.partitions.len().saturating_sub(ready_count + begun_count);
             if new_count > 0 {
                 let grown = growth + topic_bytes(&topic.name, new_count);
-                if let Err(refusal) = self.check_room(cx, grown) {
+                if let Err(refusal) = self.check_room(cx, grown, state_bytes(group_id, count + new_count)) {
                     outcome = Err(refusal);
                     continue;
                 }
-                growth = grown;
+                (growth, count) = (grown, count + new_count);
             }
             let indexes = topic.partitions().map(|(index, _)| index);
             missing.extend(
@@ -234,14 +238,14 @@ impl Share {
         (missing, outcome)
     }
 
-    fn check_room(&self, cx: &Context<'_>, growth: usize) -> Result<(), Refusal> {
+    fn check_room(&self, cx: &Context<'_>, growth: usize, state_bytes: usize) -> Result<(), Refusal> {
         if self.topics_bytes + growth > SHARE_TOPICS_BYTES_MAX {
             let text = format!(
                 "The list of the share group's partitions would take more than {SHARE_TOPICS_BYTES_MAX} bytes."
             );
             return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
         }
-        cx.check_room(growth)
+        cx.check_room(growth + state_bytes)
     }
 }
 

@@ -21,8 +21,9 @@ pub use jobs::{SHARE_JOB_MS_MAX, ShareJob, ShareTask};
 use super::context::Context;
 use super::limits::NAME_BYTES;
 use super::modern::{Counts, GroupType, Key, KeyTags, ModernGroup};
-use super::{GroupConfig, ReplayError, StateRecord, TypeConfig};
+use super::{GroupConfig, Refusal, ReplayError, StateRecord, TypeConfig};
 use crate::image::MetadataImage;
+use crate::share::state::SHARE_PARTITION_BYTES;
 
 /// A topic's id and a partition's index.
 type Partition = (Uuid, i32);
@@ -43,8 +44,13 @@ pub(super) struct Share {
     is_dirty: bool,
     /// Their approximate size, which is not below that of the record.
     topics_bytes: usize,
+    partition_count: usize,
     /// Whether subscribed partitions wait for their state.
     is_behind: bool,
+    /// Why there is no room for the state of others.
+    refusal: Option<Refusal>,
+    /// Whether a share coordinator had no memory for the last job.
+    is_state_refused: bool,
     /// When the job that is running is given up, by the monotonic clock.
     job_due_ms: Option<i64>,
 }
@@ -58,6 +64,7 @@ impl Share {
     fn count_bytes(&mut self) {
         let all =
             [&self.initializing, &self.initialized, &self.deleting].into_iter().flat_map(Topics::values);
+        self.partition_count = all.clone().map(|(_, partitions)| partitions.len()).sum();
         self.topics_bytes = all.map(|(name, partitions)| topic_bytes(name, partitions.len())).sum();
     }
 
@@ -69,6 +76,11 @@ impl Share {
 
 fn topic_bytes(name: &str, partition_count: usize) -> usize {
     NAME_BYTES + name.len() + partition_count * size_of::<i32>()
+}
+
+/// What share coordinators hold for so many partitions of a group.
+const fn state_bytes(group_id: &str, partition_count: usize) -> usize {
+    partition_count * (SHARE_PARTITION_BYTES + group_id.len())
 }
 
 /// Sorted partitions, by topic.
@@ -112,6 +124,10 @@ impl GroupType for Share {
         2 * self.topics_bytes
     }
 
+    fn remote_bytes(&self, group_id: &str) -> usize {
+        state_bytes(group_id, self.partition_count)
+    }
+
     fn member_changed(&mut self, _: &Str, old: Option<&BTreeSet<Str>>, new: Option<&BTreeSet<Str>>) {
         self.subscribed.replace(old.into_iter().flatten(), new.into_iter().flatten());
     }
@@ -131,7 +147,8 @@ impl GroupType for Share {
 
     fn refresh(group: &mut ModernGroup<Self>, cx: &Context<'_>) {
         group.own.forget_deleted_topics(cx.image);
-        group.own.is_behind = !group.own.uninitialized(cx, group.own.subscribed.names()).0.is_empty();
+        let (missing, room) = group.own.uninitialized(cx, &group.id, group.own.subscribed.names());
+        (group.own.is_behind, group.own.refusal) = (!missing.is_empty(), room.err());
     }
 
     /// The first assignment waits for the state: an empty one would delay the next by the assignment interval.

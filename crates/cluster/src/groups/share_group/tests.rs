@@ -7,7 +7,7 @@ use ottla_protocol::generated::share_group_heartbeat::ShareGroupHeartbeatRequest
 
 use super::*;
 use crate::groups::tests::topics::set_topic;
-use crate::groups::{Action, Client, GroupShard, Machine, Now, Reply, Request, RequestId};
+use crate::groups::{Action, Client, Event, GroupShard, Machine, Now, Reply, Request, RequestId};
 use crate::testing::{Rng, Words, compare};
 
 struct World {
@@ -45,6 +45,15 @@ impl World {
                 due_ms: self.jobs.remove(0).due_ms,
                 ..ShareJob::default()
             })),
+            "refuse" => task(ShareTask::Finish(ShareJob {
+                due_ms: self.jobs.remove(0).due_ms,
+                is_refused: true,
+                ..ShareJob::default()
+            })),
+            "room" => {
+                self.shard.set_bytes_max(self.shard.held_bytes() + words.subject.parse::<usize>().unwrap());
+                return Vec::new();
+            }
             "delete" => Request::DeleteGroup("g".into()),
             "topic" => {
                 set_topic(&mut self.image, words.subject, words.number("count", 0));
@@ -84,6 +93,7 @@ impl World {
                     let actions = self.shard.handle_stored(self.now, id, Ok(()));
                     lines.extend(self.perform(actions));
                 }
+                Action::Tell(Event::Refused { .. }) => lines.push("logged".to_owned()),
                 _ => {}
             }
         }
@@ -249,6 +259,55 @@ fn an_unfinished_deletion_comes_before_new_state() {
 }
 
 #[test]
+fn the_state_of_partitions_counts_for_the_memory_of_groups() {
+    check(
+        "> topic wide count=1000
+         > room 100000
+         > beat a topics=wide
+         logged
+         COORDINATOR_NOT_AVAILABLE
+         > beat a topics=t
+         epoch=1 needs-state",
+    );
+}
+
+#[test]
+fn a_member_that_gets_nothing_for_lack_of_room_gets_an_error_until_there_is_some() {
+    check(
+        "> beat a topics=t
+         epoch=1 needs-state
+         > room 0
+         > beat a epoch=1
+         logged
+         COORDINATOR_NOT_AVAILABLE
+         > room 100000
+         > beat a topics=t
+         epoch=2 needs-state
+         > initialize
+         job epoch=2 t0@-1 t1@-1
+         > refuse
+         > beat a epoch=2
+         logged
+         COORDINATOR_NOT_AVAILABLE
+         > initialize
+         job epoch=2 t0@-1 t1@-1
+         > finish
+         > room 0
+         > beat a epoch=2
+         logged
+         COORDINATOR_NOT_AVAILABLE
+         > room 100000
+         > beat a epoch=2
+         epoch=3 t[0, 1]
+         > room 0
+         > topic t count=3
+         > beat a epoch=3
+         logged
+         epoch=4 t[0, 1]",
+    );
+}
+
+#[test]
 fn bad_heartbeats_leave_nothing_behind() {
     check(
         "> beat a
@@ -261,6 +320,7 @@ fn bad_heartbeats_leave_nothing_behind() {
          GROUP_ID_NOT_FOUND
          > topic large count=140000
          > beat a topics=large
+         logged
          GROUP_MAX_SIZE_REACHED
          > reload
          0 records",

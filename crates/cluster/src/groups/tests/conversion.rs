@@ -299,7 +299,8 @@ fn a_refused_upgrade_changes_nothing() {
         }
         let request = script.request("beat", &Words::parse("beat g id=c topics=t").1).unwrap();
         let actions = script.shard.handle(script.now(), RequestId(9), &Client::default(), request);
-        assert!(actions.len() == 1 && format!("{actions:?}").contains(reason), "{reason}: {actions:?}");
+        let is_unchanged = actions.iter().all(|it| matches!(it, Action::Reply { .. } | Action::Tell(_)));
+        assert!(is_unchanged && format!("{actions:?}").contains(reason), "{reason}: {actions:?}");
         assert_eq!(script.run("list")[0].split(' ').collect::<Vec<_>>()[1..3], ["classic", "Stable"]);
     }
 }

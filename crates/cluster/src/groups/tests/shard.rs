@@ -347,3 +347,19 @@ fn a_thousand_members_take_one_generation() {
     assert_eq!(members_count(&script.shard), 0);
     assert_eq!(script.shard.groups["g"].generation, 2);
 }
+
+#[test]
+fn only_groups_that_have_long_been_empty_give_up_their_histories() {
+    let mut script = Script::default();
+    for event in ["set delay=0", "join g as=a v=3", "sync g id=a gen=1 give=a:t-0,t-1", "leave g who=a"] {
+        script.run(event);
+    }
+    let mut held_after = |passed_ms: i64| {
+        script.shard.forget_histories();
+        let now = script.now();
+        script.shard.tick(Now { wall_ms: now.wall_ms + passed_ms, ..now });
+        script.shard.groups["g"].history.held_bytes()
+    };
+    assert!(held_after(crate::groups::limits::HISTORY_KEPT_MS - 1) > 0);
+    assert_eq!(held_after(crate::groups::limits::HISTORY_KEPT_MS), 0);
+}

@@ -19,6 +19,10 @@ use crate::state_record::ReplayError;
 
 /// Batches of one share partition. A snapshot with so many still fits into a record batch of the default size.
 pub const STATE_BATCHES_MAX: usize = 40_000;
+/// Approximate size of a share partition without its group's id and its batches.
+pub const SHARE_PARTITION_BYTES: usize = 2 * size_of::<(SharePartitionKey, Entry)>();
+/// The answer to a new share partition without memory. Unlike after COORDINATOR_NOT_AVAILABLE, brokers do not repeat the request.
+pub const NO_ROOM: ErrorCode = ErrorCode::GroupMaxSizeReached;
 /// The longest string that a record's key can hold.
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 /// Share partitions that one tick looks at, to see whether their topic is deleted.
@@ -95,7 +99,7 @@ impl Default for ShareStateShard {
 }
 
 impl ShareStateShard {
-    /// Limits [`Machine::held_bytes`]: beyond it, new share partitions are answered COORDINATOR_NOT_AVAILABLE.
+    /// Limits [`Machine::held_bytes`]: beyond it, new share partitions are answered [`NO_ROOM`].
     pub fn set_bytes_max(&mut self, bytes: usize) {
         self.bytes_max = bytes;
     }
@@ -178,7 +182,7 @@ impl ShareStateShard {
             Some(known) if state_epoch == known.state.state_epoch && known.leader_epoch != UNREAD => {
                 return Ok(known.clone());
             }
-            None if self.held_bytes >= self.bytes_max => return Err(ErrorCode::CoordinatorNotAvailable),
+            None if self.held_bytes >= self.bytes_max => return Err(NO_ROOM),
             Some(_) | None => {}
         }
         let delivery_complete_count = if start_offset == -1 { -1 } else { 0 };
@@ -196,7 +200,7 @@ impl ShareStateShard {
     fn set(&mut self, key: &SharePartitionKey, entry: Option<Entry>) {
         let bytes = |entry: &Entry| {
             let batches = entry.state.batches.len() * size_of::<StateBatch>();
-            2 * size_of::<(SharePartitionKey, Entry)>() + key.group_id.len() + batches
+            SHARE_PARTITION_BYTES + key.group_id.len() + batches
         };
         self.held_bytes += entry.as_ref().map_or(0, bytes);
         let before = match (entry, self.entries.get_mut(key)) {

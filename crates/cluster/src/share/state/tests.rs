@@ -234,7 +234,7 @@ fn only_new_share_partitions_need_room() {
          > full
          1 stored
          > init partition=1
-         COORDINATOR_NOT_AVAILABLE
+         GROUP_MAX_SIZE_REACHED
          > init epoch=2 start=1
          > delete
          > init partition=1",
