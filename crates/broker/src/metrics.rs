@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub(crate) mod docs;
 pub(crate) mod exposition;
 pub(crate) mod groups;
+pub(crate) mod refusals;
 pub(crate) mod share;
 pub(crate) mod throttles;
 pub(crate) mod transactions;
@@ -173,6 +174,7 @@ pub(crate) struct Metrics {
     /// Deliveries to share groups.
     pub share: share::ShareMetrics,
     pub throttles: throttles::ThrottleMetrics,
+    pub refusals: refusals::Refusals,
     /// Transactions that this broker coordinates.
     pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
@@ -213,6 +215,7 @@ impl Metrics {
             group_load: LatencyHistogram::default(),
             share: share::ShareMetrics::default(),
             throttles: throttles::ThrottleMetrics::default(),
+            refusals: refusals::Refusals::default(),
             transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),
             network: Mutex::new(None),

@@ -50,6 +50,10 @@ impl Budget {
 }
 
 impl Reservation {
+    pub(crate) fn client(&self) -> &ClientKey {
+        &self.client
+    }
+
     /// Changes the reserved amount. Returns false and changes nothing when it would have to grow but may not.
     pub(crate) fn resize(&mut self, size: usize) -> bool {
         let most = self.budget.most;

@@ -42,6 +42,7 @@ impl Collector for BrokerCollector {
         requests(e, &self.0)?;
         network(e, &self.0)?;
         self.0.throttles.encode(e)?;
+        self.0.refusals.encode(e)?;
         logs(e, &self.0)?;
         cleaner(e, &self.0.cleaner)?;
         log_sizes(e, &self.0)?;

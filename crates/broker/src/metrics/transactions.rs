@@ -14,6 +14,7 @@ pub(crate) struct TransactionMetrics {
     /// For any reason.
     pub aborted: Counter,
     pub timed_out: Counter,
+    pub expired_early: Counter,
     /// Time of loading one partition of `__transaction_state`.
     pub load: LatencyHistogram,
 }
@@ -58,6 +59,8 @@ pub(super) fn encode(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(),
         "Aborts that a transaction's timeout has caused",
         counted.timed_out.get(),
     )?;
+    let help = "Idle transactional ids that were removed before their time, because memory was short";
+    counter(e, "transactional_ids_expired_early", help, counted.expired_early.get())?;
     let help = "Partitions of `__transaction_state` that are being loaded";
     gauge(e, "transaction_shards_loading", help, now.shards_loading)?;
     let help = "Partitions of `__transaction_state` that could not be loaded";

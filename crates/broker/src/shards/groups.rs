@@ -24,14 +24,15 @@ use tokio::sync::watch;
 use super::memory::SharedMemory;
 use super::placement::{older_partition_of, partition_of};
 use super::shard::{Shard, Stage};
-use super::{Host, Shards, answered_within};
+use super::{Host, Shards, answered_within, key_of};
 use crate::config::groups::GroupsConfig;
 use crate::disks::logs::Logs;
 use crate::handler_response::HandlerResponse;
-use crate::limits::{GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
+use crate::limits::{GROUP_HISTORIES_SHARE, GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::metrics::groups::GroupsView;
+use crate::metrics::refusals::BudgetKind;
 
 pub(crate) type Groups = Shards<GroupHost>;
 
@@ -77,12 +78,14 @@ impl Host for GroupHost {
         to.delete_topics(from.deleted_topics());
     }
 
-    fn tell(&self, event: &Event) {
+    fn tell(&self, event: &Event, client: Option<&Client>) {
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
-        let is_done = !matches!(
-            event,
-            Event::NotStored { .. } | Event::Stalled { .. } | Event::NoRoom { .. } | Event::Unassigned { .. }
-        );
+        if matches!(event, Event::NoRoom { .. } | Event::Refused { .. }) {
+            let client = client.map(key_of);
+            return metrics.refusals.note(BudgetKind::Groups, client.as_ref().map(|key| key as _), event);
+        }
+        let is_done =
+            !matches!(event, Event::NotStored { .. } | Event::Stalled { .. } | Event::Unassigned { .. });
         if is_done {
             metrics.group_rebalances.add(1);
         }
@@ -155,8 +158,15 @@ impl Groups {
 
     /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.
     pub(crate) fn expire(&self) {
+        let GroupHost { config, memory, .. } = &self.context.host;
+        let is_short = memory.held_bytes() > config.bytes_max / GROUP_HISTORIES_SHARE;
         for shard in self.all() {
-            shard.schedule(GroupShard::expire_offsets);
+            shard.schedule(|machine| {
+                machine.expire_offsets();
+                if is_short {
+                    machine.forget_histories();
+                }
+            });
         }
     }
 

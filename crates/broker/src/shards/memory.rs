@@ -1,5 +1,5 @@
 //! The memory of all shards of a topic. Clients share it by the rule of the [budget](crate::admission::budget). It cannot be reserved there:
-//! a group or a transactional id belongs to no client and outlives connections and brokers, so what counts is what each client has added
+//! a group belongs to no client and outlives connections and brokers, so what counts is what each client has added
 //! lately.
 
 use std::collections::HashMap;
@@ -10,6 +10,7 @@ use std::time::Instant;
 use ottla_cluster::machine::Client;
 use ottla_transport::server::ClientKey;
 
+use super::key_of;
 use crate::admission::budget::is_beyond_share;
 use crate::limits::{GROWTH_CLIENTS_MAX, GROWTH_MEMORY};
 
@@ -65,7 +66,7 @@ impl MemoryGrowth {
             return most;
         }
         let all = self.0.lock().expect("no code panics while it holds the growth");
-        let grown = all.get(&who(client)).filter(|grown| !grown.is_forgotten(now));
+        let grown = all.get(&key_of(client)).filter(|grown| !grown.is_forgotten(now));
         if grown.is_some_and(|grown| is_refused(grown.bytes)) { 0 } else { most }
     }
 
@@ -75,7 +76,7 @@ impl MemoryGrowth {
             return;
         }
         let mut all = self.0.lock().expect("no code panics while it holds the growth");
-        let who = who(client);
+        let who = key_of(client);
         if all.len() >= GROWTH_CLIENTS_MAX && !all.contains_key(&who) {
             all.retain(|_, grown| !grown.is_forgotten(now));
             if all.len() >= GROWTH_CLIENTS_MAX {
@@ -94,11 +95,6 @@ impl ClientGrowth {
     fn is_forgotten(&self, now: Instant) -> bool {
         now.duration_since(self.since) >= GROWTH_MEMORY
     }
-}
-
-fn who(client: &Client) -> ClientKey {
-    let principal = Some(&*client.principal).filter(|principal| !principal.is_empty());
-    ClientKey::from_text(principal, client.host.trim_start_matches('/'))
 }
 
 #[cfg(test)]

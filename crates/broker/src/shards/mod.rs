@@ -22,7 +22,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::records::Compression;
 use ottla_protocol::wire::Str;
-use ottla_transport::server::ConnectionInfo;
+use ottla_transport::server::{ClientKey, ConnectionInfo};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,8 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn delete_topics(_machine: &mut Self::Machine, _deleted: &DeletedTopics) {}
     /// A loaded machine replaces an empty one, or the reverse: passes on work that is not in the log.
     fn hand_over(_from: &Self::Machine, _to: &mut Self::Machine) {}
-    fn tell(&self, event: &<Self::Machine as Machine>::Event);
+    /// `client` may have caused the event.
+    fn tell(&self, event: &<Self::Machine as Machine>::Event, client: Option<&Client>);
     fn loaded(&self, partition: &Partition, machine: &Self::Machine, records: u64, took: Duration);
     /// The log cannot be loaded, and the shard gives up.
     fn not_loaded(&self, partition: &Partition, error: &dyn Error);
@@ -213,4 +214,11 @@ pub(crate) fn client(id: Option<&Str>, connection: &ConnectionInfo) -> Client {
         principal: connection.principal().unwrap_or_default().into(),
         connection: connection.id(),
     }
+}
+
+/// Whose share of a budget applies to the client.
+#[must_use]
+pub(crate) fn key_of(client: &Client) -> ClientKey {
+    let principal = Some(&*client.principal).filter(|principal| !principal.is_empty());
+    ClientKey::from_text(principal, client.host.trim_start_matches('/'))
 }

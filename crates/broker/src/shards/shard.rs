@@ -288,7 +288,7 @@ impl<H: Host> Shard<H> {
                     continue;
                 }
                 Action::Tell(event) => {
-                    self.context.host.tell(&event);
+                    self.context.host.tell(&event, client);
                     continue;
                 }
             };

@@ -40,7 +40,8 @@ impl Host for ShareStateHost {
         ShareStateShard::default()
     }
 
-    /// Only brokers ask, so that no client's share applies: that is left to the groups' coordinators.
+    /// Only brokers ask, so that no client's share applies: the groups' coordinators count this state as their groups' memory. The limit
+    /// here is as large as theirs, and is reached only if the state is spread less evenly than the groups.
     fn before_request(&self, machine: &mut ShareStateShard, _: &Client) {
         machine.set_bytes_max(self.memory.bytes_max_of(machine.held_bytes(), None));
     }
@@ -53,7 +54,7 @@ impl Host for ShareStateHost {
         machine.delete_topics(deleted.iter().map(|(_, id)| *id));
     }
 
-    fn tell(&self, event: &Infallible) {
+    fn tell(&self, event: &Infallible, _: Option<&Client>) {
         match *event {}
     }
 
@@ -74,7 +75,8 @@ impl Host for ShareStateHost {
 impl ShareStates {
     /// See [`Shards::of`].
     pub(crate) fn new(config: &BrokerConfig, logs: Arc<Logs>, lifecycle: Arc<Lifecycle>) -> Self {
-        let host = ShareStateHost { memory: SharedMemory::new(config.by_memory(SHARE_STATE_BYTES_MAX)) };
+        let bytes_max = config.by_memory(SHARE_STATE_BYTES_MAX).max(config.groups.bytes_max);
+        let host = ShareStateHost { memory: SharedMemory::new(bytes_max) };
         Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
     }
 

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::{OTTLA_FEATURE, TRANSACTIONS_LEVEL};
 use ottla_cluster::image::{MetadataImage, TopicImage};
-use ottla_cluster::machine::{Client, Machine};
-use ottla_cluster::transactions::{Event, MarkerAttempt, Reply, Request, TransactionShard, TransactionView};
+use ottla_cluster::machine::Client;
+use ottla_cluster::transactions::{
+    Event, MarkerAttempt, MemoryPart, Reply, Request, TransactionMemory, TransactionShard, TransactionView,
+};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
@@ -17,7 +19,6 @@ use ottla_protocol::records::Compression;
 use ottla_transport::server::LogGate;
 use tokio::sync::mpsc;
 
-use super::memory::SharedMemory;
 use super::placement::partition_of;
 use super::shard::{Shard, Stage};
 use super::{Host, Shards, answered_within};
@@ -26,10 +27,12 @@ use crate::config::transactions::TransactionsConfig;
 use crate::disks::logs::Logs;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{
-    OPEN_TRANSACTIONS_SHARE, SUMMARIES_AT_ONCE_MAX, TRANSACTION_LINES_MAX, TRANSACTION_STORE_WAIT_MAX,
+    EARLY_EXPIRY_IDS_MAX, REFUSAL_LINES_MAX, SUMMARIES_AT_ONCE_MAX, TRANSACTION_LINES_MAX,
+    TRANSACTION_STORE_WAIT_MAX,
 };
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
+use crate::metrics::refusals::BudgetKind;
 use crate::metrics::transactions::TransactionsView;
 
 pub(crate) type Transactions = Shards<TransactionHost>;
@@ -38,13 +41,14 @@ pub(crate) type Transactions = Shards<TransactionHost>;
 pub(crate) struct TransactionHost {
     config: TransactionsConfig,
     metrics: Arc<Metrics>,
-    memory: SharedMemory,
-    /// The machines limit its length: an id has one attempt at a time, and repeats it only after a pause.
+    memory: Arc<TransactionMemory>,
+    /// The machines limit its length: each has a bounded number of markers in flight.
     markers: mpsc::UnboundedSender<MarkerAttempt>,
     /// Limits log lines about timeouts.
     timeout_lines: Mutex<LogGate>,
     /// Limits log lines about markers that cannot be written, separately so that timeouts do not suppress them.
     overdue_lines: Mutex<LogGate>,
+    expiry_lines: Mutex<LogGate>,
 }
 
 impl Host for TransactionHost {
@@ -52,20 +56,10 @@ impl Host for TransactionHost {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
 
     fn machine(&self, epoch: LeaderEpoch) -> TransactionShard {
-        TransactionShard::new(self.config.machine.clone(), epoch.0)
+        TransactionShard::new(self.config.machine.clone(), epoch.0).within(self.memory.clone())
     }
 
-    fn before_request(&self, machine: &mut TransactionShard, client: &Client) {
-        let maker = maker_of_ids(client);
-        let reserved = maker.map_or(0, |_| self.config.bytes_max / OPEN_TRANSACTIONS_SHARE);
-        machine.set_bytes_max(self.memory.bytes_max_of(machine.held_bytes(), maker).saturating_sub(reserved));
-    }
-
-    fn count_held(&self, grown_bytes: isize, client: Option<&Client>) {
-        self.memory.count(grown_bytes, client.and_then(maker_of_ids));
-    }
-
-    fn tell(&self, event: &Event) {
+    fn tell(&self, event: &Event, _: Option<&Client>) {
         let counted = &self.metrics.transactions;
         let open = |gate: &Mutex<LogGate>| {
             let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
@@ -80,6 +74,19 @@ impl Host for TransactionHost {
                 counted.timed_out.add(1);
                 if let Some(held_back) = open(&self.timeout_lines) {
                     tracing::info!(held_back, "{event}");
+                }
+            }
+            Event::NoRoom { part, .. } => {
+                let budget = match part {
+                    MemoryPart::Ids => BudgetKind::TransactionalIds,
+                    MemoryPart::OpenTransactions => BudgetKind::OpenTransactions,
+                };
+                self.metrics.refusals.note(budget, None, event);
+            }
+            Event::ExpiredEarly { .. } => {
+                counted.expired_early.add(1);
+                if let Some(held_back) = open(&self.expiry_lines) {
+                    tracing::warn!(held_back, "{event}");
                 }
             }
             Event::MarkersOverdue { .. } => {
@@ -112,11 +119,6 @@ impl Host for TransactionHost {
     }
 }
 
-/// See [`Transactions::ask`].
-fn maker_of_ids(client: &Client) -> Option<&Client> {
-    Some(client).filter(|client| !client.host.is_empty())
-}
-
 impl Transactions {
     /// See [`Shards::of`]. Also returns the markers that the shards want written.
     pub(crate) fn new(
@@ -126,7 +128,8 @@ impl Transactions {
         lifecycle: Arc<Lifecycle>,
     ) -> (Self, mpsc::UnboundedReceiver<MarkerAttempt>) {
         let (markers, attempts) = mpsc::unbounded_channel();
-        let (memory, load_buffer_bytes) = (SharedMemory::new(config.bytes_max), config.load_buffer_bytes);
+        let (memory, load_buffer_bytes) =
+            (TransactionMemory::new(config.bytes_max), config.load_buffer_bytes);
         let gate = || Mutex::new(LogGate::new(TRANSACTION_LINES_MAX));
         let host = TransactionHost {
             config,
@@ -135,6 +138,7 @@ impl Transactions {
             markers,
             timeout_lines: gate(),
             overdue_lines: gate(),
+            expiry_lines: Mutex::new(LogGate::new(REFUSAL_LINES_MAX)),
         };
         (Self::of(host, Compression::None, load_buffer_bytes, logs, lifecycle), attempts)
     }
@@ -172,16 +176,23 @@ impl Transactions {
         self.get(partition_in(topic, transactional_id)).ok_or(ErrorCode::NotCoordinator)
     }
 
+    /// Has the longest idle ids of the clients that have most removed, if memory is short.
+    pub(crate) fn expire_early(&self) {
+        let (surplus, shards) = (self.context.host.memory.surplus_ids(), self.all());
+        for (owner, count) in surplus {
+            // The earliest of the shards' times: then no shard has more than its part, and no older id stays in another.
+            let each = count.div_ceil(shards.len().max(1)).min(EARLY_EXPIRY_IDS_MAX);
+            let times =
+                shards.iter().filter_map(|shard| shard.read(|it| it.idle_since_ms(&owner, each)).ok()?);
+            let since_ms = times.min().unwrap_or(i64::MAX);
+            for shard in &shards {
+                shard.schedule(|machine| machine.expire_early(&owner, since_ms));
+            }
+        }
+    }
+
     /// Sends a request to the shard of its id, which answers within [`TRANSACTION_STORE_WAIT_MAX`].
-    ///
-    /// `client` is the default one except for [`Request::Init`]: only ids count for a client's share of the memory. Partitions are released
-    /// when their transaction ends, and leaders add them for all their clients.
-    pub(crate) fn ask(
-        &self,
-        image: &MetadataImage,
-        client: &Client,
-        request: Request,
-    ) -> HandlerResponse<Reply> {
+    pub(crate) fn ask(&self, image: &MetadataImage, request: Request) -> HandlerResponse<Reply> {
         let shard = match self.shard_of(image, request.transactional_id()) {
             Ok(shard) => shard,
             Err(code) => return HandlerResponse::Now(Reply::Refused(code)),
@@ -194,7 +205,7 @@ impl Transactions {
         {
             return HandlerResponse::Now(Reply::Refused(ErrorCode::UnknownTopicOrPartition));
         }
-        let reply = answered_within(TRANSACTION_STORE_WAIT_MAX, shard.ask(client, request));
+        let reply = answered_within(TRANSACTION_STORE_WAIT_MAX, shard.ask(&Client::default(), request));
         reply.map(|reply| reply.unwrap_or_else(Reply::Refused))
     }
 }

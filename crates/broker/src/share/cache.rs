@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use ottla_cluster::groups::limits::SHOWN_BYTES_MAX;
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::settings::ShareSettings;
@@ -22,6 +23,7 @@ use super::sessions::{Member, PartitionId, ShareSessions};
 use crate::admission::budget::Budget;
 use crate::limits::{SHARE_PARTITIONS_BYTES_MAX, SHARE_SESSIONS_BYTES_MAX};
 use crate::membership::controller_client::ControllerClient;
+use crate::metrics::refusals::BudgetKind;
 use crate::partitions::Partitions;
 use crate::peers::Peers;
 
@@ -36,6 +38,14 @@ pub(super) struct Services {
 }
 
 impl Services {
+    pub(super) fn note_no_room(&self, group_id: &str, client: &ClientKey) {
+        let what = format_args!(
+            "records for share group {:?} have to wait, for lack of memory for deliveries: raise queued.max.request.bytes",
+            &group_id[..group_id.floor_char_boundary(SHOWN_BYTES_MAX)]
+        );
+        self.partitions.metrics.refusals.note(BudgetKind::ShareDeliveries, Some(client), what);
+    }
+
     /// The monotonic clock of locks.
     pub(super) fn now_ms(&self) -> i64 {
         i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
@@ -66,6 +76,7 @@ impl SharePartitions {
             sessions: ShareSessions::new(
                 config.share_sessions_max,
                 config.by_memory(SHARE_SESSIONS_BYTES_MAX),
+                partitions.metrics.clone(),
             ),
             services: Arc::new(Services {
                 partitions,
@@ -124,8 +135,10 @@ impl SharePartitions {
             return Ok(found);
         }
         let epoch = self.leader_epoch(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let memory =
-            self.bytes.reserve(client, Deliveries::EMPTY_BYTES).ok_or(ErrorCode::UnknownServerError)?;
+        let Some(memory) = self.bytes.reserve(client, Deliveries::EMPTY_BYTES) else {
+            self.services.note_no_room(group_id, client);
+            return Err(ErrorCode::UnknownServerError);
+        };
         let key = SharePartitionKey { group_id: group_id.clone(), topic_id: id.0, partition: id.1 };
         let new = || {
             Deliveries::new(key, partition.clone(), epoch, settings.clone(), memory, self.services.clone())

@@ -244,7 +244,10 @@ impl Deliveries {
     fn settle(self: &Arc<Self>, inner: &mut Inner) {
         if let Some(machine) = &mut inner.machine {
             self.services.partitions.metrics.share.count(machine.take_counts());
-            inner.may_grow = inner.memory.resize(Self::EMPTY_BYTES.max(machine.size_bytes()));
+            let may_grow = inner.memory.resize(Self::EMPTY_BYTES.max(machine.size_bytes()));
+            if std::mem::replace(&mut inner.may_grow, may_grow) && !may_grow {
+                self.services.note_no_room(&self.key.group_id, inner.memory.client());
+            }
         }
         self.store(inner);
     }

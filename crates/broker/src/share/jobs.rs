@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_cluster::groups::{Client, Refusal, Reply, Request, ShareJob, ShareTask};
 use ottla_cluster::share::SharePartitionKey;
-use ottla_cluster::share::state::Operation;
+use ottla_cluster::share::state::{NO_ROOM, Operation};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
@@ -14,9 +14,11 @@ use tokio::time::Instant;
 
 use super::persister::Persister;
 use crate::limits::{SHARE_JOB_PAUSE, SHARE_JOB_TURN_MAX, SHARE_JOB_WORK_MAX};
+use crate::metrics::refusals::BudgetKind;
 use crate::partitions::Partitions;
 use crate::peers::Peers;
 use crate::shards::groups::{Groups, unexpected_reply};
+use crate::shards::key_of;
 
 #[derive(Clone)]
 pub(crate) struct ShareJobs {
@@ -88,6 +90,15 @@ impl ShareJobs {
         let codes = replies.into_iter().map(|reply| reply.err().unwrap_or(ErrorCode::None));
         outcome.initializations = job.initializations.keys().copied().zip(codes).collect();
         job.initializations.retain(|partition, _| outcome.initializations[partition] == ErrorCode::None);
+        job.is_refused = outcome.initializations.values().any(|code| *code == NO_ROOM);
+        if job.is_refused {
+            let what = format_args!(
+                "partitions of share group {:?} get no state, since a share coordinator's memory is full: delete unused \
+                 share groups, or raise ottla.groups.bytes.max",
+                group_id.as_str()
+            );
+            self.partitions.metrics.refusals.note(BudgetKind::ShareState, Some(&key_of(client)), what);
+        }
 
         self.ask(client, group_id, ShareTask::Finish(job)).await?;
         Ok(outcome)

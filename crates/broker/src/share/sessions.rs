@@ -10,6 +10,8 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::admission::budget::{Budget, Reservation};
+use crate::metrics::Metrics;
+use crate::metrics::refusals::BudgetKind;
 
 /// The epoch of a request that opens a session.
 pub(crate) const OPENING_EPOCH: i32 = 0;
@@ -73,11 +75,17 @@ pub(crate) struct ShareSessions {
     sessions: Mutex<HashMap<(Str, Str), Session>>,
     slots: Arc<Budget>,
     bytes: Arc<Budget>,
+    metrics: Arc<Metrics>,
 }
 
 impl ShareSessions {
-    pub(crate) fn new(count_max: usize, bytes_max: usize) -> Self {
-        Self { sessions: Mutex::default(), slots: Budget::new(count_max), bytes: Budget::new(bytes_max) }
+    pub(crate) fn new(count_max: usize, bytes_max: usize, metrics: Arc<Metrics>) -> Self {
+        Self {
+            sessions: Mutex::default(),
+            slots: Budget::new(count_max),
+            bytes: Budget::new(bytes_max),
+            metrics,
+        }
     }
 
     /// Opens, continues or closes a session. A member that opens another one keeps its locks.
@@ -99,7 +107,7 @@ impl ShareSessions {
         if epoch == OPENING_EPOCH {
             sessions.remove(&key);
             let session =
-                self.open(connection, group_id, member_id).ok_or(ErrorCode::ShareSessionLimitReached)?;
+                self.open(connection, group_id, member_id).ok_or_else(|| self.refuse(connection))?;
             sessions.insert((session.member.group_id.clone(), session.member.id.clone()), session);
         }
         let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
@@ -113,7 +121,7 @@ impl ShareSessions {
                 if epoch == OPENING_EPOCH {
                     sessions.remove(&key);
                 }
-                return Err(ErrorCode::ShareSessionLimitReached);
+                return Err(self.refuse(connection));
             }
             let partitions = Arc::make_mut(&mut session.partitions);
             partitions.extend(&named);
@@ -125,6 +133,13 @@ impl ShareSessions {
         session.next_epoch = epoch.checked_add(1).unwrap_or(1);
         session.connection_id = connection.id();
         Ok(Round { member: session.member.clone(), partitions: session.partitions.clone(), added: named })
+    }
+
+    fn refuse(&self, connection: &ConnectionInfo) -> ErrorCode {
+        let what = "a share session is refused: raise group.share.max.share.sessions, or queued.max.request.bytes for very \
+                    many partitions";
+        self.metrics.refusals.note(BudgetKind::ShareSessions, Some(&connection.client()), what);
+        ErrorCode::ShareSessionLimitReached
     }
 
     fn open(&self, connection: &ConnectionInfo, group_id: &Str, member_id: &Str) -> Option<Session> {
@@ -172,7 +187,7 @@ mod tests {
     fn sessions_and_their_partitions_are_bounded() {
         let address = "127.0.0.1:1".parse().unwrap();
         let connection = ConnectionInfo::new(1, address, address, "PLAINTEXT".into());
-        let sessions = ShareSessions::new(4, 10_000);
+        let sessions = ShareSessions::new(4, 10_000, Arc::default());
         let ask = |member: &str, epoch, partitions| {
             let (group_id, member_id) = (&"g".into(), &member.into());
             let (named, forgotten) = ((0..partitions).map(|index| (Uuid::ZERO, index)).collect(), Vec::new());
@@ -190,5 +205,6 @@ mod tests {
         assert_eq!([ask("a", 1, 1000), ask("a", 1, 3)], [full, Ok(3)]);
         assert!(sessions.close(&connection).iter().map(|member| member.is_gone()).eq([true, true]));
         assert_eq!(ask("c", 0, 1), Ok(1));
+        assert_eq!(sessions.metrics.refusals.count(BudgetKind::ShareSessions), 3);
     }
 }

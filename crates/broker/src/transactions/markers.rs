@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{
     Marker, MarkerAttempt, MarkerResult, Partitions, Request, TransactionVersion,
 };
@@ -154,7 +153,7 @@ impl MarkerDriver {
             }
             let request = Request::MarkersWritten { transactional_id, attempt: id, results };
             // If the shard has gone, its successor writes the markers again.
-            transactions.ask(&local.partitions.image(), &Client::default(), request).ready().await;
+            transactions.ask(&local.partitions.image(), request).ready().await;
         });
     }
 }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_partition::Partition;
 use ottla_partition::transactions::VerificationGuard;
@@ -116,7 +115,7 @@ impl Verifier {
         if coordinator != self.me {
             return self.queues.ask(coordinator, question.for_other_broker()).await;
         }
-        match self.transactions.ask(image, &Client::default(), question.for_own_shard()).ready().await {
+        match self.transactions.ask(image, question.for_own_shard()).ready().await {
             Reply::Done => Outcomes::all(ErrorCode::None),
             Reply::Refused(code) => Outcomes::all(code),
             Reply::NotAdded(missing) => {

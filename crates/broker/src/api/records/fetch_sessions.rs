@@ -15,6 +15,8 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::admission::budget::{Budget, Reservation};
+use crate::metrics::Metrics;
+use crate::metrics::refusals::BudgetKind;
 
 /// How a request names a topic: by name up to version 12, by id from 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -140,6 +142,7 @@ pub(crate) struct FetchSessions {
     /// Memory of requests that wait for records.
     waiting_bytes: Arc<Budget>,
     table: Mutex<SessionTable>,
+    metrics: Arc<Metrics>,
 }
 
 #[derive(Debug, Default)]
@@ -176,7 +179,7 @@ pub(crate) struct SessionRequest {
 impl FetchSessions {
     /// An empty table of at most `slots` sessions, which take at most `bytes_max` together. Waiting requests may take as much again.
     #[must_use]
-    pub(crate) fn new(slots: usize, bytes_max: usize, first_id: i32) -> Self {
+    pub(crate) fn new(slots: usize, bytes_max: usize, first_id: i32, metrics: Arc<Metrics>) -> Self {
         let table = SessionTable { next_id: first_id.max(1), ..SessionTable::default() };
         Self {
             slots: Budget::new(slots),
@@ -184,6 +187,7 @@ impl FetchSessions {
             bytes: Budget::new(bytes_max),
             waiting_bytes: Budget::new(bytes_max),
             table: Mutex::new(table),
+            metrics,
         }
     }
 
@@ -200,7 +204,14 @@ impl FetchSessions {
         connection: &ConnectionInfo,
         wanted: &[FetchTarget],
     ) -> Option<Reservation> {
-        self.waiting_bytes.reserve(&connection.client(), bytes_of(wanted))
+        let client = connection.client();
+        let reservation = self.waiting_bytes.reserve(&client, bytes_of(wanted));
+        if reservation.is_none() {
+            let what =
+                "a fetch is answered at once, for lack of memory to wait in: raise queued.max.request.bytes";
+            self.metrics.refusals.note(BudgetKind::WaitingFetches, Some(&client), what);
+        }
+        reservation
     }
 
     /// Determines what to fetch, and updates the session.
@@ -224,10 +235,15 @@ impl FetchSessions {
         let take = || Some((self.slots.reserve(&client, 1)?, self.bytes.reserve(&client, bytes)?));
         let mut table = self.lock();
         table.end(asked.session_id, asked.owner.as_ref());
-        if asked.wanted.is_empty() || bytes > self.bytes_max {
+        if asked.wanted.is_empty() {
             return FetchPlan::Sessionless(asked.wanted);
         }
-        let Some((slot, bytes)) = table.make_room(take, now) else {
+        let room = (bytes <= self.bytes_max).then(|| table.make_room(take, now)).flatten();
+        let Some((slot, bytes)) = room else {
+            drop(table);
+            let what = "a consumer gets no fetch session, and names all its partitions in each fetch: raise \
+                        max.incremental.fetch.session.cache.slots, or queued.max.request.bytes for very many partitions";
+            self.metrics.refusals.note(BudgetKind::FetchSessions, Some(&client), what);
             return FetchPlan::Sessionless(asked.wanted);
         };
         let id = table.free_id();
@@ -406,7 +422,7 @@ mod tests {
 
     #[test]
     fn a_session_remembers_and_changes() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 7);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 7, Arc::default());
         let now = Instant::now();
         let (session, first) = round(sessions.plan(asked(0, 0, vec![wanted(0, 5), wanted(1, 6)]), now));
         assert_eq!((session.id(), first), (7, vec![(0, 5), (1, 6)]));
@@ -420,7 +436,7 @@ mod tests {
 
     #[test]
     fn a_partition_that_is_named_twice_is_remembered_once() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         let twice = vec![wanted(0, 4), wanted(0, 5)];
         assert_eq!(round(sessions.plan(asked(0, 0, twice), now)).1, vec![(0, 5)]);
@@ -431,7 +447,7 @@ mod tests {
 
     #[test]
     fn wrong_rounds_are_refused() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         assert_eq!(sessions.plan(asked(3, 1, vec![]), now).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
         round(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now));
@@ -445,7 +461,7 @@ mod tests {
 
     #[test]
     fn a_session_is_its_owners_alone() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         let by = |user: &str, id, epoch, wanted| {
             sessions
@@ -462,7 +478,7 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(1, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         round(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now));
         assert!(matches!(sessions.plan(asked(0, 0, vec![wanted(0, 0)]), now), Ok(FetchPlan::Sessionless(_))));
@@ -478,7 +494,7 @@ mod tests {
 
     #[test]
     fn sessions_are_bounded_together_by_what_they_remember() {
-        let sessions = FetchSessions::new(1000, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(1000, BYTES_MAX, 1, Arc::default());
         let now = Instant::now();
         for host in 1..=4 {
             round(sessions.plan(asked_from(host, 0, 0, quarter(0)), now));
@@ -498,7 +514,7 @@ mod tests {
 
     #[test]
     fn one_client_leaves_half_of_the_sessions_to_others() {
-        let sessions = FetchSessions::new(100, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(100, BYTES_MAX, 1, Arc::default());
         let begin = |host| sessions.plan(asked_from(host, 0, 0, vec![wanted(0, 0)]), Instant::now());
         for _ in 0..100 {
             begin(1).unwrap();
@@ -509,11 +525,12 @@ mod tests {
 
     #[test]
     fn one_client_leaves_memory_to_others_that_wait() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
+        let sessions = FetchSessions::new(1, BYTES_MAX, 1, Arc::default());
         let (eve, alice) = (connection(1), connection(2));
         let waits = [quarter(0), quarter(0)]
             .map(|wanted| sessions.reserve_waiting(&eve, &wanted).expect("half of the memory"));
         assert!(sessions.reserve_waiting(&eve, &quarter(0)).is_none());
+        assert_eq!(sessions.metrics.refusals.count(BudgetKind::WaitingFetches), 1);
         assert!(sessions.reserve_waiting(&alice, &quarter(0)).is_some());
         drop(waits);
         assert!(sessions.reserve_waiting(&eve, &quarter(0)).is_some());

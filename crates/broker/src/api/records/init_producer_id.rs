@@ -1,24 +1,23 @@
 //! InitProducerId: assigns ids to idempotent producers, and an id and an epoch to transactional ones, which fences their predecessors.
 
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Producer, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::ids::ProducerId;
-use ottla_transport::server::Reply;
+use ottla_protocol::wire::Str;
+use ottla_transport::server::{ClientKey, Reply};
 
 use crate::api::request::{Context, RawRequest};
 use crate::api::transactions::codes::CodesSince;
 use crate::api::transactions::next_producer;
 use crate::handler_response::HandlerResponse;
-use crate::shards;
 
 const CODES: CodesSince = CodesSince { fenced: 4, abortable: 5 };
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let (client, version) = (shards::client(raw.client_id, raw.connection), raw.call.version);
+    let (client, version) = (raw.connection.client(), raw.call.version);
     raw.respond(|context, request| {
-        producer(context, client, &request).map(move |producer| {
+        producer(context, &client, &request).map(move |producer| {
             let (producer_id, producer_epoch) = producer.map_or((-1, -1), |it| (it.id.0, it.epoch));
             let error_code = producer.err().map_or(0, |code| CODES.for_client(code, version).code());
             InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
@@ -28,7 +27,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 
 fn producer(
     Context { state, .. }: &Context,
-    client: Client,
+    client: &ClientKey,
     request: &InitProducerIdRequest,
 ) -> HandlerResponse<Result<Producer, ErrorCode>> {
     let Some(id) = &request.transactional_id else {
@@ -45,6 +44,13 @@ fn producer(
         (id, epoch) => Some(Producer { id: ProducerId(id), epoch }),
     };
     let (id, timeout_ms) = (id.detached(), request.transaction_timeout_ms);
-    let init = move |spare_id| Request::Init { transactional_id: id.clone(), timeout_ms, current, spare_id };
-    next_producer::ask(state, client, init)
+    let owner = Str::from(client.to_string());
+    let init = move |spare_id| Request::Init {
+        transactional_id: id.clone(),
+        owner: owner.clone(),
+        timeout_ms,
+        current,
+        spare_id,
+    };
+    next_producer::ask(state, init)
 }

@@ -1,7 +1,6 @@
 //! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -30,7 +29,7 @@ pub(crate) fn handle(
         let partitions = Partitions::from([(OFFSETS_TOPIC.into(), [partition_in(topic, &group_id)].into())]);
         let version = TransactionVersion::V1;
         let add = Request::AddPartitions { transactional_id, producer, partitions, version };
-        state.transactions.ask(&image, &Client::default(), add)
+        state.transactions.ask(&image, add)
     });
     let version = context.version;
     added.map(move |reply| {

@@ -2,7 +2,6 @@
 //! which ask about the transactions of many producers at a time (KIP-890).
 
 use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
 use ottla_protocol::generated::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -106,7 +105,7 @@ fn add(
         let version = if is_broker { TransactionVersion::V2 } else { TransactionVersion::V1 };
         Request::AddPartitions { transactional_id, producer, partitions, version }
     };
-    state.transactions.ask(&image, &Client::default(), request).map(move |reply| {
+    state.transactions.ask(&image, request).map(move |reply| {
         results(&named, |topic, index| CODES.for_client(code_of(&reply, topic, index), api_version))
     })
 }

@@ -1,6 +1,5 @@
 //! EndTxn: commits or aborts a transaction.
 
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Producer, Request, TransactionVersion};
 use ottla_protocol::generated::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::ids::ProducerId;
@@ -22,7 +21,7 @@ pub(crate) fn handle(context: &Context, request: &EndTxnRequest) -> HandlerRespo
     let (id, is_commit) = (request.transactional_id.detached(), request.committed);
     let end =
         move |spare_id| Request::End { transactional_id: id.clone(), producer, is_commit, version, spare_id };
-    next_producer::ask(&context.state, Client::default(), end).map(move |next| match next {
+    next_producer::ask(&context.state, end).map(move |next| match next {
         Ok(next) if version == TransactionVersion::V2 => {
             EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch, ..Default::default() }
         }

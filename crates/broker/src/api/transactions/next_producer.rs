@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Producer, Reply, Request};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
@@ -14,16 +13,15 @@ use crate::shards::transactions::unexpected_reply;
 /// Asks the coordinator, and if it needs one, again with a spare id. Returns the producer of the next transaction.
 pub(crate) fn ask(
     state: &Arc<State>,
-    client: Client,
     request: impl Fn(Option<ProducerId>) -> Request + Send + 'static,
 ) -> HandlerResponse<Result<Producer, ErrorCode>> {
-    let first = state.transactions.ask(&state.image(), &client, request(None));
+    let first = state.transactions.ask(&state.image(), request(None));
     let state = state.clone();
     HandlerResponse::Later(Box::pin(async move {
         let mut reply = first.ready().await;
         if reply == Reply::NeedsProducerId {
             let spare_id = producer_id(&state).await?;
-            let second = state.transactions.ask(&state.image(), &client, request(Some(spare_id)));
+            let second = state.transactions.ask(&state.image(), request(Some(spare_id)));
             reply = second.ready().await;
         }
         match reply {

@@ -3,6 +3,7 @@
 
 mod administration;
 mod bounds;
+mod budgets;
 mod compaction;
 mod configs;
 pub mod consumer_groups;

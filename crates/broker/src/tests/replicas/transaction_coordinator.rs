@@ -2,7 +2,6 @@
 
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
-use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, State, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -15,12 +14,13 @@ use crate::tests::verdict;
 const PRODUCER: Producer = Producer { id: ProducerId(7), epoch: 0 };
 
 async fn ask(node: &Node, request: Request) -> Reply {
-    node.state.transactions.ask(&node.state.image(), &Client::default(), request).ready().await
+    node.state.transactions.ask(&node.state.image(), request).ready().await
 }
 
 fn init() -> Request {
     Request::Init {
         transactional_id: "x".into(),
+        owner: "alice".into(),
         timeout_ms: 600_000,
         current: None,
         spare_id: Some(PRODUCER.id),

@@ -2,7 +2,6 @@
 
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
-use ottla_cluster::machine;
 use ottla_cluster::transactions::TransactionVersion::{self, V1, V2};
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, Producer, Reply, Request};
 use ottla_protocol::generated::ErrorCode::{
@@ -54,8 +53,14 @@ pub async fn init(cluster: &Cluster, number: i64, version: TransactionVersion) -
     let (state, id) = (&cluster.leader(TRANSACTIONS_TOPIC).state, format!("id-{number}"));
     let producer = until_ok(|| async {
         let (transactional_id, spare_id) = (id.as_str().into(), Some(ProducerId(number)));
-        let request = Request::Init { transactional_id, timeout_ms: 600_000, current: None, spare_id };
-        match state.transactions.ask(&state.image(), &machine::Client::default(), request).ready().await {
+        let request = Request::Init {
+            transactional_id,
+            owner: "alice".into(),
+            timeout_ms: 600_000,
+            current: None,
+            spare_id,
+        };
+        match state.transactions.ask(&state.image(), request).ready().await {
             Reply::Producer(producer) => Ok(producer),
             Reply::Refused(code) => Err(code),
             other => panic!("{other:?}"),
