@@ -30,6 +30,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "packages" 2 scripts/dist
 	$(TIMED) "installation" 1 integration-tests/dist.sh
+	$(TIMED) "another distribution" 1 integration-tests/foreign-root.sh
 	$(TIMED) "wheel" 1 scripts/test-wheel
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
 	$(TIMED) "packaged crates" 8 scripts/examples rust
