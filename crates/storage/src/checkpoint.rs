@@ -206,7 +206,7 @@ impl OffsetCheckpoint {
     pub(crate) fn zero_in_place(
         files: &dyn Files,
         path: &Path,
-        partitions: &BTreeSet<TopicPartition>,
+        partitions: &BTreeSet<&TopicPartition>,
     ) -> io::Result<()> {
         let Some(contents) = read_whole(files, path)? else { return Ok(()) };
         let file = files.open(path, Open::ReadWrite)?;

@@ -331,7 +331,7 @@ impl Journal {
         self.turn(&mut lock(&self.writer));
         let Some((segments, number)) = lock(&self.live).older.clone() else { return Ok(()) };
         if !planted(Bug::JournalDroppedEarly) {
-            self.sync_segments(segments)?;
+            self.sync_segments(&segments)?;
         }
         let removed = remove_if_there(&*self.files, &format::path(&self.dir, number));
         removed.map_err(|error| self.fail("cannot remove a file of the journal", &error))?;
@@ -352,12 +352,13 @@ impl Journal {
     }
 
     /// Succeeds if these segments are on disk, and no other sync has been told of an error in their place.
-    fn sync_segments(&self, segments: Segments) -> io::Result<()> {
+    fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
         self.check_usable()?;
         // Not watched: it may take long, and hides no error from the sync of a file.
-        let left = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
-        let left = left.map_err(|error| self.fail("sync failed", &error))?;
-        self.watch(&self.dir, || left.sync_each(&*self.files, &self.dir))?;
+        let at_once = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
+        if !at_once.map_err(|error| self.fail("sync failed", &error))? {
+            self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
+        }
         self.syncing.wait_for_earlier();
         self.check_usable()
     }
@@ -380,7 +381,7 @@ impl Journal {
         if voided.is_empty() {
             return Ok(());
         }
-        self.sync_segments(segments)?;
+        self.sync_segments(&segments)?;
         let mut frame = FrameBuilder::new();
         voided.iter().for_each(|log| frame.add_void(log));
         let appended = self.append(&mut lock(&self.writer), frame);

@@ -110,18 +110,20 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// For when [`Checkpoints::write`] lacks room or descriptors: makes sure that the next start finds no recovery point of an outdated
-    /// partition, and so drops its other offsets, too, if it has no directory. Otherwise it would count as lost, and with it the next
-    /// partition of its name.
-    pub(super) fn cancel_outdated(&self, files: &dyn Files, dir: &Path) -> io::Result<()> {
-        if !self.recovery_points.is_dirty {
+    /// For when [`Checkpoints::write`] lacks room or descriptors: makes sure that the next start finds no offsets of these partitions,
+    /// which are being removed. Otherwise they would count as lost, and with them the next partitions of their names.
+    pub(super) fn cancel(&self, files: &dyn Files, dir: &Path, removed: &[TopicPartition]) -> io::Result<()> {
+        let removed: BTreeSet<_> = removed.iter().filter(|name| self.outdated.contains(name)).collect();
+        if removed.is_empty() {
             return Ok(());
         }
-        let path = dir.join(RECOVERY_POINT_FILE);
-        match OffsetCheckpoint::zero_in_place(files, &path, &self.outdated) {
-            // Btrfs and ZFS need room even for that. Without the file, a start after a crash reads every log whole.
-            Err(error) if is_passing(&error) => {
-                remove_if_there(files, &path).and_then(|_| files.sync_dir(dir))
+        let zero = |name| OffsetCheckpoint::zero_in_place(files, &dir.join(name), &removed);
+        let all = [RECOVERY_POINT_FILE, LOG_START_OFFSET_FILE, CLEANER_OFFSET_FILE, HIGH_WATERMARK_FILE];
+        match all.into_iter().try_for_each(zero) {
+            // Btrfs and ZFS need room even for that. Without recovery points, a start drops the other offsets of partitions that have no
+            // directory; after a crash it reads every log whole.
+            Err(error) if is_passing(&error) && self.recovery_points.is_dirty => {
+                remove_if_there(files, &dir.join(RECOVERY_POINT_FILE)).and_then(|_| files.sync_dir(dir))
             }
             zeroed => zeroed,
         }

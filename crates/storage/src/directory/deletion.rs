@@ -63,35 +63,17 @@ impl LogDirectory {
         partitions.iter().for_each(|partition| checkpoints.forget(partition));
         // Before the renames: a recovery point without a directory means a loss.
         let forgotten = match checkpoints.write(&*self.files, &self.path) {
-            Err(error) if is_passing(&error) => checkpoints.cancel_outdated(&*self.files, &self.path),
+            Err(error) if is_passing(&error) => checkpoints.cancel(&*self.files, &self.path, partitions),
             written => written,
         };
-        let new_name = match disposal {
-            Disposal::Delete => TopicPartition::deleted_dir_name,
-            Disposal::SetAside => TopicPartition::stray_dir_name,
-        };
-        let (mut renamed, mut is_changed) = (Vec::new(), false);
-        let all_renamed = partitions.iter().try_for_each(|partition| {
-            let from = self.partition_dir(partition);
-            if !self.files.exists(&from)? {
-                return Ok(());
+        let (mut renamed, mut is_changed, mut all_renamed) = (Vec::new(), false, Ok(()));
+        // A failure does not keep the others from going: their checkpoints are gone already.
+        for partition in partitions {
+            match self.dispose(partition, disposal, &mut renamed) {
+                Ok(was_there) => is_changed |= was_there,
+                Err(error) => all_renamed = all_renamed.and(Err(error)),
             }
-            let to = self.unused_path(partition, new_name)?;
-            let keeps_name =
-                |error: &io::Error| is_no_space(error) || error.kind() == io::ErrorKind::ResourceBusy;
-            match self.files.rename(&from, &to) {
-                Ok(()) => {
-                    self.note_if_stray(&to);
-                    renamed.push(to);
-                }
-                Err(error) if disposal == Disposal::Delete && keeps_name(&error) => {
-                    self.delete_in_place(&from)?
-                }
-                Err(error) => return Err(error),
-            }
-            is_changed = true;
-            Ok(())
-        });
+        }
         let synced = if is_changed { self.files.sync_dir(&self.path) } else { Ok(()) };
         if synced.is_err() {
             // An old directory may be back after a power loss, and replay would take it for the new one of that name.
@@ -103,6 +85,43 @@ impl LogDirectory {
         let failed =
             [forgotten, synced].into_iter().find_map(|outcome| outcome.err().filter(|e| !is_passing(e)));
         failed.map_or(Ok(renamed), Err)
+    }
+
+    /// Frees the name of a partition's directory, and adds its new one to `renamed`. False if there was nothing to do.
+    fn dispose(
+        &self,
+        partition: &TopicPartition,
+        disposal: Disposal,
+        renamed: &mut Vec<PathBuf>,
+    ) -> io::Result<bool> {
+        let from = self.partition_dir(partition);
+        if !self.files.exists(&from)? {
+            return Ok(false);
+        }
+        let new_name = match disposal {
+            Disposal::Delete => TopicPartition::deleted_dir_name,
+            Disposal::SetAside => TopicPartition::stray_dir_name,
+        };
+        let to = self.unused_path(partition, new_name)?;
+        let Err(error) = self.files.rename(&from, &to) else {
+            self.note_if_stray(&to);
+            renamed.push(to);
+            return Ok(true);
+        };
+        let is_mount_point = error.kind() == io::ErrorKind::ResourceBusy;
+        match disposal {
+            Disposal::Delete if is_mount_point || is_no_space(&error) => {
+                self.delete_in_place(&from).map(|()| true)
+            }
+            Disposal::SetAside if is_mount_point => {
+                if self.files.list(&from)?.iter().all(|entry| entry.is_dir) {
+                    return Ok(false);
+                }
+                let why = format!("{} is a mount point: unmount or empty it", from.display());
+                Err(io::Error::new(error.kind(), why))
+            }
+            Disposal::Delete | Disposal::SetAside => Err(error),
+        }
     }
 
     /// Removes a directory that [`LogDirectory::rename_for_deletion`] or [`DirContents::deleted`] named, with everything in it. It

@@ -170,9 +170,12 @@ impl Files for RealFiles {
     }
 
     fn is_on_other_file_system(&self, dir: &Path) -> bool {
-        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
-        let own = device(dir);
-        own.is_none() || own != dir.parent().and_then(device)
+        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev());
+        match (device(dir), dir.parent().map(device)) {
+            (Ok(own), Some(Ok(parents))) => own != parents,
+            (Err(error), _) => error.kind() != io::ErrorKind::NotFound,
+            (Ok(_), _) => true,
+        }
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -276,8 +279,8 @@ mod tests {
         let listed = RealFiles.list(dir.path()).unwrap();
         let dirs: Vec<_> = listed.iter().filter(|entry| entry.is_dir).map(|entry| &*entry.name).collect();
         assert_eq!(dirs, ["far", "near", "own"]);
-        let others = ["far", "near", "own"].map(|name| RealFiles.is_on_other_file_system(&path(name)));
-        assert_eq!(others, [true, false, false]);
+        let others = ["far", "near", "own", "new"].map(|name| RealFiles.is_on_other_file_system(&path(name)));
+        assert_eq!(others, [true, false, false, false]);
     }
 
     #[test]

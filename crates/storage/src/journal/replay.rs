@@ -45,7 +45,11 @@ pub fn replay(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
     }
     let few = JournalLimits::default().few_segments;
     if !planted(Bug::JournalDroppedEarly) {
-        segments.sync_if_many(files, dir, few)?.sync_each(files, dir)?;
+        if segments.sync_if_many(files, dir, few)? {
+            // Such logs get no entries, but may have been moved there since.
+            segments.retain(|log| files.is_on_other_file_system(&dir.join(log)));
+        }
+        segments.sync_each(files, dir)?;
     }
     // The oldest first: a void entry must not go before the entries that it cancels.
     for path in paths {

@@ -28,6 +28,10 @@ impl Segments {
         self.0.remove(log);
     }
 
+    pub(super) fn retain(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
+        self.0.retain(|log, _| is_kept(log));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -37,18 +41,15 @@ impl Segments {
         found.flat_map(|(log, segments)| segments.iter().map(move |&(base, is_new)| (log, base, is_new)))
     }
 
-    /// Syncs the whole file system of the log directory `dir`, if there are more than `few` logs and that is possible. Returns the
-    /// segments that are left to be synced one by one.
-    pub(super) fn sync_if_many(mut self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<Self> {
+    /// Syncs the whole file system of the log directory `dir`, if there are more than `few` logs and that is possible. False if not.
+    pub(super) fn sync_if_many(&self, files: &dyn Files, dir: &Path, few: usize) -> io::Result<bool> {
         if self.0.len() <= few {
-            return Ok(self);
+            return Ok(false);
         }
         match files.sync_file_system(dir) {
-            Ok(()) => self.0.retain(|log, _| files.is_on_other_file_system(&dir.join(&**log))),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
-            Err(error) => return Err(error),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(false),
+            synced => synced.map(|()| true),
         }
-        Ok(self)
     }
 
     /// Syncs the segments in the log directory `dir`, and the names and topic ids of new logs.

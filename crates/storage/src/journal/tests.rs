@@ -17,7 +17,11 @@ fn open(files: &FaultyFiles) -> Result<LogDirectory, DirectoryError> {
 }
 
 fn open_log(directory: &LogDirectory) -> Log {
-    let name = TopicPartition::new("t", 0);
+    open_partition(directory, 0)
+}
+
+fn open_partition(directory: &LogDirectory, index: i32) -> Log {
+    let name = TopicPartition::new("t", index);
     directory.prepare_open(&name).unwrap();
     let descriptors = Descriptors::new(directory.files().clone(), 8);
     let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
@@ -146,11 +150,25 @@ fn only_the_last_frame_may_be_torn() {
 }
 
 #[test]
-fn a_log_on_another_file_system_is_synced_before_its_entries_go() {
-    let (files, journal, mut log) = enabled(JournalLimits { few_segments: 0, ..JournalLimits::default() });
+fn a_log_on_another_file_system_gets_no_entries() {
+    let (files, journal, mut log) = enabled(JournalLimits::default());
     files.mount(log.dir());
-    assert!(write(&journal, &mut log) && write(&journal, &mut log));
-    journal.drain().unwrap();
-    assert!(!exists(&files.list(Path::new("/data")).unwrap()));
+    log.set_journal(journal.clone());
+    assert!(!write(&journal, &mut log) && !write(&journal, &mut log));
     assert_eq!(end_after_power_loss(&files), 2);
+}
+
+#[test]
+fn replay_syncs_the_logs_that_a_sync_of_the_file_system_leaves_out() {
+    let files = FaultyFiles::new();
+    let directory = open(&files).unwrap();
+    directory.journal().enable(JournalLimits::default());
+    for index in 0..=JournalLimits::default().few_segments as i32 {
+        assert!(write(directory.journal(), &mut open_partition(&directory, index)));
+    }
+    let files = files.crash_image(files.operation_count(), Survival::All, 0);
+    files.mount(Path::new("/data/t-0"));
+    drop(open(&files).unwrap());
+    assert!(!exists(&files.list(Path::new("/data")).unwrap()));
+    assert_eq!(end_after_power_loss(&files), 1);
 }

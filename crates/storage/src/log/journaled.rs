@@ -41,9 +41,11 @@ pub(super) fn watched(
 }
 
 impl Log {
-    /// Lets the log's tickets be written to the journal of its log directory. It needs [`Log::set_metadata`] for that.
+    /// Lets the log's tickets be written to the journal of its log directory. It needs [`Log::set_metadata`] for that. A log on
+    /// another file system stays out: a start before that is mounted would drop its entries.
     pub fn set_journal(&mut self, journal: Arc<Journal>) {
-        let name = journal.name_of(&self.dir).map(Arc::from);
+        let name = journal.name_of(&self.dir).filter(|_| !self.files().is_on_other_file_system(&self.dir));
+        let name = name.map(Arc::from);
         self.journaled.link = name.map(|name| (journal, name));
     }
 

@@ -83,10 +83,10 @@ fn a_partition_that_is_deleted_without_room_is_not_lost_after_a_crash() {
         let point = if copies_on_write { 0 } else { 1500 };
         assert_eq!((other.log_start_offset, other.recovery_point), (Offset(50), Offset(point)));
 
-        // The old log start is still in its file, and must be gone before the name has a directory again.
+        // If the old log start is still in its file, it must be gone before the name has a directory again.
         directory.prepare_open(&orders(0)).expect("there is room again");
         make_partition(&files, &directory, &orders(0));
-        assert_eq!(file(&files, LOG_START_OFFSET_FILE).as_deref(), Some("0\n1\norders 1 50\n"));
+        assert_eq!(open(&after_power_loss(&files)).0.open_from(&orders(0)), OpenFrom::default());
     }
 }
 
@@ -109,4 +109,22 @@ fn a_directory_that_cannot_be_renamed_is_deleted_where_it_is_but_not_set_aside()
         assert_eq!(directory.rename_for_deletion(&[orders(0)]).expect("deleted"), Vec::<PathBuf>::new());
         assert!(!after_power_loss(&files).exists(&segment).expect("read"));
     }
+}
+
+#[test]
+fn a_mount_point_keeps_neither_its_offsets_nor_others_from_being_set_aside() {
+    let files = FaultyFiles::new();
+    let (directory, _) = open(&files);
+    let all = [orders(0), orders(1), orders(2)];
+    all.iter().for_each(|partition| make_partition(&files, &directory, partition));
+    let segment = directory.partition_dir(&orders(1)).join("00000000000000000000.log");
+    checkpoint::write_atomically(&files, &segment, b"records").expect("written");
+    all[..2].iter().for_each(|partition| files.mount(&directory.partition_dir(partition)));
+    directory.write_checkpoints([(orders(0), progress(1500, Some(50)))]).expect("written");
+    files.fail(no_room_for(Operation::Create, ""));
+    let error = directory.set_aside(&all).expect_err("one has records").to_string();
+    assert!(error.contains("orders-1 is a mount point"), "{error}");
+    let (crashed, found) = open(&after_power_loss(&files));
+    assert_eq!(found.partitions, all[..2]);
+    assert_eq!(crashed.open_from(&orders(0)), OpenFrom::default());
 }
