@@ -52,6 +52,7 @@ const TABLE: &[Row] = &[
         never: &["openraft"],
         words: &[],
     },
+    Row { package: "ottla-pattern", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-resolver", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-transport", imports: &["ottla-protocol"], never: &[], words: &[] },
     Row {
@@ -86,6 +87,7 @@ const TABLE: &[Row] = &[
             "ottla-storage",
             "ottla-cluster",
             "ottla-partition",
+            "ottla-pattern",
             "ottla-process",
             "ottla-resolver",
             "ottla-transport",
@@ -103,6 +105,7 @@ const TABLE: &[Row] = &[
             "ottla-console",
             "ottla-copy",
             "ottla-dump",
+            "ottla-pattern",
             "ottla-protocol",
             "ottla-resolver",
         ],
