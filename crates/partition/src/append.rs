@@ -219,6 +219,9 @@ impl Partition {
             inner.want_sync(SyncUrgency::Later);
         }
         inner.unsynced_bytes += header.size_bytes() as u64;
+        if acks == Acks::Leader {
+            inner.acknowledged_end = header.next_offset();
+        }
         inner.waiters.release_ended(header.next_offset());
         self.after_progress(inner, acks == Acks::All, now_ms);
         let next_offset = header.next_offset();
@@ -248,6 +251,13 @@ impl Partition {
             waiter,
             watching: false,
         }
+    }
+
+    /// Whether records that were written with acks=0 or 1 lack nothing but their sync here to be visible. Readers then wait for
+    /// [`Partition::commit_log_end`]. With followers that wait would have no bound; there, as in Kafka, acks=1 does not make a record visible.
+    #[must_use]
+    pub fn hides_acknowledged(&self) -> bool {
+        self.lock().hides_acknowledged()
     }
 
     /// Where records count only on disk, has what is only in memory synced immediately, and returns a future that is ready when everything that

@@ -80,6 +80,8 @@ impl Partition {
         inner.replica.handle_follow(following);
         let is_new = inner.replica.following() != before;
         if is_new {
+            // This leader's log may begin earlier.
+            inner.leaders_start = Offset(0);
             inner.reopen_if_damaged();
             inner.waiters.release_all();
         }
@@ -168,6 +170,7 @@ impl Partition {
             // start where the log begins.
             log.keep_start().map_err(|error| self.write_error(inner, error))?;
         }
+        inner.leaders_start = inner.leaders_start.max(data.log_start_offset);
         self.adopt_producers(inner, data, now_ms)?;
         let appended = self.append_fetched(inner, &batches, data, now_ms);
         if let Some(log) = inner.open_log() {

@@ -1,9 +1,10 @@
 //! Consumers that read from a follower (KIP-392): where the leader sends them, when a follower serves them, and how it learns in time
 //! what is committed.
 //!
-//! Whatever a follower cannot serve is refused with an error that sends clients to the leader. It never says that an offset is out of
-//! range: its log may begin later and end earlier than the leader's, and a client that has given up its preferred replica while the
-//! request was under way would reset its position.
+//! Whatever a follower cannot serve is refused with an error that sends clients to the leader. It says that an offset is out of range
+//! only below the start that its leader has reported: its own log may begin later and end earlier, and a client that has given up its
+//! preferred replica while the request was under way would reset its position. Below that start it has to, since kafkajs never
+//! recovers from another error.
 
 use std::sync::Arc;
 
@@ -74,16 +75,22 @@ impl Partition {
             Err(PartitionError::NotLeader)
         }
     }
-}
 
-/// What a follower answers if this is the result of reading its log at `from`.
-pub(crate) fn checked(from: Offset, read: Result<Read, PartitionError>) -> Result<Read, PartitionError> {
-    match read {
-        Ok(read) if from <= read.high_watermark => Ok(read),
-        Err(PartitionError::OffsetOutOfRange { start, .. }) if from < start => Err(PartitionError::NotLeader),
-        Ok(_) | Err(PartitionError::OffsetOutOfRange { .. }) => {
-            Err(PartitionError::OffsetNotAvailable { asked: from })
+    /// What this follower answers if `read` is the result of reading its log at `from`.
+    pub(crate) fn answer_as_follower(
+        &self,
+        from: Offset,
+        read: Result<Read, PartitionError>,
+    ) -> Result<Read, PartitionError> {
+        match read {
+            Ok(read) if from <= read.high_watermark => Ok(read),
+            Err(error @ PartitionError::OffsetOutOfRange { start, .. }) if from < start => {
+                Err(if from < self.lock().leaders_start { error } else { PartitionError::NotLeader })
+            }
+            Ok(_) | Err(PartitionError::OffsetOutOfRange { .. }) => {
+                Err(PartitionError::OffsetNotAvailable { asked: from })
+            }
+            Err(error) => Err(error),
         }
-        Err(error) => Err(error),
     }
 }

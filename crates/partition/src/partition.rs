@@ -191,6 +191,10 @@ pub(crate) struct Inner {
     pub(crate) unsynced_since_ms: Option<i64>,
     /// Bytes that were appended since the last sync began.
     pub(crate) unsynced_bytes: u64,
+    /// The offset after the last batch whose producer did not wait for its commit.
+    pub(crate) acknowledged_end: Offset,
+    /// Where the leader's log begins, by its last answer in the leadership that this replica follows.
+    pub(crate) leaders_start: Offset,
     pub(crate) refused: RefusedBatches,
     pub(crate) markers: RecentMarkers,
     /// Set when a leadership begins or a replica may return to the ISR, until the next tick: on an idle partition, only a tick notices a
@@ -256,6 +260,16 @@ impl Inner {
         durable < end && self.replica.needs_disk()
     }
 
+    /// See [`Partition::commits_alone`].
+    pub(crate) fn commits_alone(&self) -> bool {
+        self.replica.leadership().is_some_and(|led| led.isr.len() <= 1 && led.has_enough_replicas())
+    }
+
+    /// See [`Partition::hides_acknowledged`].
+    pub(crate) fn hides_acknowledged(&self) -> bool {
+        self.replica.high_watermark() < self.acknowledged_end && self.hides_unsynced() && self.commits_alone()
+    }
+
     /// Releases the waiters whose offset the high watermark has passed.
     pub(crate) fn release(&mut self) {
         let high_watermark = self.replica.high_watermark();
@@ -313,6 +327,8 @@ impl Partition {
             refused: RefusedBatches::default(),
             markers: RecentMarkers::default(),
             unsynced_bytes: 0,
+            acknowledged_end: Offset(0),
+            leaders_start: Offset(0),
             awaits_first_tick: false,
             damaged_from: None,
             cut_damage_in_epoch: None,
@@ -600,6 +616,10 @@ impl Partition {
             // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
             // would read everything after a crash, and the files of deleted segments stay open.
             self.observer.wants_flush(self, SyncUrgency::Later);
+        }
+        if start_moved {
+            // Followers tell consumers by the leader's start what is out of range, also on an idle partition.
+            inner.waiters.release_followers();
         }
         drop(inner);
         self.remove_deleted(now_ms).map_err(|error| PartitionError::Storage(error.to_string()))?;

@@ -11,7 +11,6 @@ use ottla_storage::log::{
 };
 
 use crate::error::PartitionError;
-use crate::follower_reads;
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
@@ -50,6 +49,8 @@ pub struct Read {
     pub slice: Option<LogSlice>,
     /// Whether more can be read than the limits, or the end of a segment, allowed.
     pub has_more: bool,
+    /// Whether the read has reached the end of what is visible, and [`Partition::hides_acknowledged`].
+    pub lacks_acknowledged: bool,
     /// First offset that consumers may not see.
     pub high_watermark: Offset,
     /// First offset that consumers of committed records may not see.
@@ -154,7 +155,7 @@ impl Partition {
     ) -> Result<Read, PartitionError> {
         let read = self.read_from_first_records(from, limits, source, now_ms, until);
         match source {
-            ReadFrom::Follower(_) => follower_reads::checked(from, read),
+            ReadFrom::Follower(_) => self.answer_as_follower(from, read),
             ReadFrom::Leader(_) | ReadFrom::AnyReplica => read,
         }
     }
@@ -209,6 +210,7 @@ impl Partition {
                 Until::LastStableOffset => committed.attempt(log, last_stable_offset)?,
             };
             let misses_unsynced = !matches!(until, Until::LogEnd) && inner.hides_unsynced();
+            let misses_acknowledged = misses_unsynced && inner.hides_acknowledged();
             drop(inner);
             attempts_left -= 1;
             let mut has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());
@@ -235,6 +237,7 @@ impl Partition {
             return Ok(Read {
                 slice,
                 has_more,
+                lacks_acknowledged: misses_acknowledged && !has_more,
                 high_watermark,
                 last_stable_offset,
                 log_start_offset,

@@ -307,8 +307,7 @@ impl Partition {
     /// Whether this replica alone decides what is committed: everything on its disk is.
     #[must_use]
     pub fn commits_alone(&self) -> bool {
-        let inner = self.lock();
-        inner.replica.leadership().is_some_and(|led| led.isr.len() <= 1 && led.has_enough_replicas())
+        self.lock().commits_alone()
     }
 
     /// Puts `number` into `ready_list` when the log has records at `from` or above, or starts elsewhere than at `start`, or when

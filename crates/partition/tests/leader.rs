@@ -472,6 +472,23 @@ fn a_partition_retires_after_the_sync_that_is_under_way() {
 }
 
 #[test]
+fn a_read_at_the_end_lacks_only_what_was_acknowledged_before_its_sync() {
+    let (_, _owner, partition) = led();
+    let lacks = |max_bytes| {
+        let limits = ottla_partition::read::ReadLimits { max_bytes, at_least_one_batch: true };
+        partition.read(Offset(0), limits, LeaderEpoch::NONE, NOW).unwrap().lacks_acknowledged
+    };
+    append(&partition, Acks::All).unwrap();
+    assert!(!lacks(1 << 20), "its producer still waits");
+    append(&partition, Acks::Leader).unwrap();
+    assert!(lacks(1 << 20));
+    partition.flush_now();
+    assert!(!lacks(1 << 20));
+    append(&partition, Acks::Leader).unwrap();
+    assert!(lacks(1 << 20) && !lacks(1), "who is behind has enough to read");
+}
+
+#[test]
 fn settling_waits_for_a_sync_that_is_under_way() {
     let (_, owner, partition) = led();
     append(&partition, Acks::Leader).unwrap();

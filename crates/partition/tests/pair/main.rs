@@ -621,6 +621,26 @@ fn a_follower_serves_consumers_only_while_it_is_known_to_have_all_that_is_commit
 }
 
 #[test]
+fn a_follower_says_out_of_range_only_below_the_start_that_its_leader_has_reported() {
+    use ottla_protocol::generated::ErrorCode::{NotLeaderOrFollower, OffsetOutOfRange};
+    let (leader, follower) = (Node::new(1), Node::new(2));
+    leader.lead(0, 0, &[1], 1);
+    follower.follow(1, 0);
+    (0..4).for_each(|_| _ = leader.append(1));
+    leader.partition.flush_now();
+    leader.catch_up(&follower);
+    leader.partition.delete_records(Offset(1), NOW).unwrap();
+    leader.serve(&follower).unwrap();
+    follower.partition.with_open_log(|log| log.advance_start_offset(Offset(3), NOW).unwrap());
+    let source = ottla_partition::read::ReadFrom::Follower(LeaderEpoch::NONE);
+    let refusal =
+        |from| follower.partition.read(Offset(from), node::LIMITS, source, NOW).err().map(|it| it.code());
+    assert_eq!([0, 1, 3].map(refusal), [Some(OffsetOutOfRange), Some(NotLeaderOrFollower), None]);
+    follower.follow(3, 1);
+    assert_eq!(refusal(0), Some(NotLeaderOrFollower), "the next leader may still have it");
+}
+
+#[test]
 fn a_deletion_is_not_confirmed_from_a_directory_that_has_failed() {
     let leader = Node::new(1);
     leader.lead(0, 0, &[1], 1);
