@@ -111,8 +111,8 @@ pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 /// Once half of a budget is used, a client that has one part in this many of it gets no more.
 pub(crate) const BUDGET_SHARE: usize = 16;
 
-/// How long the memory that a client has taken for groups, or for transactional ids, counts for [`BUDGET_SHARE`]. So one client would need
-/// eight days for the other half of that memory, and by then its first groups or ids have expired (after 7 days by default).
+/// How long the memory that a client has taken for groups counts for [`BUDGET_SHARE`]. So one client would need
+/// eight days for the other half of that memory, and by then its first groups have expired (after 7 days by default).
 pub(crate) const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Clients whose taken memory is tracked for [`BUDGET_SHARE`].
@@ -143,9 +143,16 @@ pub(crate) const STORED_AT_ONCE_MAX: usize = 1000;
 /// again starves the others.
 pub(crate) const SHARD_PAUSE: Duration = Duration::from_millis(1);
 
-/// New transactional ids leave one part in this many of `ottla.transactions.bytes.max` to the partitions of open transactions: ids stay for
-/// days, and producers that have one must be able to go on.
-pub(crate) const OPEN_TRANSACTIONS_SHARE: usize = 4;
+/// How often idle transactional ids are chosen to expire early, and how many of one client and shard at most.
+pub(crate) const EARLY_EXPIRY_PERIOD: Duration = Duration::from_secs(1);
+pub(crate) const EARLY_EXPIRY_IDS_MAX: usize = 2000;
+
+/// Groups without members give up their histories while groups take more than one part in this many of their memory.
+pub(crate) const GROUP_HISTORIES_SHARE: usize = 4;
+
+/// Log lines per `LOG_PAUSE` of the transport about refusals by one budget, and about ids that expire early. Refused clients retry ten times
+/// a second.
+pub(crate) const REFUSAL_LINES_MAX: u32 = 1;
 
 /// How long a request to the transaction coordinator waits for its record to be committed. Then its client is told to retry.
 pub(crate) const TRANSACTION_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -153,18 +160,16 @@ pub(crate) const TRANSACTION_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Log lines per `LOG_PAUSE` of the transport about transactions that time out, and as many about markers that cannot be written.
 pub(crate) const TRANSACTION_LINES_MAX: u32 = 20;
 
-/// Longest regular expression, for transactional ids in ListTransactions or for a consumer's topics.
-pub(crate) const PATTERN_BYTES_MAX: usize = 4096;
-/// Memory that it may take when it is compiled.
-pub(crate) const PATTERN_COMPILED_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// How long one request may compare names with it.
+/// How long a regular expression is matched before other clients have their turn.
+pub(crate) const PATTERN_TURN: Duration = Duration::from_millis(10);
+/// How long the turns of one request may take together.
 pub(crate) const PATTERN_MATCHING_MAX: Duration = Duration::from_secs(10);
 
 /// How long the leader of a partition waits for the commit of a marker. Later requests of the coordinator's connection are handled
 /// meanwhile, but their responses wait.
 pub(crate) const MARKER_COMMIT_MAX: Duration = Duration::from_secs(5);
 
-/// Memory for the stored state of share partitions, beyond which no new ones are initialized.
+/// Memory for the stored state of share partitions, beyond which no new ones are initialized, if `ottla.groups.bytes.max` is not more.
 pub(crate) const SHARE_STATE_BYTES_MAX: usize = 256 << 20;
 
 /// How long a share coordinator waits for the commit of a write. Below [`PEER_ANSWER_MAX`].
@@ -329,8 +334,17 @@ pub(crate) const OLD_CLIENT_ID_BYTES_MAX: usize = 200;
 pub(crate) const QUOTA_BUCKETS_BYTES_MAX: usize = 8 << 20;
 /// How often the usage of clients that have become idle is forgotten.
 pub(crate) const QUOTA_SWEEP_PERIOD: Duration = Duration::from_secs(30);
-/// A response to a consumer with a quota has what that allows in this time, or one batch. So its pauses are short, also if many share it.
+/// A response to a consumer has what is left of its quota's burst, but at least what the quota allows in this time, or one batch.
 pub(crate) const FETCH_QUOTA_TURN: Duration = Duration::from_millis(250);
+/// Longest pause for fetched bytes. Some clients send their heartbeats on the connection that they fetch on.
+pub(crate) const FETCH_QUOTA_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// With more debt than this, fetches get no records.
+pub(crate) const FETCH_QUOTA_DEBT_MAX: Duration = Duration::from_secs(2);
+/// A connection that waits for its turn at a quota loses its place if it does not ask again for so long.
+pub(crate) const FETCH_QUOTA_PLACE_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// How long a fetch waits for the sync of acknowledged records. After that a disk that hangs must not keep it from other records.
+pub(crate) const FETCH_SYNC_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Memory for what is observed of open connections. Closed ones have a part of that in addition.
 pub(crate) const OBSERVATIONS_BYTES_MAX: usize = 16 << 20;

@@ -10,7 +10,9 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ClientKey;
 
 use super::budget::{Budget, Reservation};
+use super::quota_line::QuotaLine;
 use super::token_bucket::{Rate, TokenBucket};
+use crate::limits::FETCH_QUOTA_TURN;
 
 /// The clients that share a quota. A name that does not tell them apart is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -41,7 +43,8 @@ struct Entry {
     bucket: TokenBucket,
     /// The rate at which the bucket was used. At another one it begins anew.
     per_second: f64,
-    _memory: Reservation,
+    line: QuotaLine,
+    memory: Reservation,
 }
 
 impl QuotaBuckets {
@@ -58,18 +61,62 @@ impl QuotaBuckets {
         terms: Terms,
         now: Instant,
     ) -> Duration {
+        terms.take(self.find(key, client, terms, now).0, amount, now)
+    }
+
+    /// How many bytes a connection may fetch now; 0 if it is not its turn.
+    pub(super) fn fetch_allowance(
+        &mut self,
+        key: BucketKey,
+        client: &ClientKey,
+        connection_id: u64,
+        terms: Terms,
+        now: Instant,
+    ) -> f64 {
+        let (bucket, line) = self.find(key, client, terms, now);
+        let credit = bucket.credit(terms.time(), now);
+        let debt = Duration::try_from_secs_f64((-credit).max(0.0)).unwrap_or(Duration::MAX);
+        if !line.unwrap_or(&QuotaLine::default()).admits(connection_id, debt) {
+            return 0.0;
+        }
+        credit.max(FETCH_QUOTA_TURN.as_secs_f64()) * terms.rate.per_second
+    }
+
+    /// Records were withheld from a connection. Without memory for its place it counts as the last.
+    pub(super) fn wait_in_line(&mut self, key: &BucketKey, connection_id: u64, now: Instant) {
+        if let Some(Entry { line, memory, .. }) = self.entries.get_mut(key) {
+            line.wait(connection_id, now, |bytes| memory.resize(key.entry_bytes() + bytes));
+        }
+    }
+
+    /// A connection has got records.
+    pub(super) fn leave_line(&mut self, key: &BucketKey, connection_id: u64) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.line.served(connection_id);
+        }
+    }
+
+    /// The bucket that counts for `key`, with its line unless it is that for the overflow.
+    fn find(
+        &mut self,
+        key: BucketKey,
+        client: &ClientKey,
+        terms: Terms,
+        now: Instant,
+    ) -> (&mut TokenBucket, Option<&QuotaLine>) {
         let (bucket, per_second) = (TokenBucket::new(now), terms.rate.per_second);
         if !self.entries.contains_key(&key) {
             let Some(memory) = self.budget.reserve(client, key.entry_bytes()) else {
-                return terms.take(self.overflow.entry(key.kind).or_insert(bucket), amount, now);
+                return (self.overflow.entry(key.kind).or_insert(bucket), None);
             };
-            self.entries.insert(key.clone(), Entry { bucket, per_second, _memory: memory });
+            self.entries
+                .insert(key.clone(), Entry { bucket, per_second, line: QuotaLine::default(), memory });
         }
         let entry = self.entries.get_mut(&key).expect("inserted above");
         if entry.per_second.to_bits() != per_second.to_bits() {
             (entry.bucket, entry.per_second) = (bucket, per_second);
         }
-        terms.take(&mut entry.bucket, amount, now)
+        (&mut entry.bucket, Some(&entry.line))
     }
 
     /// Forgives the debt of clients without an entry, since it is not known at which rates they have made it.
@@ -93,8 +140,13 @@ impl BucketKey {
 }
 
 impl Terms {
+    /// The rate in the unit of the buckets.
+    fn time(self) -> Rate {
+        Rate { per_second: 1.0, ..self.rate }
+    }
+
     fn take(self, bucket: &mut TokenBucket, amount: f64, now: Instant) -> Duration {
-        let time = Rate { per_second: 1.0, ..self.rate };
+        let time = self.time();
         let pause = bucket.take(amount / self.rate.per_second, time, now);
         if pause > self.pause_max {
             bucket.take(-(pause - self.pause_max).as_secs_f64(), time, now);
@@ -125,6 +177,16 @@ mod tests {
         let mut take = |id, name, rate| buckets.take(key(id), &user(name), 300.0, terms(rate), now).as_secs();
         assert_eq!([take("a", "alice", 100.0), take("a", "bob", 100.0), take("b", "bob", 100.0)], [1, 4, 1]);
         assert_eq!([take("a", "alice", 300.0), take("b", "bob", 50.0)], [0, 4]);
+    }
+
+    #[test]
+    fn a_fetch_may_have_the_rest_of_the_burst_then_a_turn_and_in_much_debt_nothing() {
+        let (mut buckets, now, alice) = (QuotaBuckets::new(1 << 20), Instant::now(), user("alice"));
+        let allowed = [0.0, 50.0, 150.0, 200.0, 1.0].map(|amount| {
+            buckets.take(key("a"), &alice, amount, terms(100.0), now);
+            buckets.fetch_allowance(key("a"), &alice, 1, terms(100.0), now).to_string()
+        });
+        assert_eq!(allowed, ["200", "150", "25", "25", "0"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Holds clients to their quotas. A request is served and charged; a client that is in debt then is told so, and its connection is not read
 //! until the debt of that moment is paid (KIP-219). So the connections that share a quota take turns, and together keep its rate.
+//! Those pauses add up, which consumers need not suffer: theirs are short, and records are withheld from them instead.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard};
@@ -12,7 +13,7 @@ use ottla_transport::server::ConnectionInfo;
 use super::quota_buckets::{BucketKey, QuotaBuckets, Terms};
 use super::token_bucket::Rate;
 use crate::config::quotas::QuotasConfig;
-use crate::limits::{FETCH_QUOTA_TURN, QUOTA_BUCKETS_BYTES_MAX};
+use crate::limits::{FETCH_QUOTA_PAUSE_MAX, QUOTA_BUCKETS_BYTES_MAX};
 use crate::metrics::Metrics;
 
 /// The quotas of users and client ids, and their usage at this broker.
@@ -114,7 +115,8 @@ impl Meter {
     /// [`Meter::charge`], and mutes the connection if the client is in debt.
     pub(crate) fn throttle(&self, kind: QuotaKind, amount: f64) {
         let current = self.quotas.current();
-        let pause = self.take(&current, kind, amount);
+        let pause_max = if kind == QuotaKind::Fetch { FETCH_QUOTA_PAUSE_MAX } else { Duration::MAX };
+        let pause = self.take(&current, kind, amount).min(pause_max);
         if !pause.is_zero() {
             self.connection.mute(pause);
             self.muted_by.get_or_init(|| kind);
@@ -136,21 +138,53 @@ impl Meter {
         self.quotas.current().resolve(kind, &self.user, &self.client_id).is_some()
     }
 
-    /// How many of the `asked` bytes a fetch may return. A first batch is returned whatever its size.
-    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
-    pub(crate) fn fetch_bytes_max(&self, asked: i32) -> i32 {
-        let quota = self.quotas.current().resolve(QuotaKind::Fetch, &self.user, &self.client_id);
-        quota.map_or(asked, |quota| asked.min((quota.value * FETCH_QUOTA_TURN.as_secs_f64()).ceil() as i32))
+    /// How many of the `asked` bytes a fetch may return now, though a first batch is returned whatever its size. `None` if it may return
+    /// no records.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "it is positive, and the cast saturates"
+    )]
+    pub(crate) fn fetch_bytes_max(&self, asked: usize) -> Option<usize> {
+        let Some((key, terms)) = self.bucket(&self.quotas.current(), QuotaKind::Fetch) else {
+            return Some(asked);
+        };
+        let (client, id) = (self.connection.client(), self.connection.id());
+        let allowed = self.quotas.buckets().fetch_allowance(key, &client, id, terms, Instant::now());
+        (allowed > 0.0).then(|| asked.min(allowed.ceil() as usize))
+    }
+
+    /// Records are withheld from this fetch: its connection waits for its turn.
+    pub(crate) fn withhold(&self) {
+        if let Some((key, _)) = self.bucket(&self.quotas.current(), QuotaKind::Fetch) {
+            self.quotas.buckets().wait_in_line(&key, self.connection.id(), Instant::now());
+        }
+    }
+
+    /// Charges the records of a response, and mutes the connection if the client is in debt.
+    pub(crate) fn charge_fetched(&self, bytes: usize) {
+        self.throttle(QuotaKind::Fetch, bytes as f64);
+        if bytes > 0
+            && let Some((key, _)) = self.bucket(&self.quotas.current(), QuotaKind::Fetch)
+        {
+            self.quotas.buckets().leave_line(&key, self.connection.id());
+        }
     }
 
     fn take(&self, current: &ClientQuotas, kind: QuotaKind, amount: f64) -> Duration {
-        let Some(quota) = current.resolve(kind, &self.user, &self.client_id) else { return Duration::ZERO };
+        let Some((key, terms)) = self.bucket(current, kind) else { return Duration::ZERO };
+        let client = self.connection.client();
+        self.quotas.buckets().take(key, &client, amount, terms, Instant::now())
+    }
+
+    /// Where and how the client's usage is counted; `None` if it has no such quota.
+    fn bucket(&self, current: &ClientQuotas, kind: QuotaKind) -> Option<(BucketKey, Terms)> {
+        let quota = current.resolve(kind, &self.user, &self.client_id)?;
         let key = BucketKey {
             kind,
             user: quota.by_user.then(|| self.user.clone()),
             client_id: quota.by_client_id.then(|| self.client_id.clone()),
         };
-        let (client, terms) = (self.connection.client(), self.quotas.terms(kind, quota.value));
-        self.quotas.buckets().take(key, &client, amount, terms, Instant::now())
+        Some((key, self.quotas.terms(kind, quota.value)))
     }
 }

@@ -23,10 +23,19 @@ impl TokenBucket {
         Self { used: 0.0, as_of: now }
     }
 
+    /// What is left of the burst; negative in debt.
+    pub(crate) fn credit(&self, rate: Rate, now: Instant) -> f64 {
+        rate.burst.as_secs_f64() * rate.per_second - self.unpaid(rate, now)
+    }
+
+    fn unpaid(&self, rate: Rate, now: Instant) -> f64 {
+        let paid = now.saturating_duration_since(self.as_of).as_secs_f64() * rate.per_second;
+        (self.used - paid).max(0.0)
+    }
+
     /// Counts `amount`, and returns how long it takes until the debt is paid: zero within the burst. A negative amount is given back.
     pub(crate) fn take(&mut self, amount: f64, rate: Rate, now: Instant) -> Duration {
-        let paid = now.saturating_duration_since(self.as_of).as_secs_f64() * rate.per_second;
-        self.used = ((self.used - paid).max(0.0) + amount).max(0.0);
+        self.used = (self.unpaid(rate, now) + amount).max(0.0);
         self.as_of = self.as_of.max(now);
         let debt = self.used - rate.burst.as_secs_f64() * rate.per_second;
         if debt <= 0.0 {

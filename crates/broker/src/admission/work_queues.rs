@@ -23,6 +23,8 @@ pub(crate) struct WorkQueues {
     pub descriptions: WorkQueue,
     /// Requests that take long, according to the table of APIs or their handler. They use at most half of the processors.
     pub requests: WorkQueue,
+    /// Compiling and matching clients' regular expressions, on at most a quarter of the processors. No other request waits for that.
+    pub patterns: WorkQueue,
     /// Checkpoints written for requests, one at a time.
     pub checkpoints: Arc<Semaphore>,
 }
@@ -35,6 +37,7 @@ impl Default for WorkQueues {
             lookups: WorkQueue::new(LOOKUPS_MAX),
             descriptions: WorkQueue::new(DESCRIPTIONS_MAX),
             requests: WorkQueue::new(processors.div_ceil(2).min(LONG_REQUESTS_MAX)),
+            patterns: WorkQueue::new(processors.div_ceil(4).min(LONG_REQUESTS_MAX)),
             checkpoints: Arc::new(Semaphore::new(1)),
         }
     }
@@ -53,7 +56,7 @@ pub(crate) struct WorkQueue {
 /// Permission to do the work, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct WorkPermit {
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     _place: Place,
 }
 
@@ -94,7 +97,7 @@ impl WorkQueue {
         places.acquire().await.expect("never closed").forget();
         let place = Place(places);
         let permit = self.permits.clone().acquire_owned().await.expect("never closed");
-        WorkPermit { _permit: permit, _place: place }
+        WorkPermit { permit, _place: place }
     }
 
     /// Waits for a turn of the client at which `is_hindered` is false. After [`HINDERED_MAX`] it takes any turn.
@@ -122,6 +125,27 @@ impl WorkQueue {
     ) -> T {
         self.acquire(client).await.run_blocking(work).await
     }
+
+    /// Calls `work` on a blocking thread, once in each of the client's turns, until it has a result. The client keeps its place meanwhile,
+    /// so that its other requests do not begin, and hold no memory.
+    pub(crate) async fn run_in_turns<T: Send + 'static>(
+        &self,
+        client: ClientKey,
+        mut work: impl FnMut() -> Option<T> + Send + 'static,
+    ) -> T {
+        let mut turn = self.acquire(client).await;
+        loop {
+            let result;
+            let working = move || (work(), work, turn);
+            (result, work, turn) =
+                tokio::task::spawn_blocking(working).await.expect("work in turns does not panic");
+            if let Some(result) = result {
+                return result;
+            }
+            drop(turn.permit);
+            turn.permit = self.permits.clone().acquire_owned().await.expect("never closed");
+        }
+    }
 }
 
 #[cfg(test)]
@@ -143,6 +167,21 @@ mod tests {
         assert_eq!(*done.lock().unwrap(), [1, 4, 2, 3]);
         let _held = queue.acquire(ClientKey::User("bob".into())).await;
         assert_eq!(queue.clients.count(), 1, "the other clients are forgotten");
+    }
+
+    #[tokio::test]
+    async fn work_in_turns_lets_other_clients_go_between_but_not_its_own() {
+        let (queue, done) = (WorkQueue::new(1), Arc::new(Mutex::new(String::new())));
+        let work = |client: u8, name: char, mut turns: u8| {
+            let done = done.clone();
+            queue.run_in_turns(ClientKey::Network([10, 0, 0, client].into()), move || {
+                done.lock().unwrap().push(name);
+                turns -= 1;
+                (turns == 0).then_some(())
+            })
+        };
+        tokio::join!(biased; work(1, 'a', 3), work(1, 'b', 1), work(2, 'c', 1));
+        assert_eq!(*done.lock().unwrap(), "acaab");
     }
 
     #[tokio::test]

@@ -4,9 +4,8 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ottla_cluster::quotas::QuotaKind;
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
-use ottla_protocol::wire::{Message, Records, Writer};
+use ottla_protocol::wire::{Message, Writer};
 use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, Reply, ReplyFrame, Splice};
@@ -43,18 +42,6 @@ impl Call {
     /// The same call, to which no quota applies from here on.
     pub(crate) fn unmetered(self) -> Self {
         Self { meter: None, ..self }
-    }
-
-    /// How many of the `asked` bytes the client's quota allows in one response.
-    pub(crate) fn fetch_bytes_max(&self, asked: i32) -> i32 {
-        self.meter.as_ref().map_or(asked, |meter| meter.fetch_bytes_max(asked))
-    }
-
-    /// Charges the records of a response that is about to be encoded.
-    pub(crate) fn charge_fetched<'a>(&self, records: impl Iterator<Item = &'a Records>) {
-        if let Some(meter) = &self.meter {
-            meter.throttle(QuotaKind::Fetch, records.map(Records::size_bytes).sum::<usize>() as f64);
-        }
     }
 
     /// Encodes the response and counts the request.

@@ -1,91 +1,109 @@
-//! Regular expressions that clients send, in the syntax of RE2. They match whole names, in time that is linear in the length of the names
-//! times the size of the expression.
+//! Matches names with the regular expressions that clients send. That may take seconds, so it has a queue of its own, and is done in short
+//! turns.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use regex::{Regex, RegexBuilder};
+use ottla_cluster::quotas::QuotaKind;
+use ottla_pattern::{Alphabet, Pattern};
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::wire::Str;
 
-use crate::limits::{PATTERN_BYTES_MAX, PATTERN_COMPILED_BYTES_MAX, PATTERN_MATCHING_MAX};
+use crate::api::request::Context;
+use crate::limits::{PATTERN_MATCHING_MAX, PATTERN_TURN};
 
-pub(crate) struct Pattern(Regex);
-
-impl Pattern {
-    /// `Err` says in one line why the expression is invalid or too large.
-    pub(crate) fn compile(text: &str) -> Result<Self, String> {
-        if text.len() > PATTERN_BYTES_MAX {
-            return Err(format!("it is longer than {PATTERN_BYTES_MAX} bytes"));
-        }
-        let text = translated(text);
-        let build = |text: &str| RegexBuilder::new(text).size_limit(PATTERN_COMPILED_BYTES_MAX).build();
-        // By itself first: `a)(b` would be valid in parentheses.
-        build(&text).and_then(|_| build(&format!(r"\A(?:{text})\z"))).map(Self).map_err(|error| {
-            // The lines before the last repeat the expression.
-            let error = error.to_string();
-            error.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-        })
-    }
-
-    /// The entries whose name matches; `None` if that takes too long. Do not call it under a lock.
-    pub(crate) fn filter<T>(
-        &self,
-        entries: impl IntoIterator<Item = T>,
-        name: impl Fn(&T) -> &str,
-    ) -> Option<Vec<T>> {
-        let (began, mut matched) = (Instant::now(), Vec::new());
-        for entry in entries {
-            if began.elapsed() > PATTERN_MATCHING_MAX {
-                return None;
-            }
-            if self.0.is_match(name(&entry)) {
-                matched.push(entry);
-            }
-        }
-        Some(matched)
-    }
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum MatchError {
+    /// Why the expression is invalid or too large, in one line.
+    Invalid(String),
+    /// The entries could not be listed.
+    Unlisted(ErrorCode),
+    TookTooLong,
 }
 
-/// Writes an expression of RE2 for the library. That lacks `\Q...\E`, which Java's `Pattern.quote` makes, and its `\w` has all letters of
-/// Unicode, so that `\w{1,249}` would be too large.
-fn translated(mut rest: &str) -> String {
-    let mut plain = String::new();
-    while let Some((before, after)) = rest.split_once('\\') {
-        plain.push_str(before);
-        if let Some(quotation) = after.strip_prefix('Q') {
-            let (quoted, behind) = quotation.split_once(r"\E").unwrap_or((quotation, ""));
-            plain.push_str(&regex::escape(quoted));
-            rest = behind;
-        } else {
-            let (escaped, behind) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
-            match escaped {
-                "w" => plain.push_str("[[:word:]]"),
-                "W" => plain.push_str("[[:^word:]]"),
-                _ => plain.extend(["\\", escaped]),
+/// The entries whose whole name matches `text`. `list` is called when it is the client's turn, so that waiting requests hold no memory.
+pub(crate) async fn matching<T: Send + 'static>(
+    context: &Context,
+    text: Str,
+    alphabet: Alphabet,
+    list: impl Fn() -> Result<Vec<T>, ErrorCode> + Send + 'static,
+    name: fn(&T) -> &str,
+) -> Result<Vec<T>, MatchError> {
+    let mut filter: Option<Filter<T>> = None;
+    let mut turn = move || {
+        let filter = match &mut filter {
+            Some(filter) => filter,
+            none => {
+                let pattern = Pattern::compile(&text, alphabet).map_err(MatchError::Invalid)?;
+                none.insert(Filter::new(pattern, list().map_err(MatchError::Unlisted)?, name))
             }
-            rest = behind;
+        };
+        filter.run(PATTERN_TURN)
+    };
+    let meter = context.meter.clone();
+    let metered = move || {
+        let began = Instant::now();
+        let result = turn().transpose();
+        if let Some(meter) = &meter {
+            meter.charge(QuotaKind::Request, began.elapsed().as_secs_f64());
         }
+        result
+    };
+    context.state.work_queues.patterns.run_in_turns(context.client(), metered).await
+}
+
+struct Filter<T> {
+    pattern: Pattern,
+    left: std::vec::IntoIter<T>,
+    name: fn(&T) -> &str,
+    matched: Vec<T>,
+    took: Duration,
+}
+
+impl<T> Filter<T> {
+    fn new(pattern: Pattern, entries: Vec<T>, name: fn(&T) -> &str) -> Self {
+        Self { pattern, left: entries.into_iter(), name, matched: Vec::new(), took: Duration::ZERO }
     }
-    plain + rest
+
+    /// Goes on for about that `time`. Returns the matching entries once all are compared.
+    fn run(&mut self, time: Duration) -> Result<Option<Vec<T>>, MatchError> {
+        let began = Instant::now();
+        while let Some(entry) = self.left.as_slice().first() {
+            if let Some(is_match) = self.pattern.step((self.name)(entry)) {
+                self.matched.extend(self.left.next().filter(|_| is_match));
+            }
+            if began.elapsed() >= time {
+                self.took += began.elapsed();
+                return if self.took > PATTERN_MATCHING_MAX {
+                    Err(MatchError::TookTooLong)
+                } else {
+                    Ok(None)
+                };
+            }
+        }
+        Ok(Some(std::mem::take(&mut self.matched)))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn whole_names_are_matched() {
-        let names = ["a.b", "axb", "a.bc", "A", r"\Q"];
-        let matched = |text| Pattern::compile(text).unwrap().filter(names, |name| name).unwrap();
-        assert_eq!(matched("a.b"), ["a.b", "axb"]);
-        assert_eq!(matched(r"\Qa.\E[\w-]{1,249}"), ["a.b", "a.bc"]);
-        assert_eq!(matched(r"\\Q"), [r"\Q"]);
-        assert_eq!(matched("(?i)a|(^axb)"), ["axb", "A"]);
+    fn filter() -> Filter<String> {
+        let names = ["b", "c", "b"].map(|last| "a".repeat(100) + last);
+        Filter::new(Pattern::compile("a*b", Alphabet::Ascii).unwrap(), names.into(), |name| name)
     }
 
     #[test]
-    fn invalid_and_large_expressions_are_refused() {
-        assert_eq!(Pattern::compile("a)(b").err().unwrap(), "unopened group");
-        for text in ["a\\", "(?=a)", "((a{999}){999}){999}", &"a".repeat(PATTERN_BYTES_MAX + 1)] {
-            assert!(Pattern::compile(text).is_err(), "{text}");
-        }
+    fn a_turn_may_end_inside_a_name() {
+        let mut filter = filter();
+        let (turns, matched) =
+            (1..).find_map(|turn| Some((turn, filter.run(Duration::ZERO).unwrap()?))).unwrap();
+        assert!(turns > 6 && matched.len() == 2 && matched.iter().all(|name| name.ends_with('b')));
+    }
+
+    #[test]
+    fn the_time_of_all_turns_is_limited() {
+        let mut filter = Filter { took: 2 * PATTERN_MATCHING_MAX, ..filter() };
+        assert_eq!(filter.run(Duration::ZERO), Err(MatchError::TookTooLong));
     }
 }

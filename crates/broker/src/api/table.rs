@@ -137,7 +137,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
     row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)],
         Always, |raw| raw.now(transactions::describe_transactions::handle)),
-    row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Always, |raw| raw.now(transactions::list_transactions::handle)),
+    row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Always, |raw| raw.respond(transactions::list_transactions::handle)),
     row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(topics::list_config_resources::handle)),
     row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
     row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),

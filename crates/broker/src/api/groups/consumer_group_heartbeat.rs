@@ -7,17 +7,17 @@ use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::groups::{Client, RegexMatch, Reply, Request};
 use ottla_cluster::image::MetadataImage;
+use ottla_pattern::Alphabet;
 use ottla_process::random;
 use ottla_protocol::generated::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Str;
-use ottla_transport::server::{self, ConnectionInfo};
+use ottla_transport::server;
 
-use crate::api::pattern::Pattern;
-use crate::api::request::{RawRequest, with_internal_topic};
-use crate::api::state::State;
+use crate::api::pattern::{MatchError, matching};
+use crate::api::request::{Context, RawRequest, with_internal_topic};
 use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
 use crate::security::authorization::Right;
@@ -34,10 +34,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
         if let Err(why) = state.groups.check_type(&state.image(), "consumer") {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
         }
-        let (connection, version) = (context.connection.clone(), context.version);
-        with_internal_topic(state, OFFSETS_TOPIC, move |state| {
-            Heartbeat { state: state.clone(), connection, rights, client, request, version }.handle()
-        })
+        let heartbeat = Heartbeat { context: context.clone(), rights, client, request };
+        with_internal_topic(state, OFFSETS_TOPIC, |_| heartbeat.handle())
     })
 }
 
@@ -46,19 +44,17 @@ pub(crate) fn failed(code: ErrorCode, error_message: Option<Str>) -> Response {
 }
 
 struct Heartbeat {
-    state: Arc<State>,
-    connection: Arc<ConnectionInfo>,
+    context: Context,
     rights: &'static [Right],
     client: Client,
     request: ConsumerGroupHeartbeatRequest,
-    version: i16,
 }
 
 impl Heartbeat {
     fn handle(self) -> HandlerResponse<Response> {
-        let image = self.state.image();
+        let image = self.context.state.image();
         let outdated =
-            self.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
+            self.context.state.groups.shard_of(&image, &self.request.group_id).and_then(|shard| {
                 shard.read(|machine| machine.regex_to_match(&self.request, &image, now_ms()))
             });
         let regex = match outdated {
@@ -69,41 +65,40 @@ impl Heartbeat {
         };
         // Held, so that the member's next heartbeat does not overtake this one.
         HandlerResponse::Held(Box::pin(async move {
-            let permit = self.state.work_queues.requests.acquire(self.connection.client()).await;
-            match permit.run_blocking(move || (self.matched(&image, regex), self)).await {
-                (Ok(matched), heartbeat) => heartbeat.ask(Some(matched)).ready().await,
-                (Err((code, why)), _) => failed(code, Some(why.into())),
+            match self.matched(&image, regex).await {
+                Ok(matched) => self.ask(Some(matched)).ready().await,
+                Err(MatchError::Invalid(why)) => {
+                    let why = format!("SubscribedTopicRegex is not a valid regular expression: {why}.");
+                    failed(ErrorCode::InvalidRegularExpression, Some(why.into()))
+                }
+                Err(MatchError::Unlisted(code)) => failed(code, None),
+                // The broker may just be busy: clients try again after this error.
+                Err(MatchError::TookTooLong) => {
+                    let why = "Matching SubscribedTopicRegex has taken too long.";
+                    failed(ErrorCode::CoordinatorLoadInProgress, Some(why.into()))
+                }
             }
         }))
     }
 
     /// The topics that match, and that the member may describe.
-    fn matched(&self, image: &Arc<MetadataImage>, regex: Str) -> Result<RegexMatch, (ErrorCode, String)> {
-        let pattern = Pattern::compile(&regex).map_err(|why| {
-            let why = format!("SubscribedTopicRegex is not a valid regular expression: {why}.");
-            (ErrorCode::InvalidRegularExpression, why)
-        })?;
+    async fn matched(&self, image: &Arc<MetadataImage>, regex: Str) -> Result<RegexMatch, MatchError> {
+        let Context { state, connection, .. } = &self.context;
+        let listed = image.clone();
+        let all = move || Ok(listed.topics().map(|topic| Str::from(&*topic.name)).collect());
+        let mut topics = matching(&self.context, regex.clone(), Alphabet::Ascii, all, Str::as_str).await?;
         let api = ApiKey::ConsumerGroupHeartbeat;
-        let access = self.state.authorization.access(&self.connection, api, self.rights, || image.clone());
-        let names =
-            pattern.filter(image.topics().map(|topic| &*topic.name), |name| name).ok_or_else(|| {
-                // The broker may just be busy: clients try again after this error.
-                (
-                    ErrorCode::CoordinatorLoadInProgress,
-                    "Matching SubscribedTopicRegex has taken too long.".to_owned(),
-                )
-            })?;
-        let is_visible = |name: &&str| {
-            access
-                .as_ref()
-                .is_none_or(|access| access.sees(Operation::Describe, ResourceType::Topic, Some(name)))
-        };
-        let topics = names.into_iter().filter(is_visible).map(Str::from).collect();
+        if let Some(access) = state.authorization.access(connection, api, self.rights, || image.clone()) {
+            let is_visible =
+                move |name: &Str| access.sees(Operation::Describe, ResourceType::Topic, Some(name));
+            let visible = move || topics.into_iter().filter(is_visible).collect();
+            topics = state.work_queues.requests.run_blocking(connection.client(), visible).await;
+        }
         Ok(RegexMatch { regex, topics, image_index: image.index() })
     }
 
     fn ask(self, matched: Option<RegexMatch>) -> HandlerResponse<Response> {
-        let Self { state, client, request, version, .. } = self;
+        let Self { context: Context { state, version, .. }, client, request, .. } = self;
         let group_id = request.group_id.clone();
         let new_member_id =
             if request.member_id.is_empty() { random::id().to_string().into() } else { Str::default() };

@@ -25,6 +25,7 @@ use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
 
 use crate::admission::budget::Reservation;
+use crate::admission::quotas::Meter;
 use crate::api::call::Call;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::fetch_sessions::{FetchPlan, FetchTarget, Session, SessionRequest, TopicRef};
@@ -35,7 +36,7 @@ use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::disks::slow::{ReadTurn, Turn};
 use crate::disks::syncs::together;
-use crate::limits::FETCH_SAMPLE_PERIOD;
+use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX};
 use crate::observations::FetchSample;
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
@@ -71,6 +72,8 @@ pub(crate) struct FetchWait {
     connection: Arc<ConnectionInfo>,
     /// The client's rights; `None` if it may read everything.
     access: Option<Arc<Access>>,
+    /// `None` if no quota applies.
+    meter: Option<Arc<Meter>>,
     session: Option<Arc<Session>>,
     full: bool,
     wanted: Vec<FetchTarget>,
@@ -93,20 +96,17 @@ pub(crate) struct FetchWait {
     parked: bool,
     /// Memory reserved for a waiting request.
     reservation: Option<Reservation>,
-    leadership_check: LeadershipCheck,
+    /// What has to happen before the partitions are read again.
+    awaited: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Whether they have been read. Only the first read can lack records that were acknowledged before the request arrived.
+    has_read: bool,
+    /// Whether the controller was asked if this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the
+    /// offset is beyond the end of this log, another broker may lead by now and have given that offset to the client.
+    has_checked_leadership: bool,
     turn: ReadTurn,
     received: Instant,
     /// Whether its positions are to be noted in any case.
     is_sample_due: bool,
-}
-
-/// Check that this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the offset is beyond the end of this
-/// log, another broker may lead by now and have given that offset to the client, so the controller is asked first.
-enum LeadershipCheck {
-    /// No such offset was requested.
-    NotNeeded,
-    Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
-    Done,
 }
 
 #[derive(Clone, Copy)]
@@ -127,6 +127,10 @@ struct ReadRound {
     slices: usize,
     /// Some partition has more data than its limit allows. The next request gets it immediately, so waiting would only cost time.
     has_more: bool,
+    /// The client's quota allows no records now.
+    is_withheld: bool,
+    /// The partitions that have acknowledged records which fit into the response, and are visible after a sync.
+    unsynced: Vec<Arc<Partition>>,
     /// Some error has to be returned immediately.
     failed: bool,
     /// An offset is out of range on a partition that another broker might lead.
@@ -173,9 +177,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     if let Some(left) = state.authentication.time_left(connection) {
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(left.as_millis()).unwrap_or(i32::MAX));
     }
-    request.max_bytes = call.fetch_bytes_max(request.max_bytes);
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
-    let wait = handle(state, connection, client_id, &request, call.version, access);
+    let wait = handle(state, connection, client_id, &request, &call, access);
     Ok(streamed(call, wait))
 }
 
@@ -188,9 +191,10 @@ fn handle(
     connection: &Arc<ConnectionInfo>,
     client_id: Option<&Str>,
     request: &FetchRequest,
-    version: i16,
+    call: &Call,
     access: Option<Arc<Access>>,
 ) -> Result<FetchWait, ErrorCode> {
+    let version = call.version;
     if request.max_wait_ms < 0 || request.min_bytes < 0 || request.max_bytes < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -212,6 +216,7 @@ fn handle(
         state: state.clone(),
         connection: connection.clone(),
         access,
+        meter: call.meter.clone(),
         session,
         full,
         wanted,
@@ -232,7 +237,9 @@ fn handle(
         max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
         parked: false,
         reservation: None,
-        leadership_check: LeadershipCheck::NotNeeded,
+        awaited: None,
+        has_read: false,
+        has_checked_leadership: false,
         turn: ReadTurn::default(),
         received,
         is_sample_due,
@@ -338,11 +345,16 @@ impl FetchWait {
     fn read(&mut self) -> ReadRound {
         let now_ms = now_ms();
         let parts = Vec::with_capacity(self.wanted.len());
+        // Asked for each read: while this request has waited, others may have used the quota.
+        let asked = self.limits.max_bytes;
+        let allowed = self.meter.as_ref().map_or(Some(asked), |meter| meter.fetch_bytes_max(asked));
         let mut round = ReadRound {
             parts,
             bytes: 0,
             slices: 0,
             has_more: false,
+            is_withheld: allowed.is_none(),
+            unsynced: Vec::new(),
             failed: false,
             is_leader_uncertain: false,
             preferred: BTreeMap::new(),
@@ -369,8 +381,8 @@ impl FetchWait {
             };
             let is_full = round.slices >= self.limits.slices_max || preferred.is_some();
             let left =
-                if is_full { 0 } else { self.limits.max_bytes.saturating_sub(round.bytes + aborted_bytes) };
-            let at_least_one_batch = round.bytes == 0 && preferred.is_none();
+                if is_full { 0 } else { allowed.unwrap_or(0).saturating_sub(round.bytes + aborted_bytes) };
+            let at_least_one_batch = round.bytes == 0 && preferred.is_none() && !round.is_withheld;
             let limits = ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch };
             let read = |partition: &Arc<Partition>| match self.limits.read_committed {
                 true => partition.read_committed(wanted.offset, limits, source, now_ms),
@@ -392,6 +404,11 @@ impl FetchWait {
                     aborted_bytes += read.aborted.len() * size_of::<AbortedTransaction>();
                     round.slices += usize::from(read.slice.is_some());
                     round.has_more |= read.has_more;
+                    let has_room = limits.max_bytes > read.slice.as_ref().map_or(0, LogSlice::len_bytes)
+                        || at_least_one_batch && read.slice.is_none();
+                    if read.lacks_acknowledged && has_room {
+                        round.unsynced.extend(found.iter().cloned());
+                    }
                     if let Some(preferred) = preferred {
                         round.preferred.insert(round.parts.len(), preferred);
                     } else if matches!(source, ReadFrom::Follower(_)) {
@@ -474,6 +491,12 @@ impl FetchWait {
 
     fn finish(&mut self, round: ReadRound) -> Fetched {
         self.state.metrics.fetched_bytes.add(round.bytes as u64);
+        if let Some(meter) = &self.meter {
+            if round.is_withheld && round.has_more {
+                meter.withhold();
+            }
+            meter.charge_fetched(round.bytes);
+        }
         let mut slices = Vec::new();
         let session_id = self.session.as_ref().map_or(0, |session| session.id());
         let mut response = FetchResponse { session_id, ..FetchResponse::default() };
@@ -532,6 +555,25 @@ impl FetchWait {
         });
         response.node_endpoints = nodes.collect();
     }
+}
+
+/// Has the partitions synced, and is ready when all that they hold now is visible: so a client reads what it has written with acks=1.
+pub(super) fn synced(
+    state: &State,
+    connection: &ConnectionInfo,
+    partitions: &[Arc<Partition>],
+) -> impl Future<Output = ()> + Send + use<> {
+    let commits: Vec<_> = together(|| partitions.iter().filter_map(Partition::commit_log_end).collect());
+    let wait_max =
+        FETCH_SYNC_WAIT_MAX.min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));
+    let all = async {
+        for commit in commits {
+            // If the leadership has ended meanwhile, the next read shows it.
+            commit.await.ok();
+        }
+    };
+    // After that time the response has what is visible.
+    async move { tokio::time::timeout(wait_max, all).await.unwrap_or_default() }
 }
 
 /// Whether a retry would get the same error.
@@ -608,9 +650,9 @@ impl Future for FetchWait {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Fetched> {
         loop {
-            if let LeadershipCheck::Pending(confirmed) = &mut self.leadership_check {
-                ready!(confirmed.as_mut().poll(context));
-                self.leadership_check = LeadershipCheck::Done;
+            if let Some(awaited) = &mut self.awaited {
+                ready!(awaited.as_mut().poll(context));
+                self.awaited = None;
             } else if self.parked && !self.turn.is_awaited() && !self.waiter.poll_woken(context.waker()) {
                 let expired = match &mut self.deadline {
                     Some(deadline) => deadline.as_mut().poll(context).is_ready(),
@@ -624,11 +666,15 @@ impl Future for FetchWait {
             let _turn = ready!(self.poll_turn(context));
             // Reads may request syncs.
             let mut round = together(|| self.read());
-            if round.is_leader_uncertain && matches!(self.leadership_check, LeadershipCheck::NotNeeded) {
+            let is_first = !std::mem::replace(&mut self.has_read, true);
+            if is_first && !round.unsynced.is_empty() && self.reserve_waiting() {
+                self.awaited = Some(Box::pin(synced(&self.state, &self.connection, &round.unsynced)));
+                continue;
+            }
+            if round.is_leader_uncertain && !self.has_checked_leadership {
                 if self.reserve_waiting() {
-                    self.leadership_check = LeadershipCheck::Pending(Box::pin(
-                        self.state.controller.clone().confirm_leadership(),
-                    ));
+                    self.has_checked_leadership = true;
+                    self.awaited = Some(Box::pin(self.state.controller.clone().confirm_leadership()));
                     continue;
                 }
                 // There is no memory for waiting: the client has to retry.
@@ -642,7 +688,7 @@ impl Future for FetchWait {
             }
             // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
             // wait.
-            if self.reservation.is_none() && self.session.is_none() && name_once(&mut self.wanted) {
+            if !self.parked && self.session.is_none() && name_once(&mut self.wanted) {
                 (self.resolved_by, self.unreadable) = (None, None);
                 continue;
             }
@@ -650,8 +696,8 @@ impl Future for FetchWait {
                 return Poll::Ready(self.finish(round));
             }
             if self.deadline.is_none() {
-                let max_wait = self.max_wait;
-                self.deadline = Some(Box::pin(tokio::time::sleep(max_wait)));
+                let left = self.max_wait.saturating_sub(self.received.elapsed());
+                self.deadline = Some(Box::pin(tokio::time::sleep(left)));
             }
             self.park(&round);
         }
@@ -662,8 +708,6 @@ fn streamed(call: Call, wait: Result<impl Future<Output = Fetched> + Send + 'sta
     match wait {
         Ok(wait) => Reply::long_poll(async move {
             let fetched = wait.await;
-            let partitions = fetched.response.responses.iter().flat_map(|topic| &topic.partitions);
-            call.charge_fetched(partitions.map(|data| &data.records));
             call.spliced(&fetched.response, fetched.slices)
         }),
         Err(code) => fetch_refused(&call, code),
@@ -706,6 +750,7 @@ mod tests {
             let read = Read {
                 slice,
                 has_more: false,
+                lacks_acknowledged: false,
                 high_watermark,
                 last_stable_offset,
                 log_start_offset,

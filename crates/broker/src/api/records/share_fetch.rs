@@ -20,8 +20,9 @@ use ottla_storage::log::LogSlice;
 use ottla_transport::server::Reply;
 use tokio::time::{Instant, timeout_at};
 
+use crate::admission::quotas::Meter;
 use crate::api::leaders::CurrentLeaders;
-use crate::api::records::fetch::is_lasting;
+use crate::api::records::fetch::{is_lasting, synced};
 use crate::api::records::share_acknowledge::{
     Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
 };
@@ -39,6 +40,8 @@ const RECORD_LIMIT: i8 = 1;
 /// A fetch in progress.
 struct ShareFetch {
     requester: Requester,
+    /// `None` if no quota applies.
+    meter: Option<Arc<Meter>>,
     session: Round,
     epoch: i32,
     settings: Arc<ShareSettings>,
@@ -49,6 +52,9 @@ struct ShareFetch {
     deadline: Instant,
 }
 
+/// A partition of the session, and this broker's replica of it.
+type Found = (PartitionId, Result<Arc<Partition>, ErrorCode>);
+
 /// The partitions that have records or an error.
 type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
 
@@ -56,18 +62,20 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let requester = Requester::new(&raw);
     let RawRequest { state, call, connection, client_id, reader, .. } = raw;
     state.observations.fetching(connection, client_id.map(Str::as_str), Instant::now().into_std());
-    let mut request: ShareFetchRequest = decode(reader, call.version)?;
-    request.max_bytes = call.fetch_bytes_max(request.max_bytes);
+    let request: ShareFetchRequest = decode(reader, call.version)?;
     // A consumer whose login expires while it waits must not get records that arrive after that.
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
         .min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));
     let deadline = Instant::now() + max_wait;
-    Ok(match handle(requester, &request, deadline) {
+    Ok(match handle(requester, call.meter.clone(), &request, deadline) {
         Ok((mut fetch, acknowledged)) => Reply::long_poll(async move {
             let parts = fetch.acquire().await;
+            if let Some(meter) = &call.meter {
+                meter.charge_fetched(
+                    parts.values().flatten().map(|acquired| acquired.slice.len_bytes()).sum(),
+                );
+            }
             let (response, slices) = fetch.respond(parts, acknowledged.stored().await);
-            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-            call.charge_fetched(partitions.map(|data| &data.records));
             call.spliced(&response, slices)
         }),
         Err(Refusal { code, text }) => {
@@ -87,6 +95,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 
 fn handle(
     requester: Requester,
+    meter: Option<Arc<Meter>>,
     request: &ShareFetchRequest,
     deadline: Instant,
 ) -> Result<(ShareFetch, Acknowledged), Refusal> {
@@ -131,6 +140,7 @@ fn handle(
         (request.max_bytes.unsigned_abs() as usize).min(requester.state.config.fetch_max_bytes as usize);
     let fetch = ShareFetch {
         requester,
+        meter,
         session,
         epoch,
         settings,
@@ -149,6 +159,7 @@ impl ShareFetch {
         if self.records_max == 0 || self.max_bytes == 0 || self.session.partitions.is_empty() {
             return Parts::new();
         }
+        let mut is_first = true;
         loop {
             let (waiter, is_last) =
                 (Waiter::new(), Instant::now() >= self.deadline || self.session.member.is_gone());
@@ -159,8 +170,25 @@ impl ShareFetch {
             let logs = &self.requester.state.partitions.logs;
             let replicas = || found.iter().filter_map(|(_, partition)| partition.as_ref().ok());
             let turn = poll_fn(|context| turn.poll(context, logs, replicas())).await;
+            // Asked for each read: while this request has waited, others may have used the quota.
+            let mut max_bytes = self.max_bytes;
+            if let Some(meter) = &self.meter {
+                let Some(allowed) = meter.fetch_bytes_max(max_bytes) else {
+                    meter.withhold();
+                    return Parts::new();
+                };
+                max_bytes = allowed;
+            }
+            if std::mem::take(&mut is_first) {
+                let unsynced = together(|| self.unsynced(&found, self.wanted(max_bytes, &waiter)));
+                if !unsynced.is_empty() {
+                    drop(turn);
+                    synced(&self.requester.state, &self.requester.connection, &unsynced).await;
+                    continue;
+                }
+            }
             // Reads may request syncs.
-            let parts = together(|| self.read(found, &waiter, is_last));
+            let parts = together(|| self.read(&found, max_bytes, &waiter, is_last));
             drop(turn);
             // If errors that stay were answered immediately each time, clients would retry without a pause.
             let is_urgent = |code| match code {
@@ -200,7 +228,7 @@ impl ShareFetch {
     }
 
     /// The session's partitions. Each request begins with another one, so that none is starved.
-    fn resolve(&self) -> Vec<(PartitionId, Result<Arc<Partition>, ErrorCode>)> {
+    fn resolve(&self) -> Vec<Found> {
         let mut found: Vec<_> =
             self.session.partitions.iter().map(|id| (*id, self.requester.partition(*id))).collect();
         let first = self.epoch.unsigned_abs() as usize % found.len();
@@ -208,46 +236,61 @@ impl ShareFetch {
         found
     }
 
-    fn read(
-        &self,
-        found: Vec<(PartitionId, Result<Arc<Partition>, ErrorCode>)>,
-        waiter: &Arc<Waiter>,
-        is_last: bool,
-    ) -> Parts {
-        let (state, member, settings) = (&self.requester.state, &*self.session.member, &self.settings);
-        let client = self.requester.connection.client();
-        let open =
-            |id, partition: &Result<Arc<Partition>, ErrorCode>| -> Result<Arc<Deliveries>, ErrorCode> {
-                let partition = partition.as_ref().map_err(|code| *code)?;
-                state.share_partitions.find_or_add(&member.group_id, id, partition, settings, &client)
-            };
-        let limits =
-            ReadLimits { max_bytes: self.max_bytes.min(SHARE_READ_BYTES_MAX), at_least_one_batch: true };
-        let mut wanted = Wanted {
-            member,
-            settings,
+    fn wanted<'a>(&'a self, max_bytes: usize, waiter: &'a Arc<Waiter>) -> Wanted<'a> {
+        Wanted {
+            member: &self.session.member,
+            settings: &self.settings,
             records_max: self.records_max,
             is_strict: self.is_strict,
-            limits,
+            limits: ReadLimits { max_bytes: max_bytes.min(SHARE_READ_BYTES_MAX), at_least_one_batch: true },
             waiter,
+        }
+    }
+
+    fn open(&self, (id, partition): &Found) -> Result<Arc<Deliveries>, ErrorCode> {
+        let (partition, client) =
+            (partition.as_ref().map_err(|code| *code)?, self.requester.connection.client());
+        let group_id = &self.session.member.group_id;
+        self.requester.state.share_partitions.find_or_add(group_id, *id, partition, &self.settings, &client)
+    }
+
+    /// The partitions with acknowledged records that are visible after a sync, unless the group is too far behind to get them now.
+    fn unsynced(&self, found: &[Found], wanted: Wanted<'_>) -> Vec<Arc<Partition>> {
+        let is_near_end = |found: &Found| {
+            self.open(found)
+                .and_then(|deliveries| deliveries.available_bytes(wanted))
+                .is_ok_and(|bytes| bytes < usize::MAX)
         };
+        let unsynced = |found: &Found| {
+            found
+                .1
+                .as_ref()
+                .ok()
+                .filter(|partition| partition.hides_acknowledged() && is_near_end(found))
+                .cloned()
+        };
+        found.iter().filter_map(unsynced).collect()
+    }
+
+    fn read(&self, found: &[Found], max_bytes: usize, waiter: &Arc<Waiter>, is_last: bool) -> Parts {
+        let (state, mut wanted) = (&self.requester.state, self.wanted(max_bytes, waiter));
         let mut parts = Parts::new();
         // Records are locked only when the response is sent.
         if self.min_bytes > 1 && !is_last {
             let mut bytes = 0_usize;
-            for (id, partition) in &found {
-                match open(*id, partition).and_then(|deliveries| deliveries.available_bytes(wanted)) {
+            for one @ (id, _) in found {
+                match self.open(one).and_then(|deliveries| deliveries.available_bytes(wanted)) {
                     Ok(more) => bytes = bytes.saturating_add(more),
                     Err(code) => drop(parts.insert(*id, Err(code))),
                 }
             }
-            if bytes < self.min_bytes {
+            if bytes < self.min_bytes.min(max_bytes) {
                 return parts;
             }
         }
-        let (mut bytes_left, mut slices_left) = (self.max_bytes, state.partitions.logs.files_of_reply_max());
-        for (id, partition) in &found {
-            let part = open(*id, partition).and_then(|deliveries| deliveries.acquire(wanted));
+        let (mut bytes_left, mut slices_left) = (max_bytes, state.partitions.logs.files_of_reply_max());
+        for one @ (id, _) in found {
+            let part = self.open(one).and_then(|deliveries| deliveries.acquire(wanted));
             if let Ok(Some(Acquired { deliveries, slice })) = &part {
                 wanted.records_max -=
                     deliveries.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();

@@ -3,37 +3,52 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::transactions::{State, TransactionView};
+use ottla_pattern::Alphabet;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use ottla_protocol::wire::Str;
 
-use crate::api::pattern::Pattern;
+use crate::api::pattern::{MatchError, matching};
 use crate::api::request::Context;
 use crate::clock::now_ms;
+use crate::handler_response::HandlerResponse;
 use crate::shards::transactions::Transactions;
 
 /// Answers with the ids that pass all filters, sorted. A state that is not known matches nothing.
-pub(crate) fn handle(context: &Context, request: &ListTransactionsRequest) -> ListTransactionsResponse {
+pub(crate) fn handle(
+    context: &Context,
+    mut request: ListTransactionsRequest,
+) -> HandlerResponse<ListTransactionsResponse> {
     let unknown = request.state_filters.iter().filter(|name| State::parse(name).is_none());
-    match list(&context.state.transactions, request) {
-        Ok(transaction_states) => ListTransactionsResponse {
-            transaction_states,
-            unknown_state_filters: unknown.cloned().collect(),
-            ..Default::default()
-        },
+    let unknown_state_filters = unknown.cloned().collect();
+    let respond = |listed: Result<_, ErrorCode>| match listed {
+        Ok(transaction_states) => {
+            ListTransactionsResponse { transaction_states, unknown_state_filters, ..Default::default() }
+        }
         Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
-    }
+    };
+    let Some(pattern) = request.transactional_id_pattern.take().filter(|pattern| !pattern.is_empty()) else {
+        return HandlerResponse::Now(respond(list(&context.state.transactions, &request)));
+    };
+    let (context, state) = (context.clone(), context.state.clone());
+    HandlerResponse::Held(Box::pin(async move {
+        let all = move || list(&state.transactions, &request);
+        let matched =
+            matching(&context, pattern, Alphabet::Unicode, all, |entry| &entry.transactional_id).await;
+        respond(matched.map_err(|error| match error {
+            MatchError::Invalid(_why) => ErrorCode::InvalidRegularExpression,
+            MatchError::Unlisted(code) => code,
+            MatchError::TookTooLong => ErrorCode::RequestTimedOut,
+        }))
+    }))
 }
 
 fn list(
     transactions: &Transactions,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
-    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    let pattern =
-        pattern.map(Pattern::compile).transpose().map_err(|_why| ErrorCode::InvalidRegularExpression)?;
     // Sets, because a request may contain any number of filters, and each id is compared with them.
     let states: BTreeSet<&str> = request.state_filters.iter().map(Str::as_str).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
@@ -59,9 +74,6 @@ fn list(
             // Also for a damaged partition: tools take a transaction that nobody lists for a hanging one, which may be aborted.
             Err(code) => return Err(code),
         }
-    }
-    if let Some(pattern) = pattern {
-        listed = pattern.filter(listed, |entry| &entry.transactional_id).ok_or(ErrorCode::RequestTimedOut)?;
     }
     listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     Ok(listed)

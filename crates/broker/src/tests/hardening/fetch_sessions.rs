@@ -55,3 +55,18 @@ async fn after_the_first_round_only_what_is_new_is_told() {
     assert_eq!(round(&broker, (id, 2), &[]).await, (id, vec![(1, produced.len())]));
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_has_all_that_was_acknowledged_before_it_although_it_does_not_wait_for_records() {
+    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    assert_eq!(broker.create("t", 2, &[]).await, NONE);
+    let (id, _) = round(&broker, (0, 0), &[(0, 0), (1, 0)]).await;
+    for epoch in 1..20 {
+        for index in [0, 1] {
+            assert_eq!(broker.try_produce(("t", index), batch(1), 1).await.unwrap().error_code, NONE);
+        }
+        let size = batch(1).len() * usize::try_from(epoch).unwrap();
+        assert_eq!(round(&broker, (id, epoch), &[]).await.1, [(0, size), (1, size)]);
+    }
+    broker.stop().await;
+}

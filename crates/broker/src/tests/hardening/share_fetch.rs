@@ -333,3 +333,17 @@ async fn share_consumers_need_the_rights_to_group_and_topic_for_each_request() {
     assert_eq!(queue.consumer("other").await.fetch(10).await, [(0..2, 2), (2..3, 1)]);
     queue.broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_that_does_not_wait_has_what_was_acknowledged_before_it() {
+    let queue = Queue::start(0, &[]).await;
+    let mut consumer = queue.consumer("member").await;
+    for offset in 0..20 {
+        assert_eq!(queue.broker.produce("jobs", batch(1), 1).await.0, NONE);
+        // The first one waits until the group's state is loaded.
+        let request = consumer.request(10, if offset == 0 { 20_000 } else { 0 });
+        let response: ShareFetchResponse = consumer.client.call(&request, 2).await.unwrap();
+        assert_eq!(acquired(&response.responses[0].partitions[0]), [(offset..offset + 1, 1)]);
+    }
+    queue.broker.stop().await;
+}

@@ -102,6 +102,10 @@ fn fetch(fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
     }
 }
 
+fn bytes(response: &FetchResponse) -> usize {
+    response.responses[0].partitions[0].records.size_bytes()
+}
+
 fn has_metric(broker: &TestBroker, line: &str) -> bool {
     exposition::text(&broker.shell.metrics).lines().any(|shown| shown == line)
 }
@@ -157,7 +161,7 @@ async fn the_connections_of_a_user_hold_its_rate_together_although_they_ignore_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consumers_in_debt_get_one_batch_and_their_sessions_go_on_when_the_quota_is_raised() {
+async fn consumers_in_debt_get_no_records_and_short_pauses_and_their_sessions_go_on() {
     let (broker, entity) = (started().await, ("client-id", Some("greedy")));
     let (topic_id, size) = (broker.topic_id("t").await, batch(100).len());
     initialize(&broker.client, topic_id, 1, 0).await;
@@ -165,23 +169,39 @@ async fn consumers_in_debt_get_one_batch_and_their_sessions_go_on_when_the_quota
         assert_eq!(broker.produce("t", batch(100), -1).await.0, NONE);
     }
     set(&broker, entity, "consumer_byte_rate", Some(1.0)).await;
-    let bytes = |response: &FetchResponse| response.responses[0].partitions[0].records.size_bytes();
-    let consumer = connect(&broker, "greedy").await;
-    let first: FetchResponse =
-        consumer.call(&FetchRequest { session_epoch: 0, ..fetch(0, 0) }, 12).await.unwrap();
-    assert!(bytes(&first) == size && first.throttle_time_ms > MINUTE_MS, "{first:?}");
+    let first: FetchResponse = ask(&broker, "greedy", &fetch(0, 0), 12).await;
+    assert!(bytes(&first) == size && (0..=1000).contains(&first.throttle_time_ms), "{first:?}");
 
+    let consumer = connect(&broker, "greedy").await;
+    let opening = FetchRequest { session_epoch: 0, ..fetch(100, MINUTE_MS) };
+    let withheld: FetchResponse = consumer.call(&opening, 12).await.unwrap();
+    assert!(bytes(&withheld) == 0 && (0..=1000).contains(&withheld.throttle_time_ms), "{withheld:?}");
     let mut sharing = ShareConsumer::new(connect(&broker, "greedy").await, "member", topic_id);
+    let request = sharing.request(1000, MINUTE_MS);
+    let shared: ShareFetchResponse = sharing.client.call(&request, 2).await.unwrap();
+    assert!(acquired(&shared.responses[0].partitions[0]).is_empty() && shared.throttle_time_ms <= 1000);
+    assert!(has_metric(&broker, r#"ottla_throttled_requests_total{quota="consumer_byte_rate"} 3"#));
+
+    set(&broker, entity, "consumer_byte_rate", Some(1e9)).await;
+    let next =
+        FetchRequest { session_id: withheld.session_id, session_epoch: 1, topics: Vec::new(), ..opening };
+    let second: FetchResponse = consumer.call(&next, 12).await.unwrap();
+    assert_eq!((bytes(&second), second.throttle_time_ms), (2 * size, 0));
     let request = sharing.request(1000, 20_000);
     let shared: ShareFetchResponse = sharing.client.call(&request, 2).await.unwrap();
-    assert_eq!(acquired(&shared.responses[0].partitions[0]), [(0..100, 1)]);
-    assert!(shared.throttle_time_ms > first.throttle_time_ms + MINUTE_MS, "both are charged to one bucket");
+    assert_eq!(acquired(&shared.responses[0].partitions[0]), [(0..300, 1)], "nothing was locked before");
+    broker.stop().await;
+}
 
-    let next = FetchRequest { session_id: first.session_id, session_epoch: 1, ..fetch(100, 0) };
-    let raise = set(&broker, entity, "consumer_byte_rate", Some(1e9));
-    let (second, ()) = tokio::join!(consumer.call::<_, FetchResponse>(&next, 12), raise);
-    let second = second.unwrap();
-    assert_eq!((bytes(&second), second.throttle_time_ms), (2 * size, 0));
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unused_quota_allows_its_whole_burst_in_one_response() {
+    let (broker, size) = (started().await, batch(100).len());
+    for _ in 0..10 {
+        assert_eq!(broker.produce("t", batch(100), -1).await.0, NONE);
+    }
+    set(&broker, ("client-id", None), "consumer_byte_rate", Some(8.0 * size as f64)).await;
+    let response: FetchResponse = ask(&broker, "any", &fetch(0, 0), 12).await;
+    assert_eq!((bytes(&response) / size, response.throttle_time_ms), (8, 0));
     broker.stop().await;
 }
 

@@ -26,7 +26,7 @@ use ottla_protocol::ids::ProducerId;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
 
-use crate::limits::{PATTERN_BYTES_MAX, SUMMARIES_AT_ONCE_MAX};
+use crate::limits::SUMMARIES_AT_ONCE_MAX;
 use crate::metrics::exposition;
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, log_in};
@@ -352,28 +352,26 @@ async fn who_makes_many_ids_leaves_memory_to_others_and_can_still_use_them() {
         assert_eq!(refused, Some(CoordinatorNotAvailable));
         percents.push(metric(&broker, "transaction_memory_bytes") * 100 / BYTES_MAX);
     }
-    assert!(matches!(percents[..], [50..=51, 56..=58]), "{percents:?}");
+    assert!(matches!(percents[..], [66..=67, 73..=74]), "{percents:?}");
+    assert_eq!(metric(&broker, "budget_refusals_total{budget=\"transactional_ids\"}"), 2);
     assert_eq!(add(&users[0], first, &[("t", 0)], 3).await, [OK]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_ids_leave_a_quarter_of_the_memory_to_open_transactions() {
-    let id = "x".repeat(20_000);
-    let broker = started(&FaultyFiles::new(), &[]).await;
-    init(&broker.client, &id).await;
-    let id_bytes = metric(&broker, "transaction_memory_bytes");
-    broker.stop().await;
-    for (percent, expected) in [(130, Some(CoordinatorNotAvailable)), (135, None)] {
-        let limit = format!("ottla.transactions.bytes.max={}", id_bytes * percent / 100);
-        let broker = started(&FaultyFiles::new(), &[&limit]).await;
-        let producer = try_init(&broker.client, &id, TIMEOUT_MS).await;
-        assert_eq!(producer.err(), expected, "{percent}");
-        if let Ok(producer) = producer {
-            assert_eq!(add(&broker.client, producer, &[("t", 0)], 3).await, [OK]);
-        }
-        broker.stop().await;
+async fn partitions_count_for_the_client_that_has_initialized_their_id() {
+    let broker = rights::started(&["authorizer.class.name=", "ottla.transactions.bytes.max=100000"]).await;
+    let broker = prepared(broker).await;
+    let (eve, alice) = (log_in(&broker, "eve").await, log_in(&broker, "alice").await);
+    let mut codes = Vec::new();
+    for number in 0..20 {
+        let id = format!("eve-{number}");
+        codes.extend(add(&alice, init(&eve, &id).await, &[("t", 0)], 3).await);
     }
+    assert_eq!(codes, [vec![OK; 13], vec![CoordinatorNotAvailable; 7]].concat());
+    assert_eq!(metric(&broker, "budget_refusals_total{budget=\"open_transactions\"}"), 7);
+    assert_eq!(commit(&alice, begin(&alice, "alice", TIMEOUT_MS).await, 5).await.0, OK);
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -402,10 +400,12 @@ async fn a_listing_has_the_ids_that_pass_all_filters() {
 
     let like =
         |pattern: &str| ListTransactionsRequest { transactional_id_pattern: Some(pattern.into()), ..all() };
-    for (pattern, count) in [("", 3), ("pay-.", 2), ("pay", 0), (r"pay|\w+-\d", 2), ("(?i)PAY-1", 1)] {
+    for (pattern, count) in
+        [("", 3), ("pay-.", 2), ("pay", 0), (r"pay|\w+-\d", 2), ("(?i)PAY-1", 1), (r"pay[\d-.]+", 2)]
+    {
         assert_eq!(list(client, like(pattern)).await.map(|ids| ids.len()), Ok(count), "{pattern}");
     }
-    for pattern in ["(", "a)(b", "((a{100}){100}){100}", &"a".repeat(PATTERN_BYTES_MAX + 1)] {
+    for pattern in ["(", "a)(b", "((a{100}){100}){100}", &"a".repeat(ottla_pattern::BYTES_MAX + 1)] {
         assert_eq!(list(client, like(pattern)).await, Err(InvalidRegularExpression), "{pattern}");
     }
     broker.stop().await;

@@ -241,3 +241,18 @@ async fn a_leader_names_no_follower_that_would_not_answer() {
     assert_eq!(ask(&cluster, 3, &request("r3", 0)).await, Refused(NotLeaderOrFollower));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_the_start_of_its_leader_a_follower_says_out_of_range() {
+    let cluster = started(&[SELECTOR, RACK, NO_LAG]).await;
+    cluster.metadata.configure(2, "t", "retention.ms", "1");
+    catch_up(&cluster).await;
+    until("retention on the leader", || {
+        maintenance::retain(&cluster.nodes[&1].state.partitions);
+        cluster.partition(1, "t").unwrap().with_open_log(|log| log.start_offset().0) == Some(1)
+    })
+    .await;
+    until_got(&cluster, 2, &request("r2", 0), Refused(OffsetOutOfRange)).await;
+    assert_eq!(ask(&cluster, 2, &request("r2", 1)).await, Records(vec![]));
+    cluster.stop().await;
+}
