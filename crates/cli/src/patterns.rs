@@ -22,9 +22,12 @@ impl Patterns {
     pub fn of_option(option: &str, texts: &[String]) -> Result<Patterns> {
         // The names of topics are ASCII.
         let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
+        // Checked alone first, since `a)|(b` would get out of the anchors.
+        let anchored = |text: &str| build(text).and_then(|_| build(&format!("^(?:{text})$")));
         let whole = |text: &String| {
-            // Checked alone first, since `a)|(b` would get out of the anchors.
-            build(text).and_then(|_| build(&format!("^(?:{text})$"))).map_err(|error| {
+            // Kafka's syntax has more, such as `[\d-.]` and `\Q...\E`.
+            let as_in_kafka = || anchored(&ottla_pattern::translate(text).ok()?).ok();
+            anchored(text).or_else(|error| as_in_kafka().ok_or(error)).map_err(|error| {
                 // The lines before the last one draw the pattern.
                 let error = error.to_string();
                 let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
@@ -109,6 +112,15 @@ mod tests {
         assert_eq!(
             names.into_iter().filter(|name| patterns.matches(name)).collect::<Vec<_>>(),
             ["a", "b", "LOG-12"]
+        );
+    }
+
+    #[test]
+    fn what_kafka_accepts_is_accepted() {
+        let patterns = Patterns::parse(&[r"v[\d-.]+".to_owned(), r"(?i)\Qa.\E\pL.*\b".to_owned()]).unwrap();
+        assert_eq!(
+            ["v1-2.3", "v1x", "A.b", "axb"].map(|name| patterns.matches(name)),
+            [true, false, true, false]
         );
     }
 
