@@ -18,7 +18,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error::Error;
 use crate::retry::TIMEOUT_MAX;
-use crate::tls::without_directory;
 
 /// Time limit for getting a token.
 const REQUEST_MAX: Duration = Duration::from_secs(30);
@@ -151,8 +150,7 @@ impl OAuthLogin {
         let (token, lifetime) = match &self.source {
             Source::Provider { endpoint, client_id, secret } => {
                 let mut endpoint = endpoint.clone().map_err(FetchError::lasting)?;
-                endpoint.trust =
-                    self.trust.as_ref().map(without_directory).transpose().map_err(FetchError::lasting)?;
+                endpoint.trust.clone_from(&self.trust);
                 let basic = STANDARD.encode(format!("{client_id}:{}", secret.0));
                 let mut fields = vec![("grant_type", "client_credentials".to_owned())];
                 fields.extend(self.scope.clone().map(|scope| ("scope", scope)));

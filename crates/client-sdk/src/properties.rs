@@ -223,6 +223,11 @@ impl Tls {
         let setting = |entry: Entry| (entry.key.clone(), understood(&entry.key, &entry.value));
         let of_file = tls::options(&entries(text)?.into_iter().map(setting).collect())?.options;
         let TlsOptions { trust, keys, checks_host, .. } = self.options;
+        if checks_host && !of_file.checks_host {
+            tracing::warn!(
+                "ssl.endpoint.identification.algorithm is not obeyed: brokers' names are verified, since TLS is also set elsewhere"
+            );
+        }
         let (trust, keys) = (trust.or(of_file.trust), keys.or(of_file.keys));
         Ok(Tls { options: TlsOptions { trust, keys, checks_host, ..of_file } })
     }

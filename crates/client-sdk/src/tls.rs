@@ -1,6 +1,6 @@
 //! TLS options: which certificate authorities to trust, and the client's own certificate.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_transport::tls::{ClientTls, Secret, Store, StoreFormat, TlsOptions};
@@ -89,39 +89,8 @@ impl Tls {
 
     /// Reads the files.
     pub(crate) fn ready(&self) -> Result<Arc<ClientTls>, Error> {
-        let unusable = |reason: String| Error::Options(format!("TLS: {reason}"));
-        let trust = self.options.trust.as_ref().map(without_directory).transpose().map_err(unusable)?;
-        ClientTls::new(TlsOptions { trust, ..self.options.clone() })
-            .map_err(|error| unusable(error.to_string()))
+        ClientTls::new(self.options.clone()).map_err(|error| Error::Options(format!("TLS: {error}")))
     }
-}
-
-/// The same authorities, with the files of a directory in its place.
-pub(crate) fn without_directory(trust: &Store) -> Result<Store, String> {
-    let Store::Files { paths, .. } = trust else { return Ok(trust.clone()) };
-    let Some(directory) = paths.first().filter(|path| path.is_dir()) else { return Ok(trust.clone()) };
-    let listed = std::fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
-    let mut paths: Vec<PathBuf> =
-        listed.map_err(|error| format!("cannot read {}: {error}", directory.display()))?;
-    paths.retain(|path| path.is_file());
-    // OpenSSL finds only what is linked, so an authority without a link may have been withdrawn.
-    if paths.iter().any(|path| is_named_by_hash(path)) {
-        paths.retain(|path| is_named_by_hash(path));
-    } else {
-        paths.retain(|path| path.extension().is_some_and(|end| end == "pem" || end == "crt"));
-    }
-    if paths.is_empty() {
-        return Err(format!("{}: there is no *.pem or *.crt in this directory", directory.display()));
-    }
-    paths.sort();
-    Ok(Store::Files { paths, format: StoreFormat::Pem, password: None, key_password: None })
-}
-
-/// Like `5ed36f99.0`.
-fn is_named_by_hash(path: &Path) -> bool {
-    path.file_name().and_then(|name| name.to_str()?.split_once('.')).is_some_and(|(hash, number)| {
-        hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) && number.parse::<u32>().is_ok()
-    })
 }
 
 /// An empty password means none.
@@ -129,23 +98,4 @@ fn store<const N: usize>(files: [&Path; N], password: &str) -> Store {
     let paths = files.map(Path::to_owned).into();
     let password = (!password.is_empty()).then(|| Secret(password.to_owned()));
     Store::Files { paths, format: StoreFormat::Any, password, key_password: None }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_directory_stands_for_its_linked_authorities_or_else_for_all() {
-        let directory = tempfile::tempdir().unwrap();
-        let after_adding = |names: &[&str]| {
-            names.iter().for_each(|name| std::fs::write(directory.path().join(name), "").unwrap());
-            let trust = Some(without_directory(&Store::file(directory.path()))?);
-            let files = TlsOptions { trust, ..TlsOptions::default() }.files();
-            Ok::<Vec<_>, String>(files.iter().map(|path| path.file_name().unwrap().to_owned()).collect())
-        };
-        assert!(after_adding(&["README", "own.key"]).unwrap_err().contains("no *.pem or *.crt"));
-        assert_eq!(after_adding(&["b.pem", "a.crt"]).unwrap(), ["a.crt", "b.pem"]);
-        assert_eq!(after_adding(&["5ed36f99.0", "5ed36f99.r0"]).unwrap(), ["5ed36f99.0"]);
-    }
 }

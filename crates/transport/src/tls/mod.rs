@@ -4,6 +4,7 @@
 //! A server's listener uses the [`ServerTls`] in its options, a client the [`ClientTls`] in its options.
 
 mod client;
+mod directory;
 mod explain;
 #[cfg(feature = "server")]
 mod java_pattern;
@@ -22,6 +23,8 @@ pub use client::{ClientTls, https_config};
 pub use explain::explain;
 #[cfg(feature = "server")]
 pub(crate) use explain::explain_handshake;
+#[cfg(feature = "server")]
+pub use java_pattern::java_pattern_matches;
 pub use keys::BadKey;
 #[cfg(feature = "server")]
 pub use principal::{PrincipalRules, RuleError};

@@ -18,7 +18,7 @@ use rustls::pki_types::{
 use rustls::sign::CertifiedKey;
 
 use super::key_cost::{TOO_EXPENSIVE, is_affordable};
-use super::{TlsError, explain, jks, trust};
+use super::{TlsError, directory, explain, jks, trust};
 use crate::limits::STORE_BYTES_MAX;
 
 /// First bytes of Java's format JCEKS.
@@ -251,6 +251,14 @@ impl Store {
 
     /// The trusted certificates, at least one. As in Java, the certificate of a key in the store is among them.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        if let Store::Files { paths, .. } = self
+            && let [path] = &paths[..]
+            && path.is_dir()
+        {
+            let paths = directory::authorities(path).map_err(|error| self.unusable(error.to_string()))?;
+            return Store::Files { paths, format: StoreFormat::Pem, password: None, key_password: None }
+                .certificates();
+        }
         let certificates: Vec<_> = match self.content()? {
             Content::Pem(text) => self.blocks(&text)?.into_iter().filter_map(certificate).collect(),
             Content::Jks(entries) => {
