@@ -297,6 +297,22 @@ impl OffsetSpec {
         ))
     }
 
+    /// Says so if this is a time far ahead, for which no partition has `found` a record's timestamp.
+    pub fn ahead(self, found: impl IntoIterator<Item = Option<i64>>) -> Option<String> {
+        /// No time zone or wrong clock explains a time that is further ahead.
+        const AHEAD_MS_MAX: i64 = 2 * 86_400_000;
+        let OffsetSpec::Time(ms) = self else { return None };
+        let ahead_ms = ms - Timestamp::now().as_millisecond();
+        (ahead_ms >= AHEAD_MS_MAX && found.into_iter().all(|timestamp_ms| timestamp_ms.is_none())).then(
+            || {
+                format!(
+                    "this time is {} ahead, and after every record",
+                    duration_text(ahead_ms.unsigned_abs())
+                )
+            },
+        )
+    }
+
     /// Whether this place is after the other one, in every log.
     pub fn is_after(self, other: OffsetSpec) -> bool {
         match (self, other) {

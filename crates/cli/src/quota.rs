@@ -244,7 +244,8 @@ pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCod
 
 async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Result<()> {
     // It could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
-    if [&who.user, &who.client_id].iter().any(|name| name.as_ref().is_some_and(|name| name.ends_with('*'))) {
+    let is_pattern = |name: &String| name.ends_with('*') && !name.contains('=');
+    if who.user.iter().chain(&who.client_id).any(is_pattern) {
         bail!("* is no wildcard here: say a whole name, --default-user or --default-client-id");
     }
     let entity = who.entity()?;

@@ -8,7 +8,6 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
 use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Partition,
     Position, Resource, Topic, TopicPartition,
@@ -17,15 +16,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
-use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions, duration_text};
+use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
 use crate::config::{check_unset, units};
 use crate::failure::Failures;
 use crate::output::{Column, Highlight, remark};
 use crate::patterns::{self, Patterns};
 use crate::session::{Session, can_ask};
-
-/// No time zone or wrong clock explains a time that is further ahead.
-const AHEAD_MS_MAX: i64 = 2 * 86_400_000;
 
 /// Arguments of `topic`.
 #[derive(Debug, Args)]
@@ -513,14 +509,8 @@ async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
     if let Some(beyond) = spec.beyond(indexes.iter().filter_map(|index| Some(bounds.get(index)?.1))) {
         return Err(refusal(beyond));
     }
-    if let OffsetSpec::Time(ms) = spec
-        && let ahead_ms @ AHEAD_MS_MAX.. = ms - Timestamp::now().as_millisecond()
-        && found.values().all(|found| found.timestamp_ms.is_none())
-    {
-        return Err(refusal(format!(
-            "this time is {} ahead, and after every record",
-            duration_text(ahead_ms.unsigned_abs())
-        )));
+    if let Some(ahead) = spec.ahead(found.values().map(|found| found.timestamp_ms)) {
+        return Err(refusal(ahead));
     }
     session.confirm(&format!("delete records of {}?", args.topic), args.yes)?;
     for (at, found) in &found {

@@ -199,6 +199,10 @@ async fn targets(
     {
         bail!("{beyond}. Nothing was changed; --to end skips all records");
     }
+    // As with Kafka's tool, this leads to the end.
+    if let Some(ahead) = args.to.and_then(|to| to.ahead(found.values().map(|found| found.timestamp_ms))) {
+        remark(&format!("ottla: {ahead}, so all records are skipped"));
+    }
     let (mut targets, mut outside) = (BTreeMap::new(), Vec::new());
     for place in places {
         let (Some(beginning), Some(end)) = (beginnings.get(place), ends.get(place)) else { continue };

@@ -287,6 +287,12 @@ fn parse_cursor(text: &str) -> Result<Cursor, Failure> {
 /// Milliseconds since 1970, or a date with an optional time, which is in UTC unless it names an offset.
 pub(crate) fn parse_time(text: &str) -> Result<i64, Failure> {
     let text = text.trim();
+    // Ten digits would be in January 1970, and a reset to then rewinds everything.
+    if text.parse().is_ok_and(|number: i64| number.checked_ilog10() == Some(9)) {
+        return Err(Failure::bad_request(format!(
+            "{text} looks like seconds since 1970. Enter milliseconds: {text}000."
+        )));
+    }
     let civil = || jiff::tz::Offset::UTC.to_timestamp(text.parse().ok()?).ok();
     let written = || text.parse::<jiff::Timestamp>().ok().or_else(civil).map(jiff::Timestamp::as_millisecond);
     // On the wire, negative times have other meanings.
@@ -318,6 +324,7 @@ mod tests {
             assert_eq!(parse_time(text).ok(), Some(86_400_000), "{text}");
         }
         assert_eq!(parse_time("-2").ok(), Some(0));
+        assert!(parse_time("1769860800").is_err() && parse_time("1769860800000").is_ok());
         assert!(parse_time("").is_err() && parse_time("1970-13-01").is_err());
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_protocol::settings::typed::without_protocol;
+
 use super::error::ConfigError;
 use super::listeners::{Listeners, is_local_host};
 use super::reader::Reader;
@@ -133,7 +135,8 @@ pub fn read(r: &Reader<'_>, node_id: i32, roles: Roles) -> Result<QuorumConfig, 
     let mut bootstrap_servers = Vec::new();
     for item in r.list(BOOTSTRAP) {
         let form = "write host:port, with commas between several";
-        let (host, port) = host_and_port(&item).map_err(|reason| r.bad(BOOTSTRAP, reason, form))?;
+        let (host, port) =
+            host_and_port(without_protocol(&item)).map_err(|reason| r.bad(BOOTSTRAP, reason, form))?;
         bootstrap_servers.push(Voter { id: -1, host, port }.to_string());
     }
     if !roles.controller && voters.is_empty() && bootstrap_servers.is_empty() {
