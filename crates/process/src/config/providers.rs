@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::settings::properties;
-use regex::Regex;
+use ottla_transport::tls::java_pattern_matches;
 
 use super::error::ConfigError;
 use super::reader::bad;
@@ -172,9 +172,9 @@ fn in_variable(
     }
     if let Some(pattern) = allowlist {
         let key = key(provider, ALLOWLIST);
-        let whole = Regex::new(&format!("^(?:{pattern})$"))
-            .map_err(|_| format!("{key} is not a regular expression that Ottla understands"))?;
-        if !whole.is_match(name) {
+        let is_allowed = java_pattern_matches(pattern, name)
+            .map_err(|why| format!("{key} is not a regular expression that Ottla understands: {why}"))?;
+        if !is_allowed {
             return Err(format!("{name} does not match {key}"));
         }
     }

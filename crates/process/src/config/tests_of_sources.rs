@@ -92,7 +92,7 @@ fn a_placeholder_without_a_value_is_an_error_that_has_no_secret() {
     let limits = [
         "config.providers.secrets.param.allowed.paths=DIR/mount, DIR/in",
         "config.providers.mounted.param.allowed.paths=DIR/in",
-        "config.providers.vars.param.allowlist.pattern=APP_.*|X",
+        "config.providers.vars.param.allowlist.pattern=(?!APP_SECRET)APP_.*|X",
     ];
     std::fs::create_dir(place.0.path().join("mount")).unwrap();
     let gather = |value: &str, more: &[&str]| {

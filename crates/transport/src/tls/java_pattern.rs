@@ -85,6 +85,14 @@ impl JavaPattern {
     }
 }
 
+/// Whether a regular expression in Java's syntax matches the whole text. A text with a line break, or that costs too much, never does.
+///
+/// # Errors
+/// Why the pattern is invalid or not supported.
+pub fn java_pattern_matches(pattern: &str, text: &str) -> Result<bool, String> {
+    Ok(JavaPattern::new(pattern, "")?.replace(text).is_ok_and(|replaced| replaced.is_some()))
+}
+
 /// The pattern with an escape for each character between `\Q` and `\E`.
 fn unquoted(pattern: &str) -> String {
     let (mut text, mut rest) = (String::new(), pattern);
