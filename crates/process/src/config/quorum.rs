@@ -223,7 +223,8 @@ pub fn is_founded_alone(r: &Reader<'_>, listeners: &Listeners) -> bool {
         listeners.controllers.iter().any(|own| own.port == port)
             && (is_local_host(&host) || told.any(|own| own.host.eq_ignore_ascii_case(&host)))
     };
-    may_be_alone(r.settings()) && r.list(BOOTSTRAP).iter().all(|it| host_and_port(it).is_ok_and(is_own))
+    may_be_alone(r.settings())
+        && r.list(BOOTSTRAP).iter().all(|it| host_and_port(without_protocol(it)).is_ok_and(is_own))
 }
 
 /// This node's entry in `controller.quorum.voters`.
@@ -280,7 +281,8 @@ pub fn check_voter_count(count: usize) -> Result<(), (String, String)> {
 /// Whether a coordinator is named by another address than one that always means this machine.
 pub(super) fn names_other_machines(r: &Reader<'_>) -> bool {
     let items = [r.list(VOTERS), r.list(BOOTSTRAP)].concat();
-    let mut addresses = items.iter().filter_map(|item| host_and_port(item.rsplit('@').next()?).ok());
+    let mut addresses =
+        items.iter().filter_map(|item| host_and_port(without_protocol(item.rsplit('@').next()?)).ok());
     addresses.any(|(host, _)| !super::is_local_host(&host))
 }
 
