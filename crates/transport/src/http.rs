@@ -136,11 +136,7 @@ impl Endpoint {
 
     fn request(&self, uri: &Uri, form: Option<Form>, proxies: Proxies) -> Result<Vec<u8>, FetchError> {
         // A proxy would see the secrets of an unencrypted request.
-        let proxy = proxies.https.as_deref().filter(|_| is_encrypted(uri) && !is_local(uri));
-        let proxy = match proxy.map(parse_proxy) {
-            Some(Err(_)) if proxies.is_exempt(uri.host().unwrap_or_default()) => None,
-            proxy => proxy.transpose()?,
-        };
+        let proxy = (is_encrypted(uri) && !is_local(uri)).then(|| choose_proxy(&proxies)).flatten();
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .https_only(is_encrypted(uri))
@@ -194,11 +190,19 @@ impl fmt::Debug for Endpoint {
     }
 }
 
-/// The error does not quote the URL, which may contain a password.
-fn parse_proxy(url: &str) -> Result<Proxy, FetchError> {
+/// The first usable one. Unlike in curl, that for `http:` stands in for that for `https:`.
+fn choose_proxy(proxies: &Proxies) -> Option<Proxy> {
     let is_supported = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
-    Proxy::new(url).ok().filter(is_supported).ok_or_else(|| {
-        FetchError::lasting("the proxy in HTTPS_PROXY or ALL_PROXY must be like http://HOST:PORT")
+    let other = proxies.http.iter().filter(|_| proxies.http != proxies.https);
+    proxies.https.iter().chain(other).find_map(|url| {
+        let proxy = Proxy::new(url).ok().filter(is_supported);
+        if proxy.is_none() {
+            // The URL may contain a password.
+            tracing::warn!(
+                "a proxy in HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is not like http://HOST:PORT, and is not used for the identity provider"
+            );
+        }
+        proxy
     })
 }
 
@@ -300,13 +304,27 @@ mod tests {
         let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", proxy.local_addr().unwrap());
         let config =
-            Agent::config_builder().proxy(parse_proxy(&url).ok()).timeout_global(Some(PROVIDER_WAIT_MAX));
+            Agent::config_builder().proxy(Proxy::new(&url).ok()).timeout_global(Some(PROVIDER_WAIT_MAX));
         let proxies = Proxies { exceptions: "127.0.0.0/8".to_owned(), ..Proxies::default() };
         let connector = connectors::chain(Some(trust), proxies);
         let agent = Agent::with_parts(config.build(), connector, DefaultResolver::default());
         assert_eq!(agent.get(uri).call().unwrap().status(), 200);
         server.join().unwrap();
-        assert!(!parse_proxy("socks5://me:hush@127.0.0.1:1").unwrap_err().reason.contains("hush"));
+    }
+
+    #[test]
+    fn the_proxy_for_http_stands_in_and_an_unusable_one_is_skipped() {
+        for (https, http, port) in [
+            (Some("http://127.0.0.1:1"), Some("http://127.0.0.1:2"), Some(1)),
+            (None, Some("http://127.0.0.1:2"), Some(2)),
+            (Some("not a url"), Some("http://127.0.0.1:2"), Some(2)),
+            (Some("socks5://127.0.0.1:1"), None, None),
+            (None, None, None),
+        ] {
+            let [https, http] = [https, http].map(|url| url.map(str::to_owned));
+            let proxies = Proxies { http, https, ..Proxies::default() };
+            assert_eq!(choose_proxy(&proxies).map(|proxy| proxy.port()), port);
+        }
     }
 
     #[test]
