@@ -38,6 +38,9 @@ pub struct CopyArgs {
     /// Only the positions of groups that match; may be repeated
     #[arg(short, long, value_name = "PATTERN")]
     group: Vec<String>,
+    /// Leaves out all groups: their positions, and the access control entries that name them
+    #[arg(long, conflicts_with = "group")]
+    no_groups: bool,
     /// Leaves out access control entries
     #[arg(long)]
     no_acls: bool,
@@ -65,7 +68,7 @@ impl CopyArgs {
         let groups: Pattern = Box::new(move |name| groups.matches(name));
         let selection = Selection {
             topics: (!wants_all || !self.exclude_topic.is_empty()).then_some(topics),
-            groups: (!self.group.is_empty()).then_some(groups),
+            groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
             skips_acls: self.no_acls,
             skips_quotas: self.no_quotas,
         };
@@ -157,6 +160,13 @@ mod tests {
         assert_eq!(selected("-t a -t _.*"), Some(vec!["a", "__c"]));
         assert_eq!(selected("--exclude-topic a"), Some(vec!["ab", "b", "__c"]));
         assert_eq!(selected("-t a.* --exclude-topic .*b"), Some(vec!["a"]));
+    }
+
+    #[test]
+    fn all_groups_can_be_left_out() {
+        let groups = |line| args(line).options(None, false).unwrap().selection.groups;
+        assert!(groups("").is_none() && groups("--no-groups").is_some_and(|matches| !matches("billing")));
+        assert!(Line::try_parse_from(["copy", "--no-groups", "-g", "billing"]).is_err());
     }
 
     #[test]

@@ -16,8 +16,8 @@ use crate::session::interrupted;
 use crate::settings::Settings;
 
 /// The options that only a new backup has.
-const OF_COPY: [&str; 8] =
-    ["topic", "exclude_topic", "group", "no_acls", "no_quotas", "rate", "dry_run", "wait"];
+const OF_COPY: [&str; 9] =
+    ["topic", "exclude_topic", "group", "no_groups", "no_acls", "no_quotas", "rate", "dry_run", "wait"];
 
 /// Arguments of `backup`.
 #[derive(Debug, Args)]

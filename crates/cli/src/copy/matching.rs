@@ -70,7 +70,8 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 _ if !all.iter().any(|name| pattern.matches(name)) => {
                     let problem = format!("no {kind} {} matches {text}", names.owner);
                     if stops {
-                        bail!(NotFound(format!("{problem}: {advice}")));
+                        let without = if kind == "group" { " (--no-groups copies no positions)" } else { "" };
+                        bail!(NotFound(format!("{problem}{without}: {advice}")));
                     }
                     problem
                 }
@@ -135,7 +136,7 @@ mod tests {
             (
                 "-g audit -g billing",
                 Ending::Opening,
-                "exit 3 no group here matches billing",
+                "exit 3 no group here matches billing (--no-groups",
                 "as in 'orders.*'",
             ),
             ("-g audit,billing-eu", Ending::Backup, "note no group", "did you mean 'audit|billing-eu'?"),

@@ -23,15 +23,16 @@ const NAMES_MAX: usize = 10;
 pub(super) struct Past {
     pub history: History,
     last: Option<Last>,
+    /// By the last manifest that can be read, also one before archived ones.
+    cluster_id: Option<String>,
     /// On later manifests than the `last` one.
     damage: Vec<Note>,
 }
 
-/// What matters of the last manifest that can be read.
+/// What matters of the last manifest that is not damaged, unless it is archived.
 struct Last {
     number: u64,
     time_ms: i64,
-    cluster_id: String,
     topics: Vec<String>,
     compacted: BTreeSet<String>,
     /// By the directory of a partition: where it ended, and its last chunk.
@@ -50,7 +51,6 @@ impl Last {
             ends: ends.collect(),
             number: manifest.number,
             time_ms: manifest.time_ms,
-            cluster_id: manifest.cluster_id,
             topics: manifest.topics.into_iter().map(|stored| stored.topic.name).collect(),
         }
     }
@@ -77,11 +77,13 @@ fn archived_note() -> Note {
 
 impl Past {
     pub(super) async fn read(history: History) -> Result<Self, Error> {
-        let (mut last, mut damage) = (None, Vec::new());
+        let (mut last, mut cluster_id, mut damage, mut is_archived) = (None, None, Vec::new(), false);
         for number in history.finished().rev() {
             match history.manifest(number).await {
                 Ok(manifest) => {
-                    last = Some(Last::new(manifest));
+                    cluster_id = Some(manifest.cluster_id.clone());
+                    // It does not tell what the archived ones after it have.
+                    last = (!is_archived).then(|| Last::new(manifest));
                     break;
                 }
                 Err(Error::Damaged(files)) => damage.push(Note::new(
@@ -89,27 +91,31 @@ impl Past {
                     format!("it cannot be restored: {}", files.join(", ")),
                     "the new backup does not need that file; check it with `ottla backup --verify`",
                 )),
-                // So are those before it.
-                Err(Error::Archived(_)) => {
-                    damage.push(archived_note());
-                    break;
-                }
+                Err(Error::Archived(_)) => is_archived = true,
                 Err(error) => return Err(error),
             }
         }
-        Ok(Self { history, last, damage })
+        damage.extend(is_archived.then(archived_note));
+        if cluster_id.is_none() && !damage.is_empty() {
+            damage.push(Note::new(
+                "earlier backups",
+                "none of their manifests can be read, so it could not be checked that they are of this cluster",
+                "if they are of another, use a new place: a restore from this one takes the newest backup",
+            ));
+        }
+        Ok(Self { history, last, cluster_id, damage })
     }
 
     /// Refuses another cluster, and tells what the last backup has and this one will not.
     pub(super) fn admit(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
         let mut notes = self.damage.clone();
-        let Some(last) = &self.last else { return Ok(notes) };
-        if last.cluster_id != catalog.cluster_id {
+        if let Some(other) = self.cluster_id.as_ref().filter(|id| **id != catalog.cluster_id) {
             return Err(Error::Refused(format!(
-                "{} has backups of cluster {}, and this is cluster {}: give each cluster a place of its own",
-                self.history.place, last.cluster_id, catalog.cluster_id
+                "{} has backups of cluster {other}, and this is cluster {}: give each cluster a place of its own",
+                self.history.place, catalog.cluster_id
             )));
         }
+        let Some(last) = &self.last else { return Ok(notes) };
         let is_kept =
             |name: &str| catalog.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
         let left: Vec<&str> = last.topics.iter().map(String::as_str).filter(|name| !is_kept(name)).collect();

@@ -321,6 +321,25 @@ async fn chunks_from_before_a_gap_are_not_taken_for_those_of_the_new_copy() {
 }
 
 #[tokio::test]
+async fn another_cluster_is_refused_although_the_last_manifest_is_archived() {
+    let (server, mut cluster) = (Server::start(None).await, Cluster::with(&["t"]));
+    let place = Place::with_variables("s3://b/p", server.variables("").into_iter()).unwrap();
+    let shelf = Shelf { place, ..Shelf::new() };
+    shelf.back_up(&cluster).await;
+    shelf.back_up(&cluster).await;
+    {
+        let mut contents = server.contents.lock().unwrap();
+        let last = contents.objects.keys().rfind(|key| key.contains(".json")).unwrap().clone();
+        contents.archived.insert(last);
+    }
+    cluster.catalog.cluster_id = "there".into();
+    assert_has(&failure(shelf.run(&cluster, false).await), "backups of cluster here");
+    cluster.catalog.cluster_id = "here".into();
+    let (_, problems) = shelf.back_up(&cluster).await;
+    assert!(problems.contains("archived files") && !problems.contains("could not be checked"), "{problems}");
+}
+
+#[tokio::test]
 async fn archived_files_end_no_later_backup_and_are_not_called_damaged() {
     for archived in [".log", ""] {
         let (server, mut cluster) = (Server::start(None).await, Cluster::with(&["t"]));
@@ -335,7 +354,8 @@ async fn archived_files_end_no_later_backup_and_are_not_called_damaged() {
         assert!(matches!(verify(&shelf.place, None, &Heard::default()).await, Err(Error::Archived(_))));
         cluster.append("t", 0, &["d"]);
         let (offsets, problems) = shelf.back_up(&cluster).await;
-        assert_eq!((offsets, problems.lines().count()), (4, 1));
+        assert_eq!((offsets, problems.lines().count()), (4, 1 + usize::from(archived.is_empty())));
+        assert_eq!(problems.contains("could not be checked"), archived.is_empty());
         assert_has(&problems, "archived files");
         assert_eq!(shelf.back_up(&cluster).await, (0, String::new()));
         assert_eq!(shelf.conditions().await[0], if archived.is_empty() { "unreadable" } else { "complete" });

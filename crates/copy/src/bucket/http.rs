@@ -8,15 +8,15 @@ use object_store::client::{
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use ottla_transport::proxy::Proxies;
-use ottla_transport::tls::{Store, https_config};
-use reqwest::Proxy;
+use ottla_transport::tls::{Secret, Store, https_config};
+use reqwest::{Certificate, Proxy};
 
 use super::BucketError;
 
 #[derive(Debug)]
 pub(super) struct Connector {
-    /// `None` for the system's.
-    pub trust: Option<Store>,
+    /// The path of the trusted certificates; `None` for the system's.
+    pub bundle: Option<String>,
     pub proxies: Proxies,
 }
 
@@ -31,10 +31,7 @@ impl HttpConnector for Connector {
 
 impl Connector {
     fn service(&self, options: &ClientOptions) -> Result<Service, String> {
-        let is_on = |key| {
-            let value = options.get_config_value(&key).unwrap_or_default().to_ascii_lowercase();
-            matches!(value.as_str(), "true" | "1" | "on" | "yes" | "y")
-        };
+        let is_on = |key| options.get_config_value(&key).is_some_and(|value| is_true(&value));
         let agent = options.get_config_value(&ClientConfigKey::UserAgent);
         let mut builder = reqwest::Client::builder()
             .user_agent(agent.as_deref().unwrap_or("ottla"))
@@ -50,17 +47,46 @@ impl Connector {
         if let Some(limit) = duration(options, ClientConfigKey::ReadTimeout)? {
             builder = builder.read_timeout(limit);
         }
-        let (builder, distrust) = match https_config(self.trust.clone()) {
+        let more = options.get_config_value(&ClientConfigKey::ProxyCaCertificate);
+        let certificates = more.as_deref().map(parse_certificates).transpose()?;
+        let uses_system = self.bundle.is_none() && !is_on(ClientConfigKey::NoSystemCertificates);
+        let (builder, distrust) = match certificates {
             _ if is_on(ClientConfigKey::AllowInvalidCertificates) => {
                 (builder.tls_danger_accept_invalid_certs(true), None)
             }
-            Ok(config) => (builder.tls_backend_preconfigured(config), None),
-            Err(error) if self.trust.is_some() => {
-                (builder.tls_certs_only([]), Some(format!("AWS_CA_BUNDLE: {error}")))
+            // A `Store` replaces the system's certificates, and cannot add to them.
+            Some(certificates) if uses_system => (builder.tls_certs_merge(certificates), None),
+            _ => {
+                let store = if uses_system { Ok(None) } else { self.store(more).map(Some) };
+                match store.and_then(|store| https_config(store).map_err(|error| error.to_string())) {
+                    Ok(config) => (builder.tls_backend_preconfigured(config), None),
+                    Err(why) if self.bundle.is_some() => {
+                        (builder.tls_certs_only([]), Some(format!("AWS_CA_BUNDLE: {why}")))
+                    }
+                    Err(why) => (builder.tls_certs_only([]), Some(why)),
+                }
             }
-            Err(error) => (builder.tls_certs_only([]), Some(error.to_string())),
         };
         Ok(Service { client: builder.build().map_err(|error| error.to_string())?, distrust })
+    }
+
+    /// What is trusted instead of the system's certificates: the bundle, and `more` in PEM.
+    fn store(&self, more: Option<String>) -> Result<Store, String> {
+        let text = match (&self.bundle, more) {
+            (Some(path), None) => return Ok(Store::file(path)),
+            (Some(path), Some(more)) => {
+                let text =
+                    std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?;
+                format!("{}\n{more}", text.trim_start_matches('\u{feff}'))
+            }
+            (None, Some(more)) => more,
+            (None, None) => {
+                return Err(
+                    "AWS_DISABLE_SYSTEM_CERTIFICATES leaves nobody to trust: set AWS_CA_BUNDLE".to_owned()
+                );
+            }
+        };
+        Ok(Store::Pem { place: "AWS_PROXY_CA_CERTIFICATE", text: Secret(text), password: None })
     }
 
     fn proxy(&self) -> Result<Proxy, String> {
@@ -78,11 +104,24 @@ impl Connector {
     }
 }
 
+/// As object_store reads it.
+pub(super) fn is_true(value: &str) -> bool {
+    matches!(value.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y")
+}
+
+fn parse_certificates(pem: &str) -> Result<Vec<Certificate>, &'static str> {
+    let parsed = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|all| !all.is_empty());
+    parsed.ok_or("AWS_PROXY_CA_CERTIFICATE must be a certificate in PEM, not the name of a file")
+}
+
 fn duration(options: &ClientOptions, key: ClientConfigKey) -> Result<Option<Duration>, String> {
-    let Some(text) = options.get_config_value(&key) else { return Ok(None) };
+    options.get_config_value(&key).map(|text| parse_duration(&text, key)).transpose()
+}
+
+pub(super) fn parse_duration(text: &str, key: ClientConfigKey) -> Result<Duration, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().filter(jiff::SignedDuration::is_positive);
     let wrong = || format!("AWS_{} must be a time such as 30s or 5m", key.as_ref().to_ascii_uppercase());
-    parsed.map(|time| Some(time.unsigned_abs())).ok_or_else(wrong)
+    parsed.map(jiff::SignedDuration::unsigned_abs).ok_or_else(wrong)
 }
 
 #[derive(Debug)]

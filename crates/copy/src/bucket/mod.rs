@@ -39,7 +39,9 @@ impl Bucket {
         let prefix = Path::parse(prefix.trim_matches('/')).map_err(|error| error.to_string())?;
         let variables = Variables::new(environment);
         let store = variables.builder()?.with_bucket_name(name).build().map_err(|error| error.to_string())?;
-        Ok(Self { store: Arc::new(store), prefix, retries: Arc::new(Retries::new(variables.tries_max()?)) })
+        let mut retries = Retries::new(variables.tries_max()?);
+        retries.silence_max = variables.timeout()?.unwrap_or(retries.silence_max);
+        Ok(Self { store: Arc::new(store), prefix, retries: Arc::new(retries) })
     }
 
     /// The objects directly in a directory.

@@ -2,7 +2,7 @@
 //!
 //! object_store's own retries know no such difference, and repeat a signature that expires.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +25,8 @@ const FACTOR_MAX: u32 = 16;
 pub(super) struct Retries {
     tries_max: u32,
     pub silence_max: Duration,
+    /// That of a first try: the highest that a slow answer has come with.
+    factor: AtomicU32,
     has_answered: AtomicBool,
     /// Whether the present outage is in the log.
     is_told: AtomicBool,
@@ -52,14 +54,20 @@ impl Limit {
 
 impl Retries {
     pub(super) fn new(tries_max: u32) -> Self {
-        Self { tries_max, silence_max: SILENCE_MAX, has_answered: false.into(), is_told: false.into() }
+        Self {
+            tries_max,
+            silence_max: SILENCE_MAX,
+            factor: 1.into(),
+            has_answered: false.into(),
+            is_told: false.into(),
+        }
     }
 
     pub(super) async fn run<T, F>(&self, request: impl Fn(Limit) -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, BucketError>>,
     {
-        let mut limit = Limit { silence: self.silence_max, factor: 1 };
+        let mut limit = Limit { silence: self.silence_max, factor: self.factor.load(Ordering::Relaxed) };
         let (mut tries, mut pause, mut first_failure) = (0, PAUSE_MIN, None);
         loop {
             let began = Instant::now();
@@ -71,6 +79,10 @@ impl Retries {
                     error
                 }
                 outcome => {
+                    // A quick answer after tries that hung is the end of an outage, and no sign of a slow line.
+                    if began.elapsed() >= limit.silence {
+                        self.factor.fetch_max(limit.factor, Ordering::Relaxed);
+                    }
                     self.has_answered.store(true, Ordering::Relaxed);
                     self.is_told.store(false, Ordering::Relaxed);
                     return outcome;
@@ -141,12 +153,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_upload_gets_the_time_that_it_needs() {
+        let tries = AtomicU32::new(0);
         let upload = || async {
+            tries.fetch_add(1, Ordering::Relaxed);
             sleep(4 * MINUTE).await;
             Ok(())
         };
         let retries = Retries::new(u32::MAX);
-        retries.run(|_| async { Ok(()) }).await.unwrap();
-        retries.run(|limit| limit.wait(4 << 20, upload())).await.unwrap();
+        for expected in [4, 1] {
+            retries.run(|_| async { Ok(()) }).await.unwrap();
+            retries.run(|limit| limit.wait(4 << 20, upload())).await.unwrap();
+            assert_eq!(tries.swap(0, Ordering::Relaxed), expected);
+        }
     }
 }

@@ -211,14 +211,13 @@ async fn a_proxy_is_used_except_for_the_hosts_in_no_proxy() {
     }
 }
 
-#[tokio::test]
-async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_bundle() {
+/// With its self-signed certificate in PEM.
+async fn encrypted_server(is_ca: rcgen::IsCa) -> (Server, String) {
     use tokio_rustls::rustls;
 
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
-    // As `openssl req -x509` makes them.
-    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.is_ca = is_ca;
     let certificate = params.self_signed(&key).unwrap();
     let config =
         rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
@@ -226,9 +225,41 @@ async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_bundle() {
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap());
-    let server = Server::start(Some(Arc::new(config.unwrap()).into())).await;
+    (Server::start(Some(Arc::new(config.unwrap()).into())).await, certificate.pem())
+}
+
+#[tokio::test]
+async fn the_certificate_of_a_proxy_is_trusted_besides_the_others() {
+    let (server, pem) = encrypted_server(rcgen::IsCa::NoCa).await;
+    let (other, other_pem) = encrypted_server(rcgen::IsCa::NoCa).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, other_pem).unwrap();
+    let bundle = format!("AWS_CA_BUNDLE={}", file.path().display());
+    let alone = "AWS_DISABLE_SYSTEM_CERTIFICATES=true";
+    for (more, trusts_other) in [("", false), (alone, false), (&bundle, true)] {
+        for (server, is_trusted) in [(&server, true), (&other, trusts_other)] {
+            let mut variables = server.variables(&format!("AWS_MAX_ATTEMPTS=1 {more}"));
+            variables.push(("AWS_PROXY_CA_CERTIFICATE".to_owned(), pem.clone()));
+            let listed = Bucket::new("b", "p", variables.into_iter()).unwrap().list("d").await;
+            assert_eq!(listed.is_ok(), is_trusted, "{more}: {listed:?}");
+        }
+    }
+    let error = server.bucket(alone).list("d").await.unwrap_err();
+    assert!(error.to_string().contains("nobody to trust"), "{error}");
+}
+
+#[test]
+fn a_try_has_the_time_that_the_user_gives_it() {
+    let bucket = Bucket::new("b", "", environment(&format!("{KEYS} AWS_TIMEOUT=20m"))).unwrap();
+    assert_eq!(bucket.retries.silence_max.as_secs(), 1200);
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_bundle() {
+    // As `openssl req -x509` makes them.
+    let (server, pem) = encrypted_server(rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)).await;
     let bundle = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&bundle, format!("\u{feff}{}", certificate.pem().replace('\n', "\r\n"))).unwrap();
+    std::fs::write(&bundle, format!("\u{feff}{}", pem.replace('\n', "\r\n"))).unwrap();
     let trusting = format!("AWS_CA_BUNDLE={}", bundle.path().display());
 
     server.bucket(&trusting).list("d").await.unwrap();
@@ -250,6 +281,7 @@ fn wrong_variables_are_named_and_secrets_are_not_repeated() {
         "AWS_REQUEST_CHECKSUM_CALCULATION=off",
         "AWS_MAX_ATTEMPTS=0",
         "AWS_TIMEOUT=30",
+        "AWS_PROXY_CA_CERTIFICATE=proxy.pem",
     ] {
         let why = Bucket::new("b", "", environment(&format!("{KEYS} {wrong}"))).err().unwrap();
         assert!(why.contains(wrong.split('=').next().unwrap()) && !why.contains("hunter2"), "{why}");

@@ -1,13 +1,13 @@
 //! What the environment says about a bucket: the variables of AWS's tools, and those for proxies.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::{ClientConfigKey, RetryConfig};
 use ottla_transport::proxy::Proxies;
-use ottla_transport::tls::Store;
 
-use super::http::Connector;
+use super::http::{Connector, is_true, parse_duration};
 
 /// Of one request, unless `AWS_TIMEOUT` is set. The library's 30 s are too few for many chunks at once on a slow line.
 const TIMEOUT: &str = "5m";
@@ -22,6 +22,17 @@ const LOGINS: [&[&str]; 4] = [
     &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
     &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
 ];
+/// They tune the library's own client, which is not used.
+const IGNORED: [&str; 8] = [
+    "AWS_HTTP2_ONLY",
+    "AWS_HTTP2_KEEP_ALIVE_INTERVAL",
+    "AWS_HTTP2_KEEP_ALIVE_TIMEOUT",
+    "AWS_HTTP2_KEEP_ALIVE_WHILE_IDLE",
+    "AWS_HTTP2_MAX_FRAME_SIZE",
+    "AWS_POOL_IDLE_TIMEOUT",
+    "AWS_POOL_MAX_IDLE_PER_HOST",
+    "AWS_RANDOMIZE_ADDRESSES",
+];
 
 /// An empty one is not set, and a secret from a file may end in a line break.
 pub(super) struct Variables(BTreeMap<String, String>);
@@ -34,20 +45,20 @@ impl Variables {
 
     pub(super) fn builder(&self) -> Result<AmazonS3Builder, String> {
         check(&self.0)?;
-        if self.0.contains_key("AWS_PROXY_CA_CERTIFICATE") {
-            return Err(
-                "AWS_PROXY_CA_CERTIFICATE is not read: add it to a file that AWS_CA_BUNDLE names".to_owned()
-            );
+        for name in self.ignored() {
+            tracing::warn!("{name} is set, and has no effect");
         }
         // Who writes `http://` means it.
         let is_plain =
             ENDPOINTS.iter().filter_map(|name| self.0.get(*name)).any(|url| url.starts_with("http://"));
-        let trust = self.0.get("AWS_CA_BUNDLE").map(Store::file);
         let mut builder = AmazonS3Builder::new()
             .with_allow_http(is_plain)
             .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), TIMEOUT)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .with_http_connector(Connector { trust, proxies: self.proxies() });
+            .with_http_connector(Connector {
+                bundle: self.0.get("AWS_CA_BUNDLE").cloned(),
+                proxies: self.proxies(),
+            });
         if self.sends_checksums()? {
             // The signature needs this one anyway, and more servers know it than CRC-64.
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
@@ -65,6 +76,17 @@ impl Variables {
         tries
             .filter(|tries| *tries > 0)
             .ok_or_else(|| "AWS_MAX_ATTEMPTS must be a number from 1 on".to_owned())
+    }
+
+    pub(super) fn timeout(&self) -> Result<Option<Duration>, String> {
+        self.0.get("AWS_TIMEOUT").map(|text| parse_duration(text, ClientConfigKey::Timeout)).transpose()
+    }
+
+    fn ignored(&self) -> impl Iterator<Item = &str> {
+        let is_ignored = |(name, value): &(&String, &String)| {
+            IGNORED.contains(&name.as_str()) || *name == "AWS_HTTP1_ONLY" && !is_true(value)
+        };
+        self.0.iter().filter(is_ignored).map(|(name, _)| name.as_str())
     }
 
     fn sends_checksums(&self) -> Result<bool, String> {
@@ -120,6 +142,13 @@ fn check(variables: &BTreeMap<String, String>) -> Result<(), String> {
 mod tests {
     use super::super::tests::{KEYS, environment};
     use super::*;
+
+    #[test]
+    fn variables_without_an_effect_are_named() {
+        let variables =
+            Variables::new(environment("AWS_HTTP1_ONLY=false AWS_POOL_IDLE_TIMEOUT=1s AWS_TIMEOUT=1s"));
+        assert_eq!(Vec::from_iter(variables.ignored()), ["AWS_HTTP1_ONLY", "AWS_POOL_IDLE_TIMEOUT"]);
+    }
 
     #[test]
     fn credentials_come_only_from_where_the_environment_says() {
