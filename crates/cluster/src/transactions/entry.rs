@@ -10,7 +10,8 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
 use super::limits::{
-    HELD_REQUESTS_MAX, HOLD_INIT_MS, HOLD_MS, ID_BYTES, MARKER_ATTEMPT_TIMEOUT_MS, STORE_BACKOFF_MS,
+    HELD_REQUESTS_MAX, HOLD_INIT_MS, HOLD_MS, ID_BYTES, MARKER_ATTEMPT_TIMEOUT_MS, RECORD_AGE_MS_MAX,
+    STORE_BACKOFF_MS,
 };
 use super::markers::Markers;
 use super::memory::{TransactionMemory, Usage};
@@ -282,10 +283,15 @@ impl Entry {
         match self.decide(cx, completed.as_ref().or(self.stored.as_ref()), request) {
             Decision::Reply(reply) => {
                 self.held.pop_front();
-                // A repeated commit stores nothing, but shows that the id is still needed.
+                // A repeated commit changes nothing, but shows that the id is still needed.
                 if matches!(reply, Reply::Producer(_))
-                    && self.stored.as_ref().is_some_and(|stored| !stored.state.is_open())
+                    && let Some(stored) = self.stored.as_ref().filter(|stored| !stored.state.is_open())
                 {
+                    if cx.now.wall_ms.saturating_sub(stored.updated_ms) > RECORD_AGE_MS_MAX {
+                        let renewed = Transaction { updated_ms: cx.now.wall_ms, ..stored.clone() };
+                        self.store(cx, Some(renewed), Cause::Requests(vec![(request_id, reply)]));
+                        return true;
+                    }
                     self.enter_state(cx, 0);
                 }
                 cx.reply(request_id, reply);

@@ -34,8 +34,11 @@ pub const NARROW_PARTITIONS_MAX: usize = 32;
 pub const OPEN_TRANSACTIONS_SHARE: usize = 4;
 /// While ids take more of their memory than this, some expire early. It is below what a single owner may have, which is then not refused.
 pub const IDS_KEPT_PERCENT: usize = 75;
-/// An id that was used within this time never expires early: Flink commits its last transactions again when it restores a job.
-pub const IDLE_MS_MIN: i64 = 60 * 60 * 1000;
+/// A repeated request stores its id's record again if that is older than this, so that the next coordinator knows of the use.
+pub const RECORD_AGE_MS_MAX: i64 = 5 * 60 * 1000;
+/// An id that was used within an hour never expires early: Flink commits its last transactions again when it restores a job. After a load,
+/// only the time in its record is known.
+pub const IDLE_MS_MIN: i64 = 60 * 60 * 1000 + RECORD_AGE_MS_MAX;
 /// Owners whose ids expire early in one round.
 pub const EXPIRING_OWNERS_MAX: usize = 1000;
 /// Bytes of an owner's name that count, since the record of each of its ids has them.

@@ -76,7 +76,10 @@ fn beat(
     }
     group.check(cx, &beat)?;
     if let Some(names) = &beat.subscription {
-        group.own.uninitialized(cx, &group.id, names.iter()).1?;
+        // A member that repeats its subscription goes on, even if its topics have outgrown the room.
+        let known = group.members().get(member_id).map(|member| &member.profile.subscription);
+        let added = names.iter().filter(|name| known.is_none_or(|known| !known.contains(*name)));
+        group.own.uninitialized(cx, &group.id, added).1?;
     }
     group.admit(cx, &beat);
     // Room depends on the time and on the client, not only on the topics.

@@ -303,6 +303,8 @@ fn a_member_that_gets_nothing_for_lack_of_room_gets_an_error_until_there_is_some
          > topic t count=3
          > beat a epoch=3
          logged
+         epoch=4 t[0, 1]
+         > beat a epoch=4 topics=t
          epoch=4 t[0, 1]",
     );
 }

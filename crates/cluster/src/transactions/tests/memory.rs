@@ -100,6 +100,12 @@ fn no_id_expires_within_an_hour_of_its_use() {
     assert_eq!(expire_surplus(&mut script), [""; 0]);
     script.run(&format!("at {}", IDLE_MS_MIN + 2));
     assert_eq!(expire_surplus(&mut script), ["f0000", "f0001"]);
+    // The next coordinator knows of a repeated commit, too.
+    assert_eq!(script.run("commit 7/0 id=f v=1"), ["store f CompleteCommit 7/0", "#5 7/0"]);
+    assert_eq!(script.run("commit 7/0 id=f v=1"), ["#6 7/0"]);
+    script.run("reload");
+    script.run(&format!("at {}", IDLE_MS_MIN + 4));
+    assert_eq!(expire_surplus(&mut script), ["f0002", "f0003"]);
 }
 
 #[test]
