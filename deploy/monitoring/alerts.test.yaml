@@ -302,3 +302,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b3}
             exp_annotations: {summary: "b3 cannot load 2 partitions of __transaction_state: their producers stand still"}
+
+  - name: transactional ids expire early, and later new ones are refused for a while
+    interval: 1m
+    input_series:
+      - {series: 'ottla_transactional_ids_expired_early_total{instance="b1"}', values: "0x10 500x90"}
+      - {series: 'ottla_budget_refusals_total{instance="b1", budget="transactional_ids"}', values: "0x20 7x80"}
+      - {series: 'ottla_budget_refusals_total{instance="b1", budget="groups"}', values: "3x100"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: OttlaTransactionalIdsExpireEarly}
+      - {eval_time: 20m, alertname: OttlaBudgetUsedUp}
+      - eval_time: 25m
+        alertname: OttlaTransactionalIdsExpireEarly
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 removes idle transactional ids before their time: their memory is short"}
+      - eval_time: 25m
+        alertname: OttlaBudgetUsedUp
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1, budget: transactional_ids}
+            exp_annotations: {summary: "b1 refuses a client: the budget transactional_ids, or the client's share of it, is used up"}
+      - {eval_time: 40m, alertname: OttlaBudgetUsedUp}
+      - {eval_time: 90m, alertname: OttlaTransactionalIdsExpireEarly}

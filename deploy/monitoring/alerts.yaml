@@ -147,3 +147,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns clients away: it has as many connections as it may"
+      - alert: OttlaBudgetUsedUp
+        expr: increase(ottla_budget_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses a client: the budget {{ $labels.budget }}, or the client's share of it, is used up"
+      - alert: OttlaTransactionalIdsExpireEarly
+        expr: increase(ottla_transactional_ids_expired_early_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} removes idle transactional ids before their time: their memory is short"
