@@ -31,6 +31,8 @@ pub(crate) const SLOW_DISK_TURNS: usize = 8;
 
 /// DescribeLogDirs requests handled simultaneously: each occupies one of the 64 threads for blocking work.
 pub(crate) const DESCRIPTIONS_MAX: usize = 4;
+/// ListTransactions requests with a regular expression that are handled simultaneously: each may hold a list of a million ids.
+pub(crate) const FILTERED_LISTINGS_MAX: usize = 2;
 
 /// Deferred batches decompressed simultaneously; never more than there are processors.
 pub(crate) const DECOMPRESSIONS_MAX: usize = 32;
@@ -338,7 +340,7 @@ pub(crate) const QUOTA_SWEEP_PERIOD: Duration = Duration::from_secs(30);
 pub(crate) const FETCH_QUOTA_TURN: Duration = Duration::from_millis(250);
 /// Longest pause for fetched bytes. Some clients send their heartbeats on the connection that they fetch on.
 pub(crate) const FETCH_QUOTA_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// With more debt than this, fetches get no records.
+/// With more debt than this, fetches get no records, unless their connection was passed over (`admission::quota_line`).
 pub(crate) const FETCH_QUOTA_DEBT_MAX: Duration = Duration::from_secs(2);
 /// A connection that waits for its turn at a quota loses its place if it does not ask again for so long.
 pub(crate) const FETCH_QUOTA_PLACE_IDLE_MAX: Duration = Duration::from_secs(60);

@@ -210,7 +210,9 @@ impl Partition {
                 Until::LastStableOffset => committed.attempt(log, last_stable_offset)?,
             };
             let misses_unsynced = !matches!(until, Until::LogEnd) && inner.hides_unsynced();
-            let misses_acknowledged = misses_unsynced && inner.hides_acknowledged();
+            // Behind an open transaction, a sync shows nothing more.
+            let is_held = matches!(until, Until::LastStableOffset) && last_stable_offset < high_watermark;
+            let misses_acknowledged = misses_unsynced && !is_held && inner.hides_acknowledged();
             drop(inner);
             attempts_left -= 1;
             let mut has_more = found.as_ref().is_none_or(|(slice, _)| slice.has_more());

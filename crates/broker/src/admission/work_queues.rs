@@ -9,7 +9,8 @@ use ottla_transport::server::{ClientKey, Share, Shares};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::{
-    DECOMPRESSIONS_MAX, DESCRIPTIONS_MAX, HINDERED_MAX, HINDERED_PAUSE, LONG_REQUESTS_MAX, LOOKUPS_MAX,
+    DECOMPRESSIONS_MAX, DESCRIPTIONS_MAX, FILTERED_LISTINGS_MAX, HINDERED_MAX, HINDERED_PAUSE,
+    LONG_REQUESTS_MAX, LOOKUPS_MAX,
 };
 
 /// The broker's work queues.
@@ -25,6 +26,8 @@ pub(crate) struct WorkQueues {
     pub requests: WorkQueue,
     /// Compiling and matching clients' regular expressions, on at most a quarter of the processors. No other request waits for that.
     pub patterns: WorkQueue,
+    /// ListTransactions requests with a regular expression, which hold a list of all ids between their turns at [`WorkQueues::patterns`].
+    pub filtered_listings: WorkQueue,
     /// Checkpoints written for requests, one at a time.
     pub checkpoints: Arc<Semaphore>,
 }
@@ -38,6 +41,7 @@ impl Default for WorkQueues {
             descriptions: WorkQueue::new(DESCRIPTIONS_MAX),
             requests: WorkQueue::new(processors.div_ceil(2).min(LONG_REQUESTS_MAX)),
             patterns: WorkQueue::new(processors.div_ceil(4).min(LONG_REQUESTS_MAX)),
+            filtered_listings: WorkQueue::new(FILTERED_LISTINGS_MAX),
             checkpoints: Arc::new(Semaphore::new(1)),
         }
     }

@@ -89,6 +89,11 @@ impl Broker {
         Broker::start_on(config, shell, Arc::new(RealFiles)).await
     }
 
+    #[cfg(test)]
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
     /// [`Broker::start`] on the caller's file system, for tests of failing disks.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ pub(crate) fn handle(
     };
     let (context, state) = (context.clone(), context.state.clone());
     HandlerResponse::Held(Box::pin(async move {
+        let _turn = state.work_queues.filtered_listings.acquire(context.client()).await;
         let all = move || list(&state.transactions, &request);
         let matched =
             matching(&context, pattern, Alphabet::Unicode, all, |entry| &entry.transactional_id).await;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_cluster::acl::Operation::{Describe, Write};
 use ottla_cluster::acl::ResourceType::{Topic, TransactionalId};
@@ -25,6 +26,8 @@ use ottla_protocol::generated::list_transactions::{ListTransactionsRequest, List
 use ottla_protocol::ids::ProducerId;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_transport::client::Client;
+use ottla_transport::server::ClientKey;
+use tokio::time::timeout;
 
 use crate::limits::SUMMARIES_AT_ONCE_MAX;
 use crate::metrics::exposition;
@@ -375,6 +378,29 @@ async fn partitions_count_for_the_client_that_has_initialized_their_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_regular_expressions_wait_for_those_of_others() {
+    let broker = started(&FaultyFiles::new(), &[]).await;
+    init(&broker.client, "pay").await;
+    let queue = &broker.broker.state().work_queues.patterns;
+    let acquire = || timeout(Duration::ZERO, queue.acquire(ClientKey::Network([10, 0, 0, 1].into())));
+    let mut turns = Vec::new();
+    while let Ok(turn) = acquire().await {
+        turns.push(turn);
+    }
+    let other = Client::connect(broker.broker.addresses()[0]).await.unwrap();
+    let like = ListTransactionsRequest { transactional_id_pattern: Some("p.*".into()), ..Default::default() };
+    let filtered = tokio::spawn(async move { list(&other, like).await });
+    for _ in 0..10 {
+        assert_eq!(broker.partition_metadata("t", 0).await.error_code, NONE);
+        assert_eq!(list(&broker.client, ListTransactionsRequest::default()).await.unwrap(), ["pay"]);
+    }
+    assert!(!filtered.is_finished());
+    drop(turns);
+    assert_eq!(filtered.await.unwrap().unwrap(), ["pay"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_listing_has_the_ids_that_pass_all_filters() {
     let broker = started(&FaultyFiles::new(), &["transaction.state.log.num.partitions=3"]).await;
     let client = &broker.client;
@@ -401,7 +427,7 @@ async fn a_listing_has_the_ids_that_pass_all_filters() {
     let like =
         |pattern: &str| ListTransactionsRequest { transactional_id_pattern: Some(pattern.into()), ..all() };
     for (pattern, count) in
-        [("", 3), ("pay-.", 2), ("pay", 0), (r"pay|\w+-\d", 2), ("(?i)PAY-1", 1), (r"pay[\d-.]+", 2)]
+        [("", 3), ("pay-.", 2), ("pay", 0), (r"pay|\w+-\d", 2), ("(?i)PAY-1", 1), (r"pay[\d-.]+", 1)]
     {
         assert_eq!(list(client, like(pattern)).await.map(|ids| ids.len()), Ok(count), "{pattern}");
     }
