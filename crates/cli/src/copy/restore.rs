@@ -9,7 +9,7 @@ use ottla_copy::{Condition, Listed, Note, Place, Restore, Summary};
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, connect, failed, until_stopped};
-use crate::arguments::{self, OffsetSpec};
+use crate::arguments;
 use crate::config::units;
 use crate::failure::NotFound;
 use crate::output::OutputWriter;
@@ -32,7 +32,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
     /// Only records up to a date (2026-01-31, at 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = arguments::time)]
     until: Option<i64>,
     /// Restores a topic under another name; may be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
@@ -45,17 +45,6 @@ pub struct RestoreArgs {
     quick: bool,
     #[command(flatten)]
     copy: CopyArgs,
-}
-
-fn time(text: &str) -> Result<i64, String> {
-    match arguments::offset_spec(text) {
-        Ok(OffsetSpec::Time(ms)) => Ok(ms),
-        // It says what is wrong with such a number.
-        Err(why) if text.strip_prefix('@').is_some_and(|number| number.parse::<u64>().is_ok()) => Err(why),
-        _ => Err(format!(
-            "{text:?} is not a time: say for example 2026-01-31, 2026-01-31T12:00:00Z, @MILLISECONDS or an age such as 5m"
-        )),
-    }
 }
 
 fn rename(text: &str) -> Result<(String, String), String> {
