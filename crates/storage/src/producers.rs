@@ -21,7 +21,7 @@ pub use snapshot::{SnapshotError, snapshot_file_name, snapshot_offset};
 /// How many batches per producer are remembered: as many as a producer may have in flight.
 pub const BATCHES_KEPT: usize = 5;
 
-/// Producers that one partition remembers, which take 16 MiB and more. Beyond it, those that have been silent for longest are
+/// Producers that one partition remembers, which take 12 to 25 MiB. Beyond it, those that have been silent for longest are
 /// forgotten, so that a client that keeps making up new ones cannot use unlimited memory.
 pub const PRODUCERS_MAX: usize = 100_000;
 
@@ -184,11 +184,11 @@ impl KeptBatch {
     }
 }
 
-/// One producer; 152 bytes.
+/// One producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ProducerEntry {
-    /// The oldest first; only the first `kept` are valid.
-    batches: [KeptBatch; BATCHES_KEPT],
+    /// The oldest first. Without spare capacity: producers that live for one transaction leave millions of entries with few or none.
+    batches: Vec<KeptBatch>,
     /// Timestamp of the last batch or marker.
     last_timestamp: i64,
     /// When it last wrote here, by this broker's clock.
@@ -197,26 +197,24 @@ struct ProducerEntry {
     transaction_first_offset: i64,
     coordinator_epoch: i32,
     epoch: i16,
-    kept: u8,
 }
 
-const _: () = assert!(size_of::<ProducerEntry>() == 152);
+const _: () = assert!(size_of::<ProducerEntry>() == 56);
 
 impl ProducerEntry {
     fn new(epoch: i16) -> Self {
         Self {
-            batches: [KeptBatch::default(); BATCHES_KEPT],
+            batches: Vec::new(),
             last_timestamp: -1,
             used_ms: 0,
             transaction_first_offset: NO_OFFSET,
             coordinator_epoch: -1,
             epoch,
-            kept: 0,
         }
     }
 
     fn batches(&self) -> &[KeptBatch] {
-        &self.batches[..usize::from(self.kept)]
+        &self.batches
     }
 
     /// Last offset of its last batch, or [`NO_OFFSET`].
@@ -225,19 +223,18 @@ impl ProducerEntry {
     }
 
     fn push(&mut self, batch: KeptBatch) {
-        if usize::from(self.kept) == BATCHES_KEPT {
-            self.batches.rotate_left(1);
-            self.kept -= 1;
+        if self.batches.len() == BATCHES_KEPT {
+            self.batches.remove(0);
         }
-        self.batches[usize::from(self.kept)] = batch;
-        self.kept += 1;
+        self.batches.reserve_exact(1);
+        self.batches.push(batch);
     }
 
     /// A new epoch begins its sequences at 0 again.
     fn enter_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.kept = 0;
+            self.batches.clear();
         }
     }
 }
@@ -453,15 +450,17 @@ impl ProducerStates {
         expired
     }
 
-    /// Forgets the producers that have been silent for longest, until there are `count_max`. Those that have written since
-    /// `before_ms`, or have an open transaction, stay. Returns how many were forgotten.
+    /// Forgets the producers that have been silent for longest, until there are `count_max`. Those that have an open transaction stay, and
+    /// so do those that have written since `before_ms` and have a batch that they may send again. Returns how many were forgotten.
     pub fn bound(&mut self, count_max: usize, before_ms: i64) -> usize {
         let count = self.producers.len().saturating_sub(count_max);
         if count == 0 {
             return 0;
         }
-        let is_idle =
-            |entry: &ProducerEntry| entry.transaction_first_offset == NO_OFFSET && entry.used_ms < before_ms;
+        let is_idle = |entry: &ProducerEntry| {
+            entry.transaction_first_offset == NO_OFFSET
+                && (entry.used_ms < before_ms || entry.batches.is_empty())
+        };
         let idle = self.producers.iter().filter(|(_, entry)| is_idle(entry));
         let mut silent: Vec<_> = idle.map(|(id, entry)| (entry.used_ms, entry.last_offset(), *id)).collect();
         if silent.len() > count {
@@ -516,7 +515,7 @@ impl ProducerStates {
     pub(crate) fn has_transactional(&self) -> bool {
         // Only a marker leaves a producer without batches.
         !self.open.is_empty()
-            || self.producers.values().any(|entry| entry.coordinator_epoch >= 0 || entry.kept == 0)
+            || self.producers.values().any(|entry| entry.coordinator_epoch >= 0 || entry.batches.is_empty())
     }
 
     /// Each producer's epoch, and the last offset of its last batch if one is known: compaction keeps that batch.

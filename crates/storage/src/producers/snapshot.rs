@@ -101,13 +101,15 @@ impl ProducerStates {
     }
 
     fn encode_earlier(&self, bytes: &mut Vec<u8>) {
-        if self.producers.values().all(|entry| entry.kept <= 1) || planted(Bug::EarlierBatchesForgotten) {
+        if self.producers.values().all(|entry| entry.batches.len() <= 1)
+            || planted(Bug::EarlierBatchesForgotten)
+        {
             return;
         }
         bytes.extend(EARLIER_MAGIC);
         for entry in self.producers.values() {
             let earlier = entry.batches().split_last().map_or(&[][..], |(_, earlier)| earlier);
-            bytes.push(entry.kept.saturating_sub(1));
+            bytes.push(u8::try_from(earlier.len()).expect("few batches are kept"));
             for batch in earlier {
                 bytes.extend(batch.last_sequence.to_be_bytes());
                 bytes.extend(batch.last_offset.to_be_bytes());
@@ -200,11 +202,11 @@ fn decode_entry(bytes: &[u8], now_ms: i64) -> Option<(i64, ProducerEntry)> {
 /// Inserts the earlier batches before the last one, which `entry` already holds.
 fn decode_earlier(fields: &mut Fields<'_>, entry: &mut ProducerEntry) -> Option<()> {
     let [count] = fields.take()?;
-    if usize::from(count) >= BATCHES_KEPT || count > 0 && entry.kept == 0 {
+    if usize::from(count) >= BATCHES_KEPT || count > 0 && entry.batches.is_empty() {
         return None;
     }
     let last = entry.batches().last().copied();
-    entry.kept = 0;
+    entry.batches.clear();
     for _ in 0..count {
         let batch = fields.take::<BATCH_BYTES>()?;
         let mut batch = Fields(&batch);

@@ -373,3 +373,10 @@ fn made_up_producers_push_out_the_silent_ones() {
     }
     assert!(states.len() <= PRODUCERS_MAX + BEYOND_MAX, "{}", states.len());
 }
+
+#[test]
+fn a_recent_producer_gives_way_only_if_it_has_no_batch_to_send_again() {
+    assert_eq!(written(&[transactional(batch(0, 0, 1)), marker(0)]).bound(0, NOW), 0);
+    assert_eq!(written(&[transactional(batch(0, 0, 1)), marker(1)]).bound(0, NOW), 1);
+    assert_eq!(written(&[marker(1)]).bound(0, NOW), 1);
+}
