@@ -212,6 +212,25 @@ def a_finding_is_mended_by_a_reset(visitor: Visitor) -> None:
     expect(visitor.main).to_contain_text("No findings")
 
 
+def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
+    for number in range(52):
+        producer = Producer({"bootstrap.servers": BROKER, "transactional.id": f"sink-{number:02}"})
+        producer.init_transactions(WAIT_S)
+    visitor.create_topic("payments")
+    producer.begin_transaction()
+    producer.produce("payments", b"open")
+    assert producer.flush(WAIT_S) == 0
+    rows = visitor.main.locator("tbody tr")
+    visitor.open("transactions")
+    expect(rows).to_have_count(50)
+    expect(rows.first).to_contain_text(re.compile("sink-51.*Ongoing.*payments-0"))
+    visitor.follow("Next")
+    expect(rows).to_contain_text(["sink-49", "sink-50"])
+    visitor.open("transactions", q="sink-07 empty")
+    expect(rows).to_contain_text(["sink-07"])
+    producer.abort_transaction(WAIT_S)
+
+
 def every_page_opens(visitor: Visitor) -> None:
     for path in ["transactions", "users", "rights", "quotas", "topic?name=orders", "topic/settings?name=orders", ""]:
         visitor.open(path)
@@ -413,6 +432,7 @@ VISITS = [
     (SECURED, [a_user_has_only_their_rights]),
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),
+    (OPEN, [transactions_are_paged_with_the_open_one_first]),
 ]
 
 

@@ -194,7 +194,17 @@ async fn list(args: &ListArgs, session: &mut Session) -> Result<ExitCode> {
         // A misspelled name would look like a topic without transactions.
         admin.describe_topic(topic).await?;
     }
-    let transactions = admin.list_transactions(&states).await?;
+    let transactions = match args.producer_id {
+        Some(producer_id) => {
+            let mut listed = admin.list_transactional_ids(&states).await?;
+            listed.retain(|one| one.producer_id == producer_id);
+            let mut described = admin.describe_transactions(&listed).await?;
+            // A state may have changed between the list and the description.
+            described.retain(|one| states.is_empty() || states.contains(&one.state.as_str()));
+            described
+        }
+        None => admin.list_transactions(&states).await?,
+    };
     let rows: Vec<_> = transactions.iter().map(TransactionRow::of).filter(|row| args.selects(row)).collect();
     let columns = [
         Column::new("transactional_id", "ID"),

@@ -60,9 +60,9 @@ mod tls;
 pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, Cause, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
     ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, Finding,
-    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, LogDirectory,
-    NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity,
-    QuotaKey, QuotaName, Reassignment, Resource, ShareOffset, User,
+    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
+    LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
+    QuotaEntity, QuotaKey, QuotaName, Reassignment, Resource, ShareOffset, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

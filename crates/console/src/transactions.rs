@@ -1,9 +1,11 @@
 //! The transactional ids and their latest transactions.
 
+use std::collections::BTreeMap;
+
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
-use ottla_client_sdk::DescribedTransaction;
+use ottla_client_sdk::{DescribedTransaction, Error, ListedTransaction};
 
 use crate::format;
 use crate::listing::Listing;
@@ -18,8 +20,8 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(visit: Visit) -> Page {
-    let body = match visit.admin().list_transactions(&[]).await {
-        Ok(transactions) => table(&visit, transactions),
+    let body = match load(&visit).await {
+        Ok((listing, shown)) => table(&visit, &listing, &shown),
         Err(error) => page::error(&error),
     };
     Page::new(Section::Transactions, "Transactions", body).subtitle(
@@ -27,14 +29,30 @@ async fn list(visit: Visit) -> Page {
     )
 }
 
-fn table(visit: &Visit, mut transactions: Vec<DescribedTransaction>) -> Markup {
-    transactions.sort_by_key(|one| one.start_timestamp_ms.unwrap_or(i64::MAX));
-    let listing =
-        Listing::new(visit, &mut transactions.iter().map(|one| format!("{} {}", one.id, one.state)));
+/// There may be millions of ids. Only the open ones are described, for their order, and those on the page.
+async fn load(visit: &Visit) -> Result<(Listing, Vec<DescribedTransaction>), Error> {
+    let admin = visit.admin();
+    let mut listed = admin.list_transactional_ids(&[]).await?;
+    let open: Vec<_> = listed.iter().filter(|one| one.is_open()).cloned().collect();
+    let mut described = by_id(admin.describe_transactions(&open).await?);
+    listed.sort_by_cached_key(|one| {
+        described.get(&one.id).and_then(|it| it.start_timestamp_ms).unwrap_or(i64::MAX)
+    });
+    let listing = Listing::new(visit, &mut listed.iter().map(|one| format!("{} {}", one.id, one.state)));
+    let shown: Vec<&ListedTransaction> = listing.shown().iter().map(|index| &listed[*index]).collect();
+    let ended: Vec<_> = shown.iter().copied().filter(|one| !one.is_open()).cloned().collect();
+    described.extend(by_id(admin.describe_transactions(&ended).await?));
+    Ok((listing, shown.iter().filter_map(|one| described.remove(&one.id)).collect()))
+}
+
+fn by_id(transactions: Vec<DescribedTransaction>) -> BTreeMap<String, DescribedTransaction> {
+    transactions.into_iter().map(|one| (one.id.clone(), one)).collect()
+}
+
+fn table(visit: &Visit, listing: &Listing, shown: &[DescribedTransaction]) -> Markup {
     let now_ms = format::now_ms();
     let rows = html! {
-        @for index in listing.shown() {
-            @let one = &transactions[*index];
+        @for one in shown {
             @let tone = match one.state.as_str() {
                 "CompleteCommit" => Tone::Ok,
                 _ if one.is_open() => Tone::Warn,

@@ -29,7 +29,7 @@ pub use quotas::{Quota, QuotaEntity, QuotaKey, QuotaName};
 pub use replicas::{Election, EligibleReplicas, Reassignment};
 pub use share_offsets::ShareOffset;
 pub use topics::{ClusterInfo, LogDirectory, NewPartitions, NewTopic};
-pub use transactions::{ActiveProducer, DescribedTransaction, OpenTransaction};
+pub use transactions::{ActiveProducer, DescribedTransaction, ListedTransaction, OpenTransaction};
 pub use users::User;
 
 use std::collections::BTreeMap;

@@ -84,6 +84,28 @@ impl DescribedTransaction {
     }
 }
 
+/// A transactional id as its coordinator lists it. [`Admin::describe_transactions`] has the details.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedTransaction {
+    /// The transactional id.
+    pub id: String,
+    /// See [`DescribedTransaction::state`].
+    pub state: String,
+    /// The coordinator's broker id.
+    pub coordinator: i32,
+    /// The producer id that belongs to the transactional id.
+    pub producer_id: i64,
+}
+
+impl ListedTransaction {
+    /// Whether a transaction has begun, and has not ended in all of its partitions.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        OPEN_STATES.contains(&self.state.as_str())
+    }
+}
+
 /// An idempotent or transactional producer, as a partition remembers it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -143,47 +165,83 @@ impl Admin {
     /// # Errors
     /// [`Error::Unsupported`] for Kafka before 3.0; errors that keep a broker from answering.
     pub async fn list_transactions(&self, states: &[&str]) -> Result<Vec<DescribedTransaction>, Error> {
-        let state_filters = states.iter().map(|state| Str::from(*state)).collect();
-        let request = ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() };
         let mut retries = self.retries::<ListTransactionsRequest>();
         loop {
-            match retries.attempt(self.list_transactions_once(&request)).await {
-                Ok(mut listed) => {
+            let once = async { self.describe_transactions(&self.list_ids_once(states).await?).await };
+            match retries.attempt(once).await {
+                Ok(mut described) => {
                     // A state may have changed between the list and the description.
-                    listed.retain(|one| states.is_empty() || states.contains(&one.state.as_str()));
-                    listed.sort_by(|a, b| a.id.cmp(&b.id));
-                    return Ok(listed);
+                    described.retain(|one| states.is_empty() || states.contains(&one.state.as_str()));
+                    return Ok(described);
                 }
                 Err(error) => retries.pause(error).await?,
             }
         }
     }
 
-    async fn list_transactions_once(
-        &self,
-        request: &ListTransactionsRequest,
-    ) -> Result<Vec<DescribedTransaction>, Error> {
+    /// Like [`Admin::list_transactions`], but without details, so that it takes one request for each broker however many ids there are.
+    ///
+    /// # Errors
+    /// The same as for [`Admin::list_transactions`].
+    pub async fn list_transactional_ids(&self, states: &[&str]) -> Result<Vec<ListedTransaction>, Error> {
+        let mut retries = self.retries::<ListTransactionsRequest>();
+        loop {
+            match retries.attempt(self.list_ids_once(states)).await {
+                Ok(listed) => return Ok(listed),
+                Err(error) => retries.pause(error).await?,
+            }
+        }
+    }
+
+    async fn list_ids_once(&self, states: &[&str]) -> Result<Vec<ListedTransaction>, Error> {
+        let state_filters = states.iter().map(|state| Str::from(*state)).collect();
+        let request = ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() };
         let judge = |broker: i32, response: &ListTransactionsResponse| {
             let what = format!("broker {broker}: ListTransactions");
             check(response.error_code, |code| Error::Refused { what, code, message: None })
         };
+        let mut listed = Vec::new();
+        for (coordinator, response) in self.ask_brokers(&request, LIST_TRANSACTIONS_VERSIONS, judge).await? {
+            listed.extend(response.transaction_states.iter().map(|said| ListedTransaction {
+                id: said.transactional_id.to_string(),
+                state: said.transaction_state.to_string(),
+                coordinator,
+                producer_id: said.producer_id,
+            }));
+        }
+        listed.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(listed)
+    }
+
+    /// The latest transactions of listed ids, by id, without those that have expired since.
+    ///
+    /// # Errors
+    /// Errors that keep a broker from answering; the code `NotCoordinator` if an id has moved since it was listed. List it again then.
+    pub async fn describe_transactions(
+        &self,
+        listed: &[ListedTransaction],
+    ) -> Result<Vec<DescribedTransaction>, Error> {
+        let mut by_coordinator = BTreeMap::<i32, Vec<Str>>::new();
+        for one in listed {
+            by_coordinator.entry(one.coordinator).or_default().push(Str::from(one.id.as_str()));
+        }
         let mut described = Vec::new();
-        for (broker, listed) in self.ask_brokers(request, LIST_TRANSACTIONS_VERSIONS, judge).await? {
-            for some in listed.transaction_states.chunks(NAMED_MAX) {
-                let transactional_ids = some.iter().map(|one| one.transactional_id.clone()).collect();
-                let request = DescribeTransactionsRequest { transactional_ids, ..Default::default() };
+        for (broker, ids) in by_coordinator {
+            for some in ids.chunks(NAMED_MAX) {
+                let request =
+                    DescribeTransactionsRequest { transactional_ids: some.to_vec(), ..Default::default() };
                 let (response, _): (DescribeTransactionsResponse, _) =
                     self.client.call_broker(broker, &request, DESCRIBE_TRANSACTIONS_VERSIONS).await?;
                 for said in &response.transaction_states {
                     match code_of(said.error_code) {
                         ErrorCode::None => described.push(DescribedTransaction::from_wire(said, broker)),
-                        // It has expired since it was listed.
                         ErrorCode::TransactionalIdNotFound => {}
                         code => return Err(Error::transaction(&said.transactional_id, code)),
                     }
                 }
             }
         }
+        described.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(described)
     }
 
