@@ -28,6 +28,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "upgrade" 10 scripts/released test
 	$(TIMED) "quick start" 8 scripts/quick-start
 	$(TIMED) "tour" 5 integration-tests/tour.sh
+	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "packages" 2 scripts/dist
 	$(TIMED) "installation" 1 integration-tests/dist.sh
 	$(TIMED) "another distribution" 1 integration-tests/foreign-root.sh
@@ -89,7 +90,7 @@ bench: setup ## measure Ottla beside Kafka and the limits of this machine, and w
 	cargo build --release -p ottla-broker -p ottla-coordinator -p ottla
 	cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
 
-fuzz: tools ## fuzz every decoder for FUZZ_SECONDS each (default 60; needs a nightly compiler)
+fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)
 	scripts/fuzz
 
 dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/
