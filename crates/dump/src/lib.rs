@@ -4,6 +4,13 @@
 //! Messages are decoded with the schema tables of `ottla-protocol`, never with its generated code. So this is an
 //! independent check of the protocol. Batches and index files are parsed with nom. Must not know the broker,
 //! the storage or the coordinator. All input may be damaged or hostile: see [`limits`].
+//!
+//! # A frame's way
+//!
+//! 1. The frame comes from the proxy (which forwards it first), a capture, a recording, or hex input. `Sessions::decode` pairs responses with
+//!    requests.
+//! 2. `walk` goes through the schema table, never the generated code, and reports each element to a `Visitor`.
+//! 3. `inner::expand` decodes bytes fields with contents of their own, `mask` removes secrets, and `Printer` writes text or JSON.
 
 pub mod batch;
 mod contents;

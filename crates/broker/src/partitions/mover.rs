@@ -1,5 +1,15 @@
 //! Moves replicas between log directories (KIP-113), one at a time and on a blocking thread. A log is copied in rounds while it is in use,
 //! until so little is left that its users can wait for the rest. Sleeps while no move is requested.
+//!
+//! # A move
+//!
+//! 1. `Logs::request_move` makes the `-future` directory. `partitions/mover.rs` fills it in rounds: `LogCopy::plan` runs under the partition's
+//!    lock and finds what was cut or replaced, `LogCopy::step` without it.
+//! 2. `Partition::move_log` holds the lock while `Log::move_to` copies the rest, renames the copy, writes its checkpoints, and commits by a
+//!    mark in the old log. The `Log` in memory continues with the new files and the new journal.
+//! 3. `DirectoryAssignments` tells the controller. Only then does `Logs::delete_departed` delete the old log, which cancels its entries in the
+//!    journal. A start that finds both decides by the mark (`Logs::settle_duplicates`); one that finds only the marked log does not lead
+//!    with it.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
