@@ -33,14 +33,14 @@ impl CleanupTasks {
 
     fn apply(&self, group: &mut Group, cx: &mut Context<'_>) {
         if !self.deleted.is_empty() {
-            group.delete_topics(cx, &self.deleted);
+            group.core.delete_topics(cx, &self.deleted);
         }
         if self.expires {
             group.expire_offsets(cx);
         }
-        let is_unchanged = group.state_since_ms.is_none_or(|ms| cx.now.wall_ms - ms >= HISTORY_KEPT_MS);
-        if self.forgets && is_unchanged && group.members_count() == 0 {
-            group.history = History::default();
+        let is_unchanged = group.core.state_since_ms.is_none_or(|ms| cx.now.wall_ms - ms >= HISTORY_KEPT_MS);
+        if self.forgets && is_unchanged && group.kind.members_count() == 0 {
+            group.core.history = History::default();
         }
     }
 }

@@ -6,17 +6,22 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::printable;
 use ottla_protocol::wire::Str;
 
+use super::classic::ClassicGroup;
 use super::cleanup::is_deleted;
 use super::consumer::Owners;
 use super::context::Context;
-use super::group::Group;
+use super::group::{Core, Group};
+use super::kind::match_kind;
 use super::limits::{
     EVENT_BYTES, EVENTS_PER_GROUP_MAX, OWNERSHIP_BYTES, PARTITIONS_EXPLAINED_MAX, REASON_BYTES_MAX,
     REASONS_PER_REBALANCE_MAX, SHOWN_BYTES_MAX,
 };
-use super::modern::{Change, Departure};
+use super::modern::{Change, Departure, GroupType, ModernGroup};
 use super::offsets::{OffsetKey, Offsets};
 use super::{DeletedTopics, Event, StoreError};
+
+/// The reason for the owners of a group that was loaded.
+const LOADED: &str = "the log says so";
 
 /// The recent history of a group's rebalances.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,6 +225,37 @@ impl History {
         self.events.push_back(event);
     }
 
+    fn push_cause(
+        &mut self,
+        cx: &Context<'_>,
+        generation: i32,
+        member_id: &str,
+        client_id: Option<Str>,
+        cause: &Cause,
+    ) {
+        let event = about_group(cx.now.wall_ms, generation, cause.kind(), cause.text(member_id));
+        self.push(GroupEvent {
+            member_id: member_id.into(),
+            client_id: client_id.unwrap_or_default(),
+            ..event
+        });
+    }
+
+    /// Records an event of the group that causes the next generation.
+    pub fn note_group(&mut self, cx: &Context<'_>, generation: i32, cause: &Cause) {
+        self.push_cause(cx, generation, "", None, cause);
+        self.push_reason(cause.text(""));
+    }
+
+    fn push_loaded(&mut self, cx: &Context<'_>, generation: i32, members: usize) {
+        self.push(about_group(
+            cx.now.wall_ms,
+            generation,
+            "loaded",
+            format!("loaded with {members} members"),
+        ));
+    }
+
     fn client_id(&self, member_id: &str) -> Option<&Str> {
         self.events.iter().rfind(|event| event.member_id == member_id).map(|event| &event.client_id)
     }
@@ -370,64 +406,45 @@ fn about_group(timestamp_ms: i64, generation: i32, kind: &'static str, text: Str
     GroupEvent { timestamp_ms, generation, kind, member_id: Str::default(), client_id: Str::default(), text }
 }
 
-impl Group {
+impl ClassicGroup {
     /// Records an event of a member that causes the next generation.
-    pub(super) fn note_member(&mut self, cx: &Context<'_>, member_id: &str, cause: &Cause) {
-        self.note_event(cx, member_id, cause);
-        self.history.push_reason(cause.text(member_id));
+    pub(super) fn note_member(&self, cx: &Context<'_>, core: &mut Core, member_id: &str, cause: &Cause) {
+        self.note_event(cx, core, member_id, cause);
+        core.history.push_reason(cause.text(member_id));
     }
 
     /// Records an event of a member that does not affect the others.
-    pub(super) fn note_event(&mut self, cx: &Context<'_>, member_id: &str, cause: &Cause) {
-        let client_id = match &self.modern {
-            // A member that was removed is known only from its earlier events.
-            Some(modern) => modern.client_id(member_id).or_else(|| self.history.client_id(member_id)),
-            None => self.members.get(member_id).map(|member| &member.client.id),
-        };
-        let client_id = client_id.cloned().unwrap_or_default();
-        self.history.push(GroupEvent {
-            timestamp_ms: cx.now.wall_ms,
-            generation: self.generation_or_epoch(),
-            kind: cause.kind(),
-            member_id: member_id.into(),
-            client_id,
-            text: cause.text(member_id),
-        });
-    }
-
-    /// Records an event of the group that causes the next generation.
-    pub(super) fn note_group(&mut self, cx: &Context<'_>, cause: &Cause) {
-        let text = cause.text("");
-        self.history.push(about_group(
-            cx.now.wall_ms,
-            self.generation_or_epoch(),
-            cause.kind(),
-            text.clone(),
-        ));
-        self.history.push_reason(text);
+    pub(super) fn note_event(&self, cx: &Context<'_>, core: &mut Core, member_id: &str, cause: &Cause) {
+        let client_id = self.members.get(member_id).map(|member| member.client.id.clone());
+        core.history.push_cause(cx, self.generation, member_id, client_id, cause);
     }
 
     /// The generation has its assignment: logs a line, and records an event and the owners of partitions.
-    pub(super) fn tell_stable(&mut self, cx: &mut Context<'_>, owners: Option<Owners>) {
-        let reasons = self.history.take_reasons();
-        let (moved, idle, partitions) = self.note_owners(owners, &Str::from(&reasons));
+    pub(super) fn tell_stable(&self, cx: &mut Context<'_>, history: &mut History, owners: Option<Owners>) {
+        let reasons = history.take_reasons();
+        let (moved, idle, partitions) = self.note_owners(history, owners, &Str::from(&reasons));
         let (generation, members, wall_ms) = (self.generation, self.members.len(), cx.now.wall_ms);
         let protocol = self.protocol.clone().unwrap_or_default();
         let by = shown(&protocol);
         let text = format!("{members} members by {by}, {moved} partitions moved, because {reasons}");
-        self.history.push(about_group(wall_ms, generation, "stable", text));
+        history.push(about_group(wall_ms, generation, "stable", text));
         if idle > 0 {
             let text = format!(
                 "{idle} of {members} members have no partition: {partitions} partitions for {members} members"
             );
-            self.history.push(about_group(wall_ms, generation, "idle", text));
+            history.push(about_group(wall_ms, generation, "idle", text));
         }
         let group_id = self.id.clone();
         cx.log(Event::Rebalanced { group_id, generation, members, protocol, moved, idle, reasons });
     }
 
     /// Records the owners. Returns how many partitions moved, how many members have none, and how many partitions there are.
-    fn note_owners(&mut self, owners: Option<Owners>, because: &Str) -> (usize, usize, usize) {
+    fn note_owners(
+        &self,
+        history: &mut History,
+        owners: Option<Owners>,
+        because: &Str,
+    ) -> (usize, usize, usize) {
         let Some(Owners { mut by_partition, counts }) = owners.filter(|_| self.is_consumer()) else {
             return (0, 0, 0);
         };
@@ -441,78 +458,76 @@ impl Group {
             idle += usize::from(count == 0);
             partitions += count;
         }
-        let moved = self.history.assigned(by_partition, last.as_ref(), self.generation, because);
+        let moved = history.assigned(by_partition, last.as_ref(), self.generation, because);
         (moved, idle, partitions)
     }
 
-    /// Records the owners of partitions of a group that was loaded; the reasons are unknown.
-    pub(super) fn note_loaded(&mut self, cx: &Context<'_>) {
-        let because = Str::from_static("the log says so");
-        let generation = self.generation_or_epoch();
-        if let Some(modern) = &self.modern {
-            self.history.targeted(modern.owners(cx.image), generation, &because);
-        } else {
-            let owners = Owners::of(self.members.in_order().map(|member| (&member.id, &member.assignment)));
-            self.note_owners(owners, &because);
-        }
-        let text = format!("loaded with {} members", self.members_count());
-        self.history.push(about_group(cx.now.wall_ms, generation, "loaded", text));
+    /// Records the owners of partitions of a group that was loaded.
+    pub(super) fn note_loaded(&self, cx: &Context<'_>, history: &mut History) {
+        let owners = Owners::of(self.members.in_order().map(|member| (&member.id, &member.assignment)));
+        self.note_owners(history, owners, &Str::from_static(LOADED));
+        history.push_loaded(cx, self.generation, self.members.len());
+    }
+}
+
+impl<T: GroupType> ModernGroup<T> {
+    /// Records the owners of partitions of a group that was loaded.
+    pub(super) fn note_loaded(&self, cx: &Context<'_>, history: &mut History) {
+        history.targeted(self.target_owners(cx.image), self.epoch, &Str::from_static(LOADED));
+        history.push_loaded(cx, self.epoch, self.members().len());
     }
 
-    /// Records what an event has changed in a modern group.
-    pub(super) fn note_changes(&mut self, cx: &mut Context<'_>, changes: Vec<Change>) {
-        let has_lost_members = changes.iter().any(|change| matches!(change, Change::Removed(..)));
-        for change in changes {
-            match change {
-                Change::Joined(id) => self.note_member(cx, &id, &Cause::Joined(None)),
-                Change::Replaced { old_id, new_id } => {
-                    self.history.rename(&old_id, &new_id);
-                    self.note_event(cx, &new_id, &Cause::Replaced(old_id));
-                }
-                Change::Resubscribed(id) => self.note_member(cx, &id, &Cause::Changed),
-                Change::Removed(id, Departure::Left) => self.note_member(cx, &id, &Cause::Left(None)),
-                Change::Removed(id, Departure::SessionExpired) => self.note_member(cx, &id, &Cause::TimedOut),
-                Change::Removed(id, Departure::TooSlow) => self.note_member(cx, &id, &Cause::TooSlow),
-                Change::TopicsChanged => self.note_group(cx, &Cause::TopicsChanged),
-                Change::Assigned => self.tell_assigned(cx),
+    pub(super) fn note_change(&self, cx: &mut Context<'_>, history: &mut History, change: Change) {
+        let (id, cause) = match change {
+            Change::Joined(id) => (id, Cause::Joined(None)),
+            Change::Replaced { old_id, new_id } => {
+                history.rename(&old_id, &new_id);
+                (new_id, Cause::Replaced(old_id))
             }
-        }
-        if has_lost_members && self.members_count() == 0 {
-            let generation = self.generation_or_epoch();
-            let reasons = self.history.emptied(cx.now.wall_ms, generation);
-            cx.log(Event::Emptied { group_id: self.id.clone(), generation, reasons });
+            Change::Resubscribed(id) => (id, Cause::Changed),
+            Change::Removed(id, Departure::Left) => (id, Cause::Left(None)),
+            Change::Removed(id, Departure::SessionExpired) => (id, Cause::TimedOut),
+            Change::Removed(id, Departure::TooSlow) => (id, Cause::TooSlow),
+            Change::TopicsChanged => return history.note_group(cx, self.epoch, &Cause::TopicsChanged),
+            Change::Assigned => return self.tell_assigned(cx, history),
+        };
+        // A member that was removed is known only from its earlier events.
+        let client_id = self.members().get(&id).map(|member| &member.profile.client_id);
+        let client_id = client_id.or_else(|| history.client_id(&id)).cloned();
+        history.push_cause(cx, self.epoch, &id, client_id, &cause);
+        // A static member that returns does not affect the others.
+        if !matches!(cause, Cause::Replaced(_)) {
+            history.push_reason(cause.text(&id));
         }
     }
 
-    /// A modern group has a new target assignment: logs a line, and records an event and the owners of partitions.
-    fn tell_assigned(&mut self, cx: &mut Context<'_>) {
-        let Some(modern) = &self.modern else { return };
-        let (epoch, members, idle) = (modern.epoch(), modern.members_count(), modern.idle_count());
-        if self.history.reasons.is_empty() {
-            self.history.push_reason("the group's topics or settings changed".to_owned());
+    /// It has a new target assignment: logs a line, and records an event and the owners of partitions.
+    fn tell_assigned(&self, cx: &mut Context<'_>, history: &mut History) {
+        let (epoch, members) = (self.epoch, self.members().len());
+        let idle = self.members().values().filter(|member| member.target.is_empty()).count();
+        if history.reasons.is_empty() {
+            history.push_reason("the group's topics or settings changed".to_owned());
         }
-        let reasons = self.history.take_reasons();
-        let moved = self.history.targeted(modern.owners(cx.image), epoch, &Str::from(&reasons));
+        let reasons = history.take_reasons();
+        let moved = history.targeted(self.target_owners(cx.image), epoch, &Str::from(&reasons));
         let text = format!("{members} members, {moved} partitions move, because {reasons}");
-        self.history.push(about_group(cx.now.wall_ms, epoch, "assigned", text));
+        history.push(about_group(cx.now.wall_ms, epoch, "assigned", text));
         if idle > 0 {
             let text = format!("{idle} of {members} members have nothing assigned");
-            self.history.push(about_group(cx.now.wall_ms, epoch, "idle", text));
+            history.push(about_group(cx.now.wall_ms, epoch, "idle", text));
         }
-        let (group_id, group_type) = (self.id.clone(), modern.type_name());
+        let (group_id, group_type) = (self.id.clone(), T::NAME);
         cx.log(Event::Assigned { group_id, group_type, epoch, members, moved, idle, reasons });
     }
+}
 
-    fn generation_or_epoch(&self) -> i32 {
-        self.modern.as_ref().map_or(self.generation, |modern| modern.epoch())
-    }
-
+impl Group {
     pub(super) fn explain(&self) -> GroupExplanation {
         GroupExplanation {
-            state: self.modern.as_ref().map_or(self.state.name(), |modern| modern.state()),
-            generation: self.generation_or_epoch(),
-            events: self.history.events.iter().cloned().collect(),
-            partitions: self.history.explained(&self.offsets),
+            state: self.kind.state(),
+            generation: match_kind!(&self.kind, classic => classic.generation, modern => modern.epoch),
+            events: self.core.history.events.iter().cloned().collect(),
+            partitions: self.core.history.explained(&self.core.offsets),
         }
     }
 }

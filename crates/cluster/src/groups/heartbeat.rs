@@ -3,9 +3,11 @@
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
+use super::classic::{ClassicGroup, State};
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::match_kind;
 use super::{Reply, RequestId};
 
 pub(super) fn heartbeat_reply(code: ErrorCode) -> Reply {
@@ -22,10 +24,15 @@ impl Group {
         if self.hosts_classic_members() {
             return self.heartbeat_consumers(cx, request_id, request);
         }
-        let code = self.heartbeat_code(cx, request);
+        let code = match_kind!(&mut self.kind,
+            classic => classic.heartbeat_code(cx, request),
+            _ => ErrorCode::UnknownMemberId,
+        );
         cx.reply(request_id, heartbeat_reply(code));
     }
+}
 
+impl ClassicGroup {
     fn heartbeat_code(&mut self, cx: &mut Context<'_>, request: &HeartbeatRequest) -> ErrorCode {
         if self.state == State::Dead {
             return ErrorCode::CoordinatorNotAvailable;
@@ -51,19 +58,19 @@ impl Group {
     }
 
     /// A member's session has expired. Members that wait for a response stay.
-    pub(super) fn session_is_due(&mut self, cx: &mut Context<'_>, member_id: &str) {
+    pub(super) fn session_is_due(&mut self, cx: &mut Context<'_>, core: &mut Core, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.deadline_ms = None;
         let waits = member.joining.is_some() || member.syncing.is_some();
         // A new member may wait only for a limited time, since its client may have given up.
         if member.is_new || !waits {
-            self.remove_member(cx, member_id, ErrorCode::UnknownMemberId, Cause::TimedOut);
+            self.remove_member(cx, core, member_id, ErrorCode::UnknownMemberId, Cause::TimedOut);
         }
     }
 
     /// A member that was given an id has not joined with it in time.
-    pub(super) fn pending_is_due(&mut self, cx: &mut Context<'_>, member_id: &str) {
+    pub(super) fn pending_is_due(&mut self, cx: &mut Context<'_>, core: &mut Core, member_id: &str) {
         self.pending.remove(member_id);
-        self.maybe_complete_join(cx);
+        self.maybe_complete_join(cx, core);
     }
 }

@@ -4,9 +4,11 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::Kind;
 use super::limits::{
     GROUP_ID_BYTES_MAX, ID_BYTES_MAX, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS,
     PENDING_MEMBERS_MAX, RETURNING_PROTOCOLS_BYTES_MAX,
@@ -54,7 +56,7 @@ impl Join<'_> {
     }
 
     /// Copies the settings of the request to the member.
-    pub fn update(&self, group: &mut Group, member_id: &str) {
+    pub fn update(&self, group: &mut ClassicGroup, member_id: &str) {
         group.members.set_protocols(member_id, self.protocols.to_vec());
         if let Some(member) = group.members.get_mut(member_id) {
             member.session_timeout_ms = self.request.session_timeout_ms;
@@ -76,18 +78,18 @@ impl Join<'_> {
     }
 
     /// The existing member that sends the request.
-    fn member<'g>(&self, group: &'g Group) -> Option<&'g Member> {
+    fn member<'g>(&self, group: &'g ClassicGroup) -> Option<&'g Member> {
         let instance = self.request.group_instance_id.as_ref().and_then(|id| group.members.instance(id));
         group.members.get(instance.unwrap_or(&self.request.member_id))
     }
 
     /// Whether it is admitted even though the shard has no memory left.
-    pub fn needs_no_room(&self, group: &Group) -> bool {
+    pub fn needs_no_room(&self, group: &ClassicGroup) -> bool {
         self.member(group).is_some() && bytes_of(self.protocols) <= RETURNING_PROTOCOLS_BYTES_MAX
     }
 
     /// By how many bytes it would make the group grow.
-    pub fn growth(&self, group: Option<&Group>) -> usize {
+    pub fn growth(&self, group: Option<&ClassicGroup>) -> usize {
         match group.and_then(|group| self.member(group)) {
             Some(member) => bytes_of(self.protocols).saturating_sub(bytes_of(&member.protocols)),
             None => {
@@ -125,7 +127,7 @@ pub(super) fn check(config: &GroupConfig, join: &Join<'_>) -> Result<(), ErrorCo
 
 /// The group and its current generation, as a response to one of its members.
 pub(super) fn join_response(
-    group: &Group,
+    group: &ClassicGroup,
     version: i16,
     member_id: &Str,
     with_members: bool,
@@ -145,7 +147,7 @@ pub(super) fn join_response(
 }
 
 /// The members' metadata, from which the leader computes the assignment.
-fn subscriptions(group: &Group) -> Vec<JoinGroupResponseMember> {
+fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember> {
     let protocol = group.protocol.as_deref().unwrap_or_default();
     group
         .members
@@ -162,36 +164,45 @@ fn subscriptions(group: &Group) -> Vec<JoinGroupResponseMember> {
 impl Group {
     pub(super) fn join(&mut self, cx: &mut Context<'_>, join: &Join<'_>) {
         let member_id = &join.request.member_id;
-        let nobody = Str::default();
-        if self.state == State::Dead {
-            return join.refuse(cx, member_id, ErrorCode::CoordinatorNotAvailable);
-        }
         if self.hosts_classic_members() {
             return self.join_consumers(cx, join);
         }
-        if self.is_downgrading() {
-            return join.refuse(cx, member_id, ErrorCode::CoordinatorLoadInProgress);
-        }
-        if self.modern.is_some() {
-            if !self.can_change_type() {
+        if self.kind.classic().is_none() {
+            if !self.kind.can_change() {
                 return join.refuse(cx, member_id, ErrorCode::InconsistentGroupProtocol);
             }
             if !member_id.is_empty() {
                 return join.refuse(cx, member_id, ErrorCode::UnknownMemberId);
             }
             // Classic records are not queued, and must not overtake those of the former type.
-            if !self.queue.is_empty() {
+            if !self.core.queue.is_empty() {
                 return join.refuse(cx, member_id, ErrorCode::CoordinatorLoadInProgress);
             }
             self.end_modern(cx);
         }
+        if let Kind::Classic(classic) = &mut self.kind {
+            classic.join(cx, &mut self.core, join);
+        }
+    }
+}
+
+impl ClassicGroup {
+    fn join(&mut self, cx: &mut Context<'_>, core: &mut Core, join: &Join<'_>) {
+        let member_id = &join.request.member_id;
+        let nobody = Str::default();
+        if self.state == State::Dead {
+            return join.refuse(cx, member_id, ErrorCode::CoordinatorNotAvailable);
+        }
+        if self.is_downgrading(core) {
+            return join.refuse(cx, member_id, ErrorCode::CoordinatorLoadInProgress);
+        }
         if !self.has_room(cx.config, join) {
             // A refused client is no longer a member, and has to start over.
             if self.remove_pending(cx, member_id) {
-                self.maybe_complete_join(cx);
+                self.maybe_complete_join(cx, core);
             }
             if self.members.contains(member_id) {
-                self.remove_member(cx, member_id, ErrorCode::GroupMaxSizeReached, Cause::TooMany);
+                self.remove_member(cx, core, member_id, ErrorCode::GroupMaxSizeReached, Cause::TooMany);
             }
             return join.refuse(cx, &nobody, ErrorCode::GroupMaxSizeReached);
         }
@@ -199,9 +210,9 @@ impl Group {
             return join.refuse(cx, member_id, ErrorCode::InconsistentGroupProtocol);
         }
         if member_id.is_empty() {
-            self.join_new(cx, join);
+            self.join_new(cx, core, join);
         } else {
-            self.join_known(cx, join);
+            self.join_known(cx, core, join);
         }
     }
 
@@ -245,12 +256,12 @@ impl Group {
             && request.protocols.iter().any(|protocol| self.members.all_support(&protocol.name))
     }
 
-    fn join_new(&mut self, cx: &mut Context<'_>, join: &Join<'_>) {
+    fn join_new(&mut self, cx: &mut Context<'_>, core: &mut Core, join: &Join<'_>) {
         let new_id = join.new_member_id.detached();
         match &join.request.group_instance_id {
             Some(instance_id) => match self.members.instance(instance_id).cloned() {
-                Some(old_id) => self.replace_static(cx, join, &old_id, &new_id),
-                None => self.add_member(cx, join, &new_id),
+                Some(old_id) => self.replace_static(cx, core, join, &old_id, &new_id),
+                None => self.add_member(cx, core, join, &new_id),
             },
             None if join.asks_for_id() => {
                 let at_ms = cx.now.mono_ms + i64::from(join.request.session_timeout_ms);
@@ -258,15 +269,15 @@ impl Group {
                 self.pending.insert(new_id.clone(), at_ms);
                 join.refuse(cx, &new_id, ErrorCode::MemberIdRequired);
             }
-            None => self.add_member(cx, join, &new_id),
+            None => self.add_member(cx, core, join, &new_id),
         }
     }
 
-    fn join_known(&mut self, cx: &mut Context<'_>, join: &Join<'_>) {
+    fn join_known(&mut self, cx: &mut Context<'_>, core: &mut Core, join: &Join<'_>) {
         let member_id = &join.request.member_id;
         let instance_id = join.request.group_instance_id.as_ref();
         if instance_id.is_none() && self.remove_pending(cx, member_id) {
-            return self.add_member(cx, join, &member_id.detached());
+            return self.add_member(cx, core, join, &member_id.detached());
         }
         if let Err(code) = self.validate_member(member_id, instance_id) {
             return join.refuse(cx, member_id, code);
@@ -274,7 +285,7 @@ impl Group {
         let is_leader = self.is_leader(member_id);
         let changed = self.members.get(member_id).is_some_and(|member| !member.matches(join.protocols));
         match self.state {
-            State::PreparingRebalance => self.rejoin(cx, join, changed),
+            State::PreparingRebalance => self.rejoin(cx, core, join, changed),
             // The response to its earlier JoinGroup was lost.
             State::CompletingRebalance if !changed => {
                 let response = join_response(self, join.version, member_id, is_leader);
@@ -285,12 +296,12 @@ impl Group {
                 let response = join_response(self, join.version, member_id, false);
                 cx.reply(join.request_id, Reply::Join(response));
             }
-            State::CompletingRebalance | State::Stable => self.rejoin(cx, join, changed),
+            State::CompletingRebalance | State::Stable => self.rejoin(cx, core, join, changed),
             State::Empty | State::Dead => join.refuse(cx, member_id, ErrorCode::UnknownMemberId),
         }
     }
 
-    fn rejoin(&mut self, cx: &mut Context<'_>, join: &Join<'_>, changed: bool) {
+    fn rejoin(&mut self, cx: &mut Context<'_>, core: &mut Core, join: &Join<'_>, changed: bool) {
         let member_id = &join.request.member_id;
         let wants_other = self.members.get(member_id).is_some_and(|member| member.differs(join.protocols));
         join.update(self, member_id);
@@ -309,9 +320,9 @@ impl Group {
             None
         };
         if let Some(cause) = cause {
-            self.note_member(cx, member_id, &cause);
+            self.note_member(cx, core, member_id, &cause);
         }
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, core);
     }
 
     fn reason_to_rejoin(&self, member_id: &str, changed: bool) -> &'static str {
@@ -329,7 +340,7 @@ impl Group {
         }
     }
 
-    fn add_member(&mut self, cx: &mut Context<'_>, join: &Join<'_>, member_id: &Str) {
+    fn add_member(&mut self, cx: &mut Context<'_>, core: &mut Core, join: &Join<'_>, member_id: &Str) {
         let client = join.client.detached();
         let instance_id = join.request.group_instance_id.as_ref().map(Str::detached);
         if self.members.is_empty() {
@@ -346,12 +357,13 @@ impl Group {
         self.member_added |= self.state == State::PreparingRebalance && self.was_empty;
         self.note_member(
             cx,
+            core,
             member_id,
             &Cause::Joined(join.request.reason.as_ref().map(ToString::to_string)),
         );
         // While it waits it sends no heartbeats, so that nobody notices when its client is gone. It has to get its answer or join again
         // within this time: otherwise clients that give up and start over would fill the group.
         self.set_session(cx, member_id, NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, core);
     }
 }

@@ -6,9 +6,11 @@ use ottla_protocol::generated::leave_group::{
 };
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::Kind;
 use super::{Reply, RequestId};
 
 /// The first version with a list of members.
@@ -68,23 +70,35 @@ impl Group {
         request: &LeaveGroupRequest,
         version: i16,
     ) {
-        if self.state == State::Dead {
+        if self.kind.is_dead() {
             let refused = refused(version, ErrorCode::CoordinatorNotAvailable);
             return cx.reply(request_id, Reply::Leave(refused));
         }
         if self.hosts_classic_members() {
             return self.leave_consumers(cx, request_id, request, version);
         }
+        let Self { core, kind: Kind::Classic(classic) } = self else {
+            return cx
+                .reply(request_id, Reply::Leave(each(request, version, |_| ErrorCode::UnknownMemberId)));
+        };
         let mut left = false;
-        let response = each(request, version, |member| self.leave_one(cx, member, &mut left));
+        let response = each(request, version, |member| classic.leave_one(cx, core, member, &mut left));
         cx.reply(request_id, Reply::Leave(response));
         if left {
-            self.rebalance_or_complete(cx);
+            classic.rebalance_or_complete(cx, core);
         }
     }
+}
 
+impl ClassicGroup {
     /// Sets `left` when the group has to react.
-    fn leave_one(&mut self, cx: &mut Context<'_>, member: &MemberIdentity, left: &mut bool) -> ErrorCode {
+    fn leave_one(
+        &mut self,
+        cx: &mut Context<'_>,
+        core: &mut Core,
+        member: &MemberIdentity,
+        left: &mut bool,
+    ) -> ErrorCode {
         let id: Str = if member.member_id.is_empty() {
             // An administrator removes a static member.
             let instance_id = member.group_instance_id.as_deref().unwrap_or_default();
@@ -101,7 +115,7 @@ impl Group {
             }
             member.member_id.clone()
         };
-        self.note_member(cx, &id, &Cause::Left(member.reason.as_ref().map(ToString::to_string)));
+        self.note_member(cx, core, &id, &Cause::Left(member.reason.as_ref().map(ToString::to_string)));
         self.drop_member(cx, &id, ErrorCode::UnknownMemberId);
         *left = true;
         ErrorCode::None

@@ -3,6 +3,7 @@
 
 mod api;
 pub mod assignors;
+mod classic;
 mod cleanup;
 mod consumer;
 mod consumer_group;
@@ -14,6 +15,7 @@ mod explain;
 mod group;
 mod heartbeat;
 mod join;
+mod kind;
 mod leave;
 pub mod limits;
 mod members;

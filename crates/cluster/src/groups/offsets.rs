@@ -14,11 +14,14 @@ use ottla_protocol::generated::offset_fetch::{
 use ottla_protocol::ids::{LeaderEpoch, ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::cleanup::is_deleted;
 use super::context::Context;
 use super::copied::{check_closed, unmarked};
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::{Kind, match_kind};
 use super::limits::{ID_BYTES_MAX, OFFSET_BYTES, TOPIC_BYTES};
+use super::modern::check_commit;
 use super::pending_stores::{Commit, Write};
 use super::record::offset_record;
 use super::{Client, DeletedTopics, Reply, RequestId, StateRecord, StoreError};
@@ -337,10 +340,10 @@ pub(super) fn commit_refused(request: &OffsetCommitRequest, code: ErrorCode) -> 
 impl Group {
     pub(super) fn commit(&mut self, cx: &mut Context<'_>, commit: &CommitRequest<'_>) {
         let CommitRequest { request_id, client, request, producer, .. } = *commit;
-        let checked = match &self.modern {
-            Some(modern) => modern.check_commit(cx.image, commit),
-            None => self.check_commit(request, producer.is_some()),
-        };
+        let checked = match_kind!(&self.kind,
+            classic => classic.check_commit(request, producer.is_some()),
+            modern => check_commit(modern, cx.image, commit),
+        );
         let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
         let is_copy = partitions.all(|partition| commit.copies(partition));
         // The group's members do not keep copied positions out.
@@ -350,8 +353,11 @@ impl Group {
             return cx.reply(request_id, Reply::Commit(commit_refused(request, code)));
         }
         // A producer is no sign that the consumer lives.
-        if producer.is_none() && matches!(self.state, State::Stable | State::PreparingRebalance) {
-            self.touch_session(cx, &request.member_id);
+        if producer.is_none()
+            && let Kind::Classic(classic) = &mut self.kind
+            && matches!(classic.state, State::Stable | State::PreparingRebalance)
+        {
+            classic.touch_session(cx, &request.member_id);
         }
         let mut response = commit_refused(request, ErrorCode::None);
         let mut offsets = Vec::new();
@@ -364,7 +370,7 @@ impl Group {
                 } else if let Err(code) = check_closed(cx.image, &name) {
                     answer.error_code = code.code();
                     continue;
-                } else if self.offsets.has_own(&key, topic.topic_id) {
+                } else if self.core.offsets.has_own(&key, topic.topic_id) {
                     continue;
                 } else {
                     LeaderEpoch::COPIED.0
@@ -392,16 +398,18 @@ impl Group {
         }
         let mut records: Vec<StateRecord> = Vec::with_capacity(offsets.len());
         for (key, offset) in &offsets {
-            records.push(offset_record(&self.id, key, offset));
-            self.offsets.begin_writing(key, offset);
+            records.push(offset_record(&self.core.id, key, offset));
+            self.core.offsets.begin_writing(key, offset);
         }
         let transaction = producer.map(|producer| {
             let (host, principal) = (client.host.detached(), client.principal.detached());
             (producer, Client { host, principal, ..Client::default() })
         });
-        self.store(cx, records, Write::Commit(Commit { request_id, response, offsets, transaction }));
+        self.core.store(cx, records, Write::Commit(Commit { request_id, response, offsets, transaction }));
     }
+}
 
+impl ClassicGroup {
     /// Members commit in their generation; other clients may commit only while the group has no members. Producers that name no member,
     /// as those before KIP-447 cannot, always may. Nor need producers wait for the assignment: its owners wait for pending offsets.
     fn check_commit(&self, request: &OffsetCommitRequest, is_transactional: bool) -> Result<(), ErrorCode> {
@@ -425,7 +433,9 @@ impl Group {
         }
         Ok(())
     }
+}
 
+impl Core {
     /// The offsets are in the log, or could not be stored. They become visible or pending, and the commit is answered. `order` counts the
     /// shard's records.
     pub(super) fn offsets_stored(

@@ -7,13 +7,14 @@ use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFet
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::explain::shown;
-use super::group::{Group, State};
+use super::group::Group;
+use super::kind::match_kind;
+use super::modern::check_fetch;
 use super::offsets::nothing_fetched;
 use super::{GroupExplanation, GroupShard};
 
-/// Name of the classic protocol's group type in ListGroups.
-const CLASSIC: &str = "classic";
 /// From this version on DescribeGroups distinguishes a group that does not exist from a dead one.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
 
@@ -25,36 +26,36 @@ impl<'a> GroupSummary<'a> {
     /// Its id.
     #[must_use]
     pub fn id(self) -> &'a Str {
-        &self.0.id
+        &self.0.core.id
     }
 
     /// Its state, as named in DescribeGroups.
     #[must_use]
     pub fn state(self) -> &'static str {
-        self.0.modern.as_ref().map_or(self.0.state.name(), |modern| modern.state())
+        self.0.kind.state()
     }
 
     /// Its type, as named in ListGroups: `classic`, `consumer`, `share` or `streams`.
     #[must_use]
     pub fn group_type(self) -> &'static str {
-        self.0.modern.as_ref().map_or(CLASSIC, |modern| modern.type_name())
+        self.0.kind.name()
     }
 
     /// How many members it has.
     #[must_use]
     pub fn members_count(self) -> usize {
-        self.0.members_count()
+        self.0.kind.members_count()
     }
 
     /// How many offsets are committed.
     #[must_use]
     pub fn offsets_count(self) -> usize {
-        self.0.offsets.len()
+        self.0.core.offsets.len()
     }
 
     /// Every committed offset: topic, partition, offset.
     pub fn committed(self) -> impl Iterator<Item = (&'a Str, i32, i64)> {
-        self.0.offsets.iter().map(|(topic, index, committed)| (topic, index, committed.offset))
+        self.0.core.offsets.iter().map(|(topic, index, committed)| (topic, index, committed.offset))
     }
 
     /// Its entry in ListGroups.
@@ -62,9 +63,9 @@ impl<'a> GroupSummary<'a> {
     pub fn listed(self) -> ListedGroup {
         let group_type = Str::from_static(self.group_type());
         let protocol_type =
-            if self.0.modern.is_some() { Some(&group_type) } else { self.0.protocol_type.as_ref() };
+            self.0.kind.classic().map_or(Some(&group_type), |classic| classic.protocol_type.as_ref());
         ListedGroup {
-            group_id: self.0.id.clone(),
+            group_id: self.0.core.id.clone(),
             protocol_type: protocol_type.cloned().unwrap_or_default(),
             group_state: Str::from_static(self.state()),
             group_type,
@@ -86,13 +87,13 @@ impl GroupShard {
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
         let Some(found) = self.groups.get(&group.group_id) else { return nothing_fetched(group) };
-        if let Some(Err(code)) = found.modern.as_ref().map(|modern| modern.check_fetch(group)) {
+        if let Err(code) = match_kind!(&found.kind, _ => Ok(()), modern => check_fetch(modern, group)) {
             let (group_id, error_code) = (group.group_id.clone(), code.code());
             return OffsetFetchResponseGroup { group_id, error_code, ..OffsetFetchResponseGroup::default() };
         }
         OffsetFetchResponseGroup {
             group_id: group.group_id.clone(),
-            topics: found.fetch_offsets(group, id_of, require_stable),
+            topics: found.core.fetch_offsets(group, id_of, require_stable),
             ..OffsetFetchResponseGroup::default()
         }
     }
@@ -102,7 +103,7 @@ impl GroupShard {
         let Some(group) = self.groups.get(&fetched.group_id) else { return };
         for topic in &mut fetched.topics {
             for partition in &mut topic.partitions {
-                if group.offsets.is_writing(&(topic.name.clone(), partition.partition_index)) {
+                if group.core.offsets.is_writing(&(topic.name.clone(), partition.partition_index)) {
                     partition.error_code = ErrorCode::UnstableOffsetCommit.code();
                 }
             }
@@ -112,14 +113,14 @@ impl GroupShard {
     /// Whether a commit is in flight that may change the result of [`Self::fetch_offsets`].
     #[must_use]
     pub fn is_committing(&self, asked: &OffsetFetchRequestGroup) -> bool {
-        self.groups.get(&asked.group_id).is_some_and(|group| group.offsets.is_writing_some(asked))
+        self.groups.get(&asked.group_id).is_some_and(|group| group.core.offsets.is_writing_some(asked))
     }
 
     /// A group as DescribeGroups shows it in `version`: one that does not exist or is not classic is `Dead`, from version 6 on with GROUP_ID_NOT_FOUND.
     #[must_use]
     pub fn describe(&self, group_id: &str, version: i16) -> DescribedGroup {
         let group = self.groups.get(group_id);
-        if let Some(group) = group.filter(|group| group.modern.is_none()) {
+        if let Some(group) = group.and_then(|group| group.kind.classic()) {
             return describe(group);
         }
         let mut out = DescribedGroup {
@@ -154,7 +155,7 @@ impl GroupShard {
 }
 
 /// Members' metadata is only shown in a stable group, where the assignment was made from it.
-fn describe(group: &Group) -> DescribedGroup {
+fn describe(group: &ClassicGroup) -> DescribedGroup {
     let is_stable = group.state == State::Stable;
     let protocol = group.protocol.clone().filter(|_| is_stable).unwrap_or_default();
     let members = group.members.in_order().map(|member| DescribedGroupMember {

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, JoinWait, State};
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, JoinWait, State};
+use super::group::Core;
 use super::join::{join_error, join_response};
 use super::limits::SUBSCRIBED_TOPICS_MAX;
 use super::pending_stores::Write;
@@ -15,35 +16,35 @@ use super::record::group_metadata;
 use super::sync::sync_error;
 use super::{Event, Reply};
 
-impl Group {
+impl ClassicGroup {
     /// After a change, starts a rebalance, or completes the one in progress if possible.
-    pub(super) fn rebalance_or_complete(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn rebalance_or_complete(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         match self.state {
-            State::Empty | State::CompletingRebalance | State::Stable => self.prepare_rebalance(cx),
-            State::PreparingRebalance => self.maybe_complete_join(cx),
+            State::Empty | State::CompletingRebalance | State::Stable => self.prepare_rebalance(cx, core),
+            State::PreparingRebalance => self.maybe_complete_join(cx, core),
             State::Dead => {}
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn prepare_rebalance(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         if self.state == State::CompletingRebalance {
             self.refuse_assignment(cx, ErrorCode::RebalanceInProgress);
         }
         self.set_sync_due(cx, None);
         self.assignment_store = None;
         self.was_empty = self.state == State::Empty;
-        self.set_state(cx, State::PreparingRebalance);
+        self.set_state(cx, core, State::PreparingRebalance);
         if self.was_empty {
             let delay_ms = i64::from(cx.config.initial_rebalance_delay_ms.max(0));
             let remaining_ms = (self.members.rebalance_timeout_ms() - delay_ms).max(0);
             self.member_added = false;
             if delay_ms == 0 {
-                return self.complete_join(cx);
+                return self.complete_join(cx, core);
             }
             let wait = JoinWait::Initial { delay_ms, remaining_ms };
             self.set_join_due(cx, Some((cx.now.mono_ms + delay_ms, wait)));
         } else if self.has_all_joined() {
-            self.complete_join(cx);
+            self.complete_join(cx, core);
         } else {
             self.wait_for_members(cx);
         }
@@ -59,14 +60,14 @@ impl Group {
     }
 
     /// Completes the rebalance if all members have joined. The first rebalance of an empty group always waits for its delay.
-    pub(super) fn maybe_complete_join(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn maybe_complete_join(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         if self.state == State::PreparingRebalance && !self.was_empty && self.has_all_joined() {
-            self.complete_join(cx);
+            self.complete_join(cx, core);
         }
     }
 
     /// The rebalance has waited long enough.
-    pub(super) fn join_is_due(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn join_is_due(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         match self.join_due.take().map(|(_, wait)| wait) {
             Some(JoinWait::Initial { delay_ms, remaining_ms }) if self.member_added && remaining_ms != 0 => {
                 self.member_added = false;
@@ -75,13 +76,13 @@ impl Group {
                     JoinWait::Initial { delay_ms: next_ms, remaining_ms: (remaining_ms - delay_ms).max(0) };
                 self.set_join_due(cx, Some((cx.now.mono_ms + next_ms, wait)));
             }
-            Some(JoinWait::Initial { .. } | JoinWait::Members) => self.complete_join(cx),
+            Some(JoinWait::Initial { .. } | JoinWait::Members) => self.complete_join(cx, core),
             None => {}
         }
     }
 
     /// Begins the next generation with the members that have joined. Static members that have not are kept until their sessions end.
-    fn complete_join(&mut self, cx: &mut Context<'_>) {
+    fn complete_join(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         self.set_join_due(cx, None);
         let absent: Vec<Str> = self
             .members
@@ -90,11 +91,11 @@ impl Group {
             .map(|member| member.id.clone())
             .collect();
         for id in absent {
-            self.note_member(cx, &id, &Cause::DidNotRejoin);
+            self.note_member(cx, core, &id, &Cause::DidNotRejoin);
             self.drop_member(cx, &id, ErrorCode::UnknownMemberId);
         }
         if self.members.is_empty() {
-            return self.become_empty(cx);
+            return self.become_empty(cx, core);
         }
         if !self.elect_joined_leader() {
             // Only static members are left, and none has joined. They are waited for until their sessions end.
@@ -103,7 +104,7 @@ impl Group {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.members.vote();
         self.subscribed = self.computed_subscription();
-        self.set_state(cx, State::CompletingRebalance);
+        self.set_state(cx, core, State::CompletingRebalance);
         self.was_empty = false;
         self.pending_sync.clear();
         self.send_join_responses(cx);
@@ -125,17 +126,17 @@ impl Group {
         }
     }
 
-    fn become_empty(&mut self, cx: &mut Context<'_>) {
+    fn become_empty(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = None;
         self.leader = None;
         self.subscribed = self.computed_subscription();
         self.was_empty = false;
         self.pending_sync.clear();
-        self.set_state(cx, State::Empty);
-        let record = group_metadata(self, None);
-        self.store(cx, vec![record], Write::Empty);
-        let reasons = self.history.emptied(cx.now.wall_ms, self.generation);
+        self.set_state(cx, core, State::Empty);
+        let record = group_metadata(self, core, None);
+        self.store(cx, core, record, Write::Empty);
+        let reasons = core.history.emptied(cx.now.wall_ms, self.generation);
         cx.log(Event::Emptied { group_id: self.id.clone(), generation: self.generation, reasons });
     }
 
@@ -168,16 +169,16 @@ impl Group {
     }
 
     /// Removes the members that have not sent SyncGroup in time.
-    pub(super) fn sync_is_due(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn sync_is_due(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         self.sync_due = None;
         if !matches!(self.state, State::CompletingRebalance | State::Stable) || self.pending_sync.is_empty() {
             return;
         }
         for id in std::mem::take(&mut self.pending_sync) {
-            self.note_member(cx, &id, &Cause::DidNotSync);
+            self.note_member(cx, core, &id, &Cause::DidNotSync);
             self.drop_member(cx, &id, ErrorCode::UnknownMemberId);
         }
-        self.prepare_rebalance(cx);
+        self.prepare_rebalance(cx, core);
     }
 
     /// Removes a member, and answers its waiting requests with `code`. The caller has to start a rebalance if one is needed.
@@ -201,12 +202,13 @@ impl Group {
     pub(super) fn remove_member(
         &mut self,
         cx: &mut Context<'_>,
+        core: &mut Core,
         member_id: &str,
         code: ErrorCode,
         cause: Cause,
     ) {
-        self.note_member(cx, member_id, &cause);
+        self.note_member(cx, core, member_id, &cause);
         self.drop_member(cx, member_id, code);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, core);
     }
 }

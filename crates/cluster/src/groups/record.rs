@@ -7,8 +7,9 @@ use ottla_protocol::generated::records::group::{
 };
 use ottla_protocol::wire::{Reader, Str};
 
+use super::classic::ClassicGroup;
 use super::context::Assignments;
-use super::group::Group;
+use super::group::Core;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::{ReplayError, StateRecord};
 use crate::state_record::with_version;
@@ -31,7 +32,11 @@ pub(super) enum Key {
 }
 
 /// The record of a group's present state, with `assignments` in place of the present ones if given.
-pub(super) fn group_metadata(group: &Group, assignments: Option<&Assignments>) -> StateRecord {
+pub(super) fn group_metadata(
+    group: &ClassicGroup,
+    core: &Core,
+    assignments: Option<&Assignments>,
+) -> StateRecord {
     let protocol = group.protocol.as_deref().unwrap_or_default();
     let members = group.members.in_order().map(|member| MemberMetadata {
         member_id: member.id.clone(),
@@ -49,7 +54,7 @@ pub(super) fn group_metadata(group: &Group, assignments: Option<&Assignments>) -
         generation: group.generation,
         protocol: group.protocol.clone(),
         leader: group.leader.clone(),
-        current_state_timestamp: group.state_since_ms.unwrap_or(-1),
+        current_state_timestamp: core.state_since_ms.unwrap_or(-1),
         members: members.collect(),
         ..GroupMetadataValue::default()
     };

@@ -5,11 +5,13 @@ use ottla_protocol::generated::records::group::{GroupMetadataValue, OffsetCommit
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::consumer_group::Consumer;
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, State};
-use super::members::{Member, Members, Protocol};
+use super::group::{Core, Group};
+use super::kind::{Kind, match_kind};
+use super::members::{Member, Protocol};
 use super::offsets::CommittedOffset;
 use super::record::{Key, read_key};
 use super::share_group::Share;
@@ -36,9 +38,9 @@ impl GroupShard {
                 let offset = value.map(read_value).transpose()?.map(|value| committed(&value, order));
                 let key = (topic.detached(), partition);
                 self.change_group(&group_id, |group, transactions| match offset {
-                    Some(offset) => group.apply_offset(transactions, transaction, key, offset),
+                    Some(offset) => group.core.apply_offset(transactions, transaction, key, offset),
                     // No coordinator writes tombstones in transactions.
-                    None => group.offsets.remove(&key),
+                    None => group.core.offsets.remove(&key),
                 });
             }
             Key::Group(group_id) => {
@@ -74,8 +76,7 @@ fn committed(value: &OffsetCommitValue, order: u64) -> CommittedOffset {
 }
 
 fn apply_group(group: &mut Group, value: &GroupMetadataValue) {
-    group.modern = None;
-    group.members = Members::default();
+    let mut classic = ClassicGroup::new(&group.core.id);
     for record in &value.members {
         let (id, host) = (record.client_id.detached(), record.client_host.detached());
         let client = Client { id, host, ..Client::default() };
@@ -88,43 +89,44 @@ fn apply_group(group: &mut Group, value: &GroupMetadataValue) {
         let protocol = value.protocol.clone().unwrap_or_default();
         member.protocols = vec![Protocol::new(&value.protocol_type, &protocol, &record.subscription)];
         member.assignment = Bytes::copy_from_slice(&record.assignment);
-        group.members.insert(member);
+        classic.members.insert(member);
     }
-    group.state = if group.members.is_empty() { State::Empty } else { State::Stable };
-    group.state_since_ms = (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp);
-    group.generation = value.generation;
-    group.protocol_type = Some(value.protocol_type.detached()).filter(|kind| !kind.is_empty());
-    group.protocol = value.protocol.as_ref().map(Str::detached);
-    group.leader = value.leader.as_ref().map(Str::detached);
-    group.subscribed = group.computed_subscription();
-    group.recorded = true;
+    classic.state = if classic.members.is_empty() { State::Empty } else { State::Stable };
+    group.core.state_since_ms = (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp);
+    classic.generation = value.generation;
+    classic.protocol_type = Some(value.protocol_type.detached()).filter(|kind| !kind.is_empty());
+    classic.protocol = value.protocol.as_ref().map(Str::detached);
+    classic.leader = value.leader.as_ref().map(Str::detached);
+    classic.subscribed = classic.computed_subscription();
+    classic.recorded = true;
+    group.kind = Kind::Classic(classic);
 }
 
 impl Group {
     /// Starts a whole session for each member after loading.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
-        if self.modern.is_some() {
-            // Its records do not say when it became empty.
-            self.state_since_ms = Some(cx.now.wall_ms);
-        }
-        if let Some(modern) = &mut self.modern {
-            modern.begin(cx);
-        }
+        let core = &mut self.core;
+        match_kind!(&mut self.kind, classic => classic.begin(cx, core), modern => modern.begin(cx, core));
+    }
+}
+
+impl ClassicGroup {
+    fn begin(&mut self, cx: &mut Context<'_>, core: &mut Core) {
         for id in self.members.ids_in_order() {
             self.touch_session(cx, &id);
             if let Some(member) = self.members.get_mut(&id) {
                 member.is_unheard = true;
             }
         }
-        if self.members_count() > 0 {
-            self.note_loaded(cx);
+        if !self.members.is_empty() {
+            self.note_loaded(cx, &mut core.history);
         }
         if self.members.len() > cx.config.size_max {
-            self.note_group(cx, &Cause::LoadedTooMany);
-            self.prepare_rebalance(cx);
+            core.history.note_group(cx, self.generation, &Cause::LoadedTooMany);
+            self.prepare_rebalance(cx, core);
         } else if !self.members.is_empty() && self.leader.is_none() {
-            self.note_group(cx, &Cause::Downgraded);
-            self.prepare_rebalance(cx);
+            core.history.note_group(cx, self.generation, &Cause::Downgraded);
+            self.prepare_rebalance(cx, core);
         }
     }
 }

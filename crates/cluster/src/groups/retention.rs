@@ -7,14 +7,15 @@ use ottla_protocol::generated::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
+use super::classic::State;
 use super::context::Context;
 use super::explain::History;
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::Kind;
 use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::pending_stores::{Removal, Write};
 use super::record::{group_tombstone, offset_tombstone};
-use super::share_group::Share;
 use super::{DeletedTopics, Reply, RequestId, StoreError};
 
 /// The time from which an offset's age is measured.
@@ -29,31 +30,34 @@ enum AgeSince {
 impl Group {
     /// Writes tombstones for expired offsets, and for the group when nothing is left of it.
     pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>) {
-        if self.state == State::Dead || !self.has_offsets() {
+        if self.kind.is_dead() || !self.kind.has_offsets() {
             return;
         }
         let expired = self.expired_offsets(cx);
-        let all = expired.len() == self.offsets.len() && !self.offsets.has_pending();
-        let in_use = !self.can_change_type() || !self.pending.is_empty() || self.stores_count > 0;
+        let all = expired.len() == self.core.offsets.len() && !self.core.offsets.has_pending();
+        let has_pending = self.kind.classic().is_some_and(|classic| !classic.pending.is_empty());
+        let in_use = !self.kind.can_change() || has_pending || self.core.stores_count > 0;
         if all && !in_use {
             self.delete(cx, expired, None);
         } else if !expired.is_empty() {
-            self.store_removals(cx, expired, Removal::Part);
+            self.core.store_removals(cx, expired, Removal::Part);
         }
     }
 
-    fn has_offsets(&self) -> bool {
-        self.modern.as_ref().is_none_or(|modern| modern.has_offsets())
-    }
-
     fn expired_offsets(&self, cx: &Context<'_>) -> Vec<OffsetKey> {
-        let since = match (&self.protocol_type, self.state) {
-            _ if self.modern.is_some() && self.members_count() == 0 => AgeSince::Empty(self.state_since_ms),
-            // A modern group, or a client stores offsets here without being a member.
-            (None, _) => AgeSince::Commit,
-            (Some(_), State::Empty) => AgeSince::Empty(self.state_since_ms),
-            (Some(_), State::Stable) if self.is_consumer() && self.subscribed.is_some() => AgeSince::Commit,
-            (Some(_), _) => return Vec::new(),
+        let empty = AgeSince::Empty(self.core.state_since_ms);
+        let since = match self.kind.classic() {
+            None if self.kind.members_count() == 0 => empty,
+            None => AgeSince::Commit,
+            // A client stores offsets here without being a member.
+            Some(classic) if classic.protocol_type.is_none() => AgeSince::Commit,
+            Some(classic) => match classic.state {
+                State::Empty => empty,
+                State::Stable if classic.is_consumer() && classic.subscribed.is_some() => AgeSince::Commit,
+                State::PreparingRebalance | State::CompletingRebalance | State::Stable | State::Dead => {
+                    return Vec::new();
+                }
+            },
         };
         let is_expired = |offset: &CommittedOffset| {
             let since_ms = match (offset.expire_timestamp_ms, since) {
@@ -63,11 +67,12 @@ impl Group {
             };
             cx.now.wall_ms - since_ms >= cx.config.offsets_retention_ms
         };
-        self.offsets
+        self.core
+            .offsets
             .iter()
-            .filter(|(topic, _, offset)| !self.is_subscribed(topic) && is_expired(offset))
+            .filter(|(topic, _, offset)| !self.kind.is_subscribed(topic) && is_expired(offset))
             .map(|(topic, partition, _)| (topic.clone(), partition))
-            .filter(|key| !self.offsets.is_writing(key) && !self.offsets.is_pending(key))
+            .filter(|key| !self.core.offsets.is_writing(key) && !self.core.offsets.is_pending(key))
             .collect()
     }
 
@@ -77,12 +82,11 @@ impl Group {
         request_id: RequestId,
         request: &OffsetDeleteRequest,
     ) {
-        let refused = match self.state {
-            State::Dead => Some(ErrorCode::GroupIdNotFound),
-            State::Empty => (!self.has_offsets()).then_some(ErrorCode::GroupIdNotFound),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
-                (!self.is_consumer()).then_some(ErrorCode::NonEmptyGroup)
-            }
+        let refused = if self.kind.is_dead() || !self.kind.has_offsets() {
+            Some(ErrorCode::GroupIdNotFound)
+        } else {
+            let in_use = self.kind.classic().filter(|classic| classic.state != State::Empty);
+            in_use.is_some_and(|classic| !classic.is_consumer()).then_some(ErrorCode::NonEmptyGroup)
         };
         if let Some(code) = refused {
             return cx.reply(request_id, Reply::DeleteOffsets(offsets_not_deleted(code)));
@@ -92,11 +96,11 @@ impl Group {
         let mut topics = Vec::new();
         for topic in &request.topics {
             let name = topic.name.detached();
-            let subscribed = self.is_subscribed(&topic.name);
+            let subscribed = self.kind.is_subscribed(&topic.name);
             let code = if subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
             let partitions = topic.partitions.iter().map(|partition| {
                 let key = (name.clone(), partition.partition_index);
-                if !subscribed && self.offsets.has_or_writes(&key) && seen.insert(key.clone()) {
+                if !subscribed && self.core.offsets.has_or_writes(&key) && seen.insert(key.clone()) {
                     keys.push(key);
                 }
                 OffsetDeleteResponsePartition {
@@ -111,20 +115,18 @@ impl Group {
         if keys.is_empty() {
             return cx.reply(request_id, Reply::DeleteOffsets(response));
         }
-        self.store_removals(cx, keys, Removal::Offsets { request_id, response });
+        self.core.store_removals(cx, keys, Removal::Offsets { request_id, response });
     }
 
     pub(super) fn delete_group(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
-        let code = match self.state {
-            State::Dead => ErrorCode::GroupIdNotFound,
-            State::Empty if self.members_count() > 0 => ErrorCode::NonEmptyGroup,
+        let code = match &self.kind {
+            kind if kind.is_dead() => ErrorCode::GroupIdNotFound,
+            kind if kind.members_count() > 0 => ErrorCode::NonEmptyGroup,
+            Kind::Classic(classic) if classic.state != State::Empty => ErrorCode::NonEmptyGroup,
             // Its state is deleted first, and a member has come and gone since.
-            State::Empty if self.modern::<Share>().is_some_and(|group| group.own.has_state()) => {
-                ErrorCode::CoordinatorLoadInProgress
-            }
-            State::Empty => return self.delete(cx, self.offsets.keys(), Some(request_id)),
-            State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
-                ErrorCode::NonEmptyGroup
+            Kind::Share(group) if group.own.has_state() => ErrorCode::CoordinatorLoadInProgress,
+            Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) | Kind::Streams(_) => {
+                return self.delete(cx, self.core.offsets.keys(), Some(request_id));
             }
         };
         cx.reply(request_id, Reply::DeleteGroup(code));
@@ -132,14 +134,59 @@ impl Group {
 
     /// Deletes the group. It is dead from here on: while the tombstones are written, clients get errors that make them retry.
     fn delete(&mut self, cx: &mut Context<'_>, keys: Vec<OffsetKey>, request_id: Option<RequestId>) {
-        for id in self.pending.keys().cloned().collect::<Vec<_>>() {
-            self.remove_pending(cx, &id);
-        }
         self.end_modern(cx);
-        self.state = State::Dead;
-        self.store_removals(cx, keys, Removal::Group { request_id });
+        if let Kind::Classic(classic) = &mut self.kind {
+            classic.clear_pending(cx);
+            classic.state = State::Dead;
+        }
+        self.core.store_removals(cx, keys, Removal::Group { request_id });
     }
 
+    /// Tombstones are in the log, or could not be stored.
+    pub(super) fn removal_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        keys: &[OffsetKey],
+        then: Removal,
+        outcome: Result<(), StoreError>,
+    ) {
+        if outcome.is_ok() {
+            for key in keys {
+                self.core.offsets.remove(key);
+            }
+        }
+        match then {
+            Removal::Part => {}
+            Removal::Offsets { request_id, mut response } => {
+                if let Err(error) = outcome {
+                    response = offsets_not_deleted(error.code());
+                }
+                cx.reply(request_id, Reply::DeleteOffsets(response));
+            }
+            Removal::Group { request_id } => {
+                // The group continues as a new one. It may still have offsets whose tombstones failed.
+                let code = match outcome {
+                    Ok(()) => {
+                        self.reset_classic();
+                        self.core.history = History::default();
+                        ErrorCode::None
+                    }
+                    Err(error) => {
+                        if let Kind::Classic(classic) = &mut self.kind {
+                            classic.state = State::Empty;
+                        }
+                        error.code()
+                    }
+                };
+                if let Some(request_id) = request_id {
+                    self.core.reply_when_stored(request_id, Reply::DeleteGroup(code), Reply::DeleteGroup);
+                }
+            }
+        }
+    }
+}
+
+impl Core {
     /// Removes the offsets of deleted topics, and the history of their partitions.
     pub(super) fn delete_topics(&mut self, cx: &mut Context<'_>, deleted: &DeletedTopics) {
         self.history.forget_topics(deleted);
@@ -164,47 +211,6 @@ impl Group {
             records.push(group_tombstone(&self.id));
         }
         self.store(cx, records, Write::Remove { keys, then });
-    }
-
-    /// Tombstones are in the log, or could not be stored.
-    pub(super) fn removal_stored(
-        &mut self,
-        cx: &mut Context<'_>,
-        keys: &[OffsetKey],
-        then: Removal,
-        outcome: Result<(), StoreError>,
-    ) {
-        if outcome.is_ok() {
-            for key in keys {
-                self.offsets.remove(key);
-            }
-        }
-        match then {
-            Removal::Part => {}
-            Removal::Offsets { request_id, mut response } => {
-                if let Err(error) = outcome {
-                    response = offsets_not_deleted(error.code());
-                }
-                cx.reply(request_id, Reply::DeleteOffsets(response));
-            }
-            Removal::Group { request_id } => {
-                // The group continues as a new one. It may still have offsets whose tombstones failed.
-                let code = match outcome {
-                    Ok(()) => {
-                        self.reset_classic();
-                        self.history = History::default();
-                        ErrorCode::None
-                    }
-                    Err(error) => {
-                        self.state = State::Empty;
-                        error.code()
-                    }
-                };
-                if let Some(request_id) = request_id {
-                    self.reply_when_stored(request_id, Reply::DeleteGroup(code), Reply::DeleteGroup);
-                }
-            }
-        }
     }
 }
 

@@ -12,6 +12,7 @@ use super::context::Context;
 use super::group::Group;
 use super::heartbeat::heartbeat_reply;
 use super::join::{Join, check, join_error};
+use super::kind::{Kind, match_kind};
 use super::limits::{
     ACTIONS_AT_ONCE_MAX, COMMIT_BYTES_MAX, DUE_AT_ONCE_MAX, GROUP_ID_BYTES_MAX, GROUPS_MAX, OVERDUE_MS,
     TICK_INTERVAL_MS,
@@ -25,7 +26,7 @@ use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
 use super::{
     Action, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply, Request,
-    RequestId, StateRecord, StoreError, StoreId, leave,
+    RequestId, StoreError, StoreId, leave,
 };
 use crate::image::MetadataImage;
 
@@ -115,15 +116,16 @@ impl GroupShard {
     fn join(&mut self, now: Now, join: &Join<'_>, out: &mut Vec<Action>) {
         let (group_id, member_id) = (&join.request.group_id, &join.request.member_id);
         let group = self.groups.get(group_id);
-        let (exists, growth) = (group.is_some(), join.growth(group));
-        let has_room = self.has_room_for(growth) || group.is_some_and(|group| join.needs_no_room(group));
+        let classic = group.and_then(|group| group.kind.classic());
+        let (exists, growth) = (group.is_some(), join.growth(classic));
+        let has_room = self.has_room_for(growth) || classic.is_some_and(|group| join.needs_no_room(group));
         let mut no_room = |refusal| Some(tell_no_room(&refusal, group_id, out));
         let refused = match check(&self.config, join) {
             Err(code) => Some(code),
             Ok(()) if !exists && !member_id.is_empty() => Some(ErrorCode::UnknownMemberId),
             Ok(()) if !exists && self.groups.len() >= GROUPS_MAX => no_room(Refusal::TOO_MANY_GROUPS),
             Ok(()) if !has_room => no_room(Refusal::NO_MEMORY),
-            Ok(()) if group.is_some_and(|group| !group.members.have_room_for(growth)) => {
+            Ok(()) if classic.is_some_and(|group| !group.members.have_room_for(growth)) => {
                 Some(ErrorCode::GroupMaxSizeReached)
             }
             Ok(()) => None,
@@ -144,7 +146,7 @@ impl GroupShard {
         let CommitRequest { request_id, request, version, producer, .. } = *commit;
         let group_id = &request.group_id;
         let group = self.groups.get(group_id);
-        let (exists, growth) = (group.is_some(), growth(group.map(|group| &group.offsets), commit));
+        let (exists, growth) = (group.is_some(), growth(group.map(|group| &group.core.offsets), commit));
         let refused = if group_id.len() > GROUP_ID_BYTES_MAX || (group_id.is_empty() && producer.is_some()) {
             Some(ErrorCode::InvalidGroupId)
         } else if record_bytes(request) > COMMIT_BYTES_MAX {
@@ -182,21 +184,7 @@ impl GroupShard {
                 break;
             }
             let Some((group_id, due)) = self.timers.pop_due(now.mono_ms) else { break };
-            self.with_group(now, &group_id, &mut actions, |group, cx| match due {
-                Timer::Join => group.join_is_due(cx),
-                Timer::Sync => group.sync_is_due(cx),
-                Timer::Session(member_id) => match &mut group.modern {
-                    Some(modern) => modern.expel(cx, &member_id, Departure::SessionExpired),
-                    None => group.session_is_due(cx, &member_id),
-                },
-                Timer::Rebalance(member_id) => {
-                    if let Some(modern) = &mut group.modern {
-                        modern.expel(cx, &member_id, Departure::TooSlow);
-                    }
-                }
-                Timer::Store => group.retry_is_due(),
-                Timer::Pending(member_id) => group.pending_is_due(cx, &member_id),
-            });
+            self.with_group(now, &group_id, &mut actions, |group, cx| group.timer_is_due(cx, due));
         }
         self.continue_cleanup(now, &mut actions);
         if self.next_deadline_ms().is_some_and(|at_ms| at_ms <= now.mono_ms) {
@@ -437,8 +425,9 @@ impl Machine for GroupShard {
         let mut actions = Vec::new();
         let mut reply = |request_id, reply| actions.push(Action::Reply { request_id, reply });
         for mut group in std::mem::take(&mut self.groups).into_values() {
-            group.queue.fail_waiting(code).for_each(|(request_id, failed)| reply(request_id, failed));
-            for member in group.members.in_order() {
+            group.core.queue.fail_waiting(code).for_each(|(request_id, failed)| reply(request_id, failed));
+            let Kind::Classic(classic) = &group.kind else { continue };
+            for member in classic.members.in_order() {
                 if let Some(joining) = member.joining {
                     reply(joining.request_id, Reply::Join(join_error(joining.version, &member.id, code)));
                 }
@@ -482,11 +471,22 @@ const fn not_found(code: ErrorCode) -> ErrorCode {
 }
 
 impl Group {
-    /// Stores records of the group. All of its writes go through here.
-    pub(super) fn store(&mut self, cx: &mut Context<'_>, records: Vec<StateRecord>, write: Write) -> StoreId {
-        self.stores_count += 1;
-        self.recorded |= !matches!(write, Write::Commit(_) | Write::Remove { .. } | Write::Queued);
-        cx.store(&self.id, records, write)
+    fn timer_is_due(&mut self, cx: &mut Context<'_>, timer: Timer) {
+        let Self { core, kind } = self;
+        match (timer, kind) {
+            (Timer::Store, _) => core.retry_is_due(),
+            (Timer::Session(id), kind) => match_kind!(kind,
+                classic => classic.session_is_due(cx, core, &id),
+                modern => modern.remove_member(cx, &id, Departure::SessionExpired),
+            ),
+            (Timer::Rebalance(id), kind) => {
+                match_kind!(kind, _ => {}, modern => modern.remove_member(cx, &id, Departure::TooSlow));
+            }
+            (Timer::Join, Kind::Classic(classic)) => classic.join_is_due(cx, core),
+            (Timer::Sync, Kind::Classic(classic)) => classic.sync_is_due(cx, core),
+            (Timer::Pending(id), Kind::Classic(classic)) => classic.pending_is_due(cx, core, &id),
+            (Timer::Join | Timer::Sync | Timer::Pending(_), _) => {}
+        }
     }
 
     fn stored(
@@ -497,23 +497,29 @@ impl Group {
         outcome: Result<(), StoreError>,
         order: u64,
     ) {
-        self.stores_count -= 1;
-        match (write, outcome) {
-            (Write::Assignment { generation, assignments, owners }, Ok(())) => {
-                self.assignment_stored(cx, id, generation, assignments, owners);
+        let Self { core, kind } = self;
+        core.stores_count -= 1;
+        match (write, kind) {
+            (Write::Assignment { generation, assignments, owners }, Kind::Classic(classic)) => {
+                match outcome {
+                    Ok(()) => classic.assignment_stored(cx, core, id, generation, assignments, owners),
+                    Err(error) => classic.assignment_not_stored(cx, core, id, error),
+                }
             }
-            (Write::Assignment { .. }, Err(error)) => self.assignment_not_stored(cx, id, error),
+            (
+                Write::StaticMember { request_id, generation, new_id, old, old_leader },
+                Kind::Classic(classic),
+            ) => match outcome {
+                Ok(()) => classic.static_stored(cx, request_id, generation, &new_id, old_leader),
+                Err(error) => classic.static_not_stored(cx, core, request_id, &new_id, *old, error),
+            },
+            // The group was upgraded meanwhile, and the members that waited were told to join again.
+            (Write::Assignment { .. } | Write::StaticMember { .. }, _) => {}
             // The group's next record contains everything that this one would have.
             (Write::Empty, _) => {}
-            (Write::StaticMember { request_id, generation, new_id, old_leader, .. }, Ok(())) => {
-                self.static_stored(cx, request_id, generation, &new_id, old_leader);
-            }
-            (Write::StaticMember { request_id, new_id, old, .. }, Err(error)) => {
-                self.static_not_stored(cx, request_id, &new_id, *old, error);
-            }
-            (Write::Commit(commit), outcome) => self.offsets_stored(cx, commit, outcome, order),
-            (Write::Queued, outcome) => self.queued_stored(cx, outcome),
-            (Write::Remove { keys, then }, outcome) => self.removal_stored(cx, &keys, then, outcome),
+            (Write::Commit(commit), _) => core.offsets_stored(cx, commit, outcome, order),
+            (Write::Queued, _) => core.queued_stored(cx, outcome),
+            (Write::Remove { keys, then }, _) => self.removal_stored(cx, &keys, then, outcome),
         }
     }
 }

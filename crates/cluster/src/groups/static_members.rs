@@ -4,9 +4,10 @@
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::context::Context;
 use super::explain::Cause;
-use super::group::{Group, State};
+use super::group::Core;
 use super::join::{Join, join_error, join_response};
 use super::members::Member;
 use super::pending_stores::Write;
@@ -17,11 +18,12 @@ use super::{Reply, RequestId, StoreError};
 /// From this version on the response can tell the leader that the assignment remains valid (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-impl Group {
+impl ClassicGroup {
     /// A static member has joined again without its member id.
     pub(super) fn replace_static(
         &mut self,
         cx: &mut Context<'_>,
+        core: &mut Core,
         join: &Join<'_>,
         old_id: &Str,
         new_id: &Str,
@@ -29,7 +31,7 @@ impl Group {
         self.fence(cx, old_id);
         let Some(old) = self.members.get(old_id).cloned() else { return };
         let old_leader = self.leader.clone();
-        self.rename_member(cx, old_id, new_id);
+        self.rename_member(cx, core, old_id, new_id);
         self.members.set_client(new_id, join.client.detached());
         join.update(self, new_id);
         self.members.set_joining(new_id, join.joining());
@@ -41,12 +43,12 @@ impl Group {
         self.touch_session(cx, new_id);
         let cause = Cause::Replaced(old_id.clone());
         if self.state == State::Stable && !self.changes_assignment(&old, new_id) {
-            self.note_event(cx, new_id, &cause);
-            self.store_static(cx, join.request_id, old, new_id, old_leader);
+            self.note_event(cx, core, new_id, &cause);
+            self.store_static(cx, core, join.request_id, old, new_id, old_leader);
         } else {
             // The leader may be about to assign partitions to the old id, which no client would ever request.
-            self.note_member(cx, new_id, &cause);
-            self.rebalance_or_complete(cx);
+            self.note_member(cx, core, new_id, &cause);
+            self.rebalance_or_complete(cx, core);
         }
     }
 
@@ -63,7 +65,7 @@ impl Group {
         }
     }
 
-    fn rename_member(&mut self, cx: &mut Context<'_>, old_id: &Str, new_id: &Str) {
+    fn rename_member(&mut self, cx: &mut Context<'_>, core: &mut Core, old_id: &Str, new_id: &Str) {
         self.stop_session(cx, old_id);
         self.members.rename(old_id, new_id);
         if self.is_leader(old_id) {
@@ -72,7 +74,7 @@ impl Group {
         if self.pending_sync.remove(old_id) {
             self.pending_sync.insert(new_id.clone());
         }
-        self.history.rename(old_id, new_id);
+        core.history.rename(old_id, new_id);
     }
 
     /// Whether the group would vote for another protocol, or the member subscribes to other topics than before. The partitions that it
@@ -89,12 +91,13 @@ impl Group {
     fn store_static(
         &mut self,
         cx: &mut Context<'_>,
+        core: &mut Core,
         request_id: RequestId,
         old: Member,
         new_id: &Str,
         old_leader: Option<Str>,
     ) {
-        let record = group_metadata(self, None);
+        let record = group_metadata(self, core, None);
         let write = Write::StaticMember {
             request_id,
             generation: self.generation,
@@ -102,7 +105,7 @@ impl Group {
             old: Box::new(old),
             old_leader,
         };
-        self.store(cx, vec![record], write);
+        self.store(cx, core, record, write);
     }
 
     /// The new id is in the log: the member gets the assignment of the old one.
@@ -139,6 +142,7 @@ impl Group {
     pub(super) fn static_not_stored(
         &mut self,
         cx: &mut Context<'_>,
+        core: &mut Core,
         request_id: RequestId,
         new_id: &Str,
         old: Member,
@@ -166,7 +170,7 @@ impl Group {
             cx.reply(joining.request_id, Reply::Join(response));
         }
         let old_id = old.id.clone();
-        self.rename_member(cx, new_id, &old_id);
+        self.rename_member(cx, core, new_id, &old_id);
         self.members.set_client(&old_id, old.client);
         self.members.set_protocols(&old_id, old.protocols);
         if let Some(member) = self.members.get_mut(&old_id) {

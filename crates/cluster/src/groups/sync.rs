@@ -7,10 +7,12 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::wire::Str;
 
+use super::classic::{ClassicGroup, State};
 use super::consumer::Owners;
 use super::context::{Assignments, Context};
 use super::explain::Cause;
-use super::group::{Group, State};
+use super::group::{Core, Group};
+use super::kind::Kind;
 use super::limits::ASSIGNMENTS_BYTES_MAX;
 use super::pending_stores::Write;
 use super::record::group_metadata;
@@ -37,6 +39,22 @@ impl Group {
         if self.hosts_classic_members() {
             return self.sync_consumers(cx, request_id, request);
         }
+        let Kind::Classic(classic) = &mut self.kind else {
+            return cx.reply(request_id, Reply::Sync(sync_error(ErrorCode::UnknownMemberId)));
+        };
+        classic.sync(cx, &mut self.core, request_id, request, owners);
+    }
+}
+
+impl ClassicGroup {
+    fn sync(
+        &mut self,
+        cx: &mut Context<'_>,
+        core: &mut Core,
+        request_id: RequestId,
+        request: &SyncGroupRequest,
+        owners: Option<Owners>,
+    ) {
         if let Err(code) = self.check_sync(request) {
             return cx.reply(request_id, Reply::Sync(sync_error(code)));
         }
@@ -57,7 +75,7 @@ impl Group {
                 }
                 // A repeated assignment is ignored while the first one is being written: there is one record per generation.
                 if self.is_leader(member_id) && self.assignment_store.is_none() {
-                    self.store_assignment(cx, request, owners);
+                    self.store_assignment(cx, core, request, owners);
                 }
             }
             State::Stable => {
@@ -106,10 +124,16 @@ impl Group {
         }
     }
 
-    fn store_assignment(&mut self, cx: &mut Context<'_>, request: &SyncGroupRequest, owners: Option<Owners>) {
+    fn store_assignment(
+        &mut self,
+        cx: &mut Context<'_>,
+        core: &mut Core,
+        request: &SyncGroupRequest,
+        owners: Option<Owners>,
+    ) {
         if assigned_bytes(request) > ASSIGNMENTS_BYTES_MAX {
             // The log would refuse this, too, but only after the record has been built.
-            return self.go_on_without_assignment(cx, StoreError::TooLarge);
+            return self.go_on_without_assignment(cx, core, StoreError::TooLarge);
         }
         let mut given: BTreeMap<&str, &Bytes> = BTreeMap::new();
         for part in &request.assignments {
@@ -124,15 +148,16 @@ impl Group {
                 (member.id.clone(), part.unwrap_or_default())
             })
             .collect();
-        let record = group_metadata(self, Some(&assignments));
+        let record = group_metadata(self, core, Some(&assignments));
         let write = Write::Assignment { generation: self.generation, assignments, owners };
-        self.assignment_store = Some(self.store(cx, vec![record], write));
+        self.assignment_store = Some(self.store(cx, core, record, write));
     }
 
     /// The assignment is in the log. It is ignored if a new rebalance has begun meanwhile.
     pub(super) fn assignment_stored(
         &mut self,
         cx: &mut Context<'_>,
+        core: &mut Core,
         id: StoreId,
         generation: i32,
         assignments: Assignments,
@@ -146,7 +171,7 @@ impl Group {
         for (member_id, assignment) in assignments {
             self.members.set_assignment(&member_id, assignment);
         }
-        self.set_state(cx, State::Stable);
+        self.set_state(cx, core, State::Stable);
         for member_id in self.members.ids_in_order() {
             let Some(request_id) = self.members.get_mut(&member_id).and_then(|member| member.syncing.take())
             else {
@@ -156,22 +181,28 @@ impl Group {
             cx.reply(request_id, Reply::Sync(response));
             self.touch_session(cx, &member_id);
         }
-        self.tell_stable(cx, owners);
+        self.tell_stable(cx, &mut core.history, owners);
     }
 
-    pub(super) fn assignment_not_stored(&mut self, cx: &mut Context<'_>, id: StoreId, error: StoreError) {
+    pub(super) fn assignment_not_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        core: &mut Core,
+        id: StoreId,
+        error: StoreError,
+    ) {
         if self.assignment_store != Some(id) {
             return;
         }
         self.assignment_store = None;
-        self.go_on_without_assignment(cx, error);
+        self.go_on_without_assignment(cx, core, error);
     }
 
-    fn go_on_without_assignment(&mut self, cx: &mut Context<'_>, error: StoreError) {
+    fn go_on_without_assignment(&mut self, cx: &mut Context<'_>, core: &mut Core, error: StoreError) {
         cx.log(Event::NotStored { group_id: self.id.clone(), generation: self.generation, error });
-        self.note_group(cx, &Cause::NotStored(error));
+        core.history.note_group(cx, self.generation, &Cause::NotStored(error));
         self.refuse_assignment(cx, error.code());
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, core);
     }
 
     /// Refuses the assignment of this generation: the members that wait for it get `code`.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::wire::Str;
 
-use super::group::Group;
+use super::group::Core;
 use super::limits::{OFFSET_BYTES, TRANSACTION_BYTES};
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::{Client, GroupShard};
@@ -60,7 +60,7 @@ fn bytes_of((group_id, (topic, _)): &(Str, OffsetKey)) -> usize {
     OFFSET_BYTES + group_id.len() + topic.len()
 }
 
-impl Group {
+impl Core {
     /// The record of an offset is in the log, as part of the `transaction` of a producer or of none.
     pub(super) fn apply_offset(
         &mut self,
@@ -80,7 +80,7 @@ impl GroupShard {
     pub(super) fn apply_marker(&mut self, producer: ProducerId, is_commit: bool) {
         let is_commit = is_commit || planted(Bug::AbortedOffsetsKept);
         for (group_id, key) in self.transactions.take(producer) {
-            self.change_group(&group_id, |group, _| group.offsets.end_pending(key, producer, is_commit));
+            self.change_group(&group_id, |group, _| group.core.offsets.end_pending(key, producer, is_commit));
         }
     }
 

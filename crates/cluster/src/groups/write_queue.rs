@@ -8,7 +8,7 @@ use std::fmt;
 use ottla_protocol::generated::ErrorCode;
 
 use super::context::Context;
-use super::group::Group;
+use super::group::Core;
 use super::limits::{GROUP_BATCH_BYTES_MAX, QUEUED_BYTES_MAX, STORE_RETRY_MS};
 use super::pending_stores::Write;
 use super::timers::Timer;
@@ -120,7 +120,7 @@ impl WriteQueue {
     }
 }
 
-impl Group {
+impl Core {
     /// Replies when the records of this event and of all earlier ones are committed; with `failed` if a write fails before that.
     pub(super) fn reply_when_stored(
         &mut self,

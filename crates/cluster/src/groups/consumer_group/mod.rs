@@ -17,8 +17,8 @@ pub use regexes::RegexMatch;
 use regexes::Regexes;
 
 use super::assignors::{Assignor, AssignorMember, TopicPartitions};
+use super::classic::ClassicGroup;
 use super::context::Context;
-use super::group::Group;
 use super::limits::{NAME_BYTES, PROTOCOL_BYTES};
 use super::modern::{Counts, GroupType, Key, KeyTags, Member, ModernGroup, Profile};
 use super::{GroupConfig, Refusal, ReplayError, StateRecord, TypeConfig, conversion};
@@ -91,7 +91,7 @@ impl GroupType for Consumer {
         subscription.classic.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
-    fn upgraded(classic: &Group, cx: &Context<'_>) -> Option<Result<ConsumerGroup, Refusal>> {
+    fn upgraded(classic: &ClassicGroup, cx: &Context<'_>) -> Option<Result<ConsumerGroup, Refusal>> {
         Some(conversion::upgraded(classic, cx))
     }
 

@@ -12,6 +12,7 @@ use ottla_protocol::wire::{Reader, Str};
 
 use super::Consumer;
 use crate::groups::context::Context;
+use crate::groups::kind::Variant;
 use crate::groups::limits::{NAME_BYTES, REGEX_MATCH_INTERVAL_MS, SUBSCRIPTION_BYTES_MAX};
 use crate::groups::modern::Counts;
 use crate::groups::{Event, GroupShard, Refusal, ReplayError, StateRecord};
@@ -62,7 +63,7 @@ impl GroupShard {
         image: &MetadataImage,
         wall_ms: i64,
     ) -> Option<Str> {
-        let group = self.groups.get(&request.group_id).and_then(|group| group.modern::<Consumer>());
+        let group = self.groups.get(&request.group_id).and_then(|group| Consumer::of(&group.kind));
         let sender = group.and_then(|group| group.sender(&request.member_id, request.instance_id.as_ref()));
         let regex = request.subscribed_topic_regex.as_ref();
         let regex = regex.or_else(|| sender?.profile.subscription.regex.as_ref())?;

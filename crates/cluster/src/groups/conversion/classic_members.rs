@@ -18,6 +18,7 @@ use crate::groups::context::Context;
 use crate::groups::group::Group;
 use crate::groups::heartbeat::heartbeat_reply;
 use crate::groups::join::{Join, join_error};
+use crate::groups::kind::Variant;
 use crate::groups::limits::CLAIMANTS_MAX;
 use crate::groups::modern::{Departure, GroupType, Heartbeat, JOIN_EPOCH, Member};
 use crate::groups::sync::sync_error;
@@ -26,7 +27,7 @@ use crate::groups::{Reply, RequestId, leave};
 impl Group {
     /// Whether it is a consumer group with members, so that classic requests go to the functions below.
     pub(in crate::groups) fn hosts_classic_members(&self) -> bool {
-        self.modern::<Consumer>().is_some_and(|group| !group.members().is_empty())
+        Consumer::of(&self.kind).is_some_and(|group| !group.members().is_empty())
     }
 
     pub(in crate::groups) fn join_consumers(&mut self, cx: &mut Context<'_>, join: &Join<'_>) {
@@ -79,13 +80,13 @@ impl Group {
         refused: impl Fn(ErrorCode) -> Reply + Send + 'static,
         handle: impl FnOnce(&mut ConsumerGroup, &mut Context<'_>) -> Result<Reply, ErrorCode>,
     ) {
-        if self.queue.is_full() {
+        if self.core.queue.is_full() {
             return cx.reply(request_id, refused(ErrorCode::CoordinatorNotAvailable));
         }
-        let group = self.modern_mut().expect("the group hosts classic members");
+        let group = Consumer::of_mut(&mut self.kind).expect("the group hosts classic members");
         group.update_settings(cx);
         let reply = handle(group, cx).unwrap_or_else(&refused);
-        self.reply_when_stored(request_id, reply, refused);
+        self.core.reply_when_stored(request_id, reply, refused);
     }
 }
 

@@ -5,11 +5,13 @@ use ottla_protocol::wire::Str;
 
 use super::embedded::{assignment, offered};
 use super::{MigrationPolicy, fits_one_batch};
+use crate::groups::classic::{ClassicGroup, State};
 use crate::groups::consumer::CONSUMER;
 use crate::groups::consumer_group::{Consumer, ConsumerGroup};
 use crate::groups::context::Context;
 use crate::groups::explain::Cause;
-use crate::groups::group::{Group, State};
+use crate::groups::group::{Core, Group};
+use crate::groups::kind::{Kind, Variant};
 use crate::groups::members::{Member, Members};
 use crate::groups::modern;
 use crate::groups::record::group_metadata;
@@ -19,7 +21,7 @@ use crate::image::MetadataImage;
 impl Group {
     /// Makes a consumer group a classic one if it can be. Otherwise it goes on serving its classic members.
     pub(in crate::groups) fn maybe_downgrade(&mut self, cx: &mut Context<'_>) {
-        let Some(modern) = self.modern::<Consumer>().filter(|modern| can_downgrade(modern, cx)) else {
+        let Some(modern) = Consumer::of(&self.kind).filter(|modern| can_downgrade(modern, cx)) else {
             return;
         };
         let mut members = Members::default();
@@ -28,27 +30,32 @@ impl Group {
         // Members with an earlier epoch get ILLEGAL_GENERATION, and lose their partitions without a commit. Most have the highest one.
         let generation = modern.members().values().map(|member| member.current.epoch).max().unwrap_or(0);
 
-        self.note_group(cx, &Cause::Downgraded);
+        self.core.history.note_group(cx, modern.epoch, &Cause::Downgraded);
         self.end_modern(cx);
-        self.members = members;
-        self.generation = generation;
-        self.protocol_type = Some(Str::from_static(CONSUMER));
-        self.protocol = Some(protocol);
-        self.subscribed = self.computed_subscription();
-        self.set_state(cx, State::Stable);
+        let core = &mut self.core;
+        let mut classic = ClassicGroup::new(&core.id);
+        classic.members = members;
+        classic.generation = generation;
+        classic.protocol_type = Some(Str::from_static(CONSUMER));
+        classic.protocol = Some(protocol);
+        classic.subscribed = classic.computed_subscription();
+        classic.set_state(cx, core, State::Stable);
         // The record has no leader, which tells the next coordinator that the rebalance is still to be done.
-        let record = group_metadata(self, None);
-        self.queue.add([record]);
-        self.recorded = true;
-        for id in self.members.ids_in_order() {
-            self.touch_session(cx, &id);
+        let record = group_metadata(&classic, core, None);
+        core.queue.add([record]);
+        classic.recorded = true;
+        for id in classic.members.ids_in_order() {
+            classic.touch_session(cx, &id);
         }
-        self.prepare_rebalance(cx);
+        classic.prepare_rebalance(cx, core);
+        self.kind = Kind::Classic(classic);
     }
+}
 
+impl ClassicGroup {
     /// Whether the record of a downgrade is not committed yet. No rebalance may end before: its record is not queued, and would overtake.
-    pub(in crate::groups) fn is_downgrading(&self) -> bool {
-        self.recorded && !self.queue.is_empty()
+    pub(in crate::groups) fn is_downgrading(&self, core: &Core) -> bool {
+        self.recorded && !core.queue.is_empty()
     }
 }
 

@@ -7,11 +7,11 @@ use ottla_protocol::wire::Message;
 
 use super::embedded::{Offer, Partitions, existing};
 use super::{MigrationPolicy, fits_one_batch};
+use crate::groups::classic::ClassicGroup;
 use crate::groups::consumer::consumer_message;
 use crate::groups::consumer_group::ConsumerGroup;
 use crate::groups::context::Context;
-use crate::groups::explain::{Cause, shown};
-use crate::groups::group::Group;
+use crate::groups::explain::{Cause, History, shown};
 use crate::groups::modern::{Current, GroupType, Key, ModernGroup, Profile, Refusal};
 use crate::image::MetadataImage;
 
@@ -21,7 +21,7 @@ const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please 
                                assignor before re-attempting the upgrade.";
 
 /// The consumer group that a classic group with members would become. Changes nothing, since the heartbeat may still be refused.
-pub(in crate::groups) fn upgraded(group: &Group, cx: &Context<'_>) -> Result<ConsumerGroup, Refusal> {
+pub(in crate::groups) fn upgraded(group: &ClassicGroup, cx: &Context<'_>) -> Result<ConsumerGroup, Refusal> {
     let converted = if !cx.config.migration_policy.allows(MigrationPolicy::Upgrade) {
         Err("online upgrade is disabled.")
     } else if !group.is_consumer() {
@@ -38,7 +38,7 @@ pub(in crate::groups) fn upgraded(group: &Group, cx: &Context<'_>) -> Result<Con
     })
 }
 
-fn convert(group: &Group, image: &MetadataImage) -> Result<ConsumerGroup, &'static str> {
+fn convert(group: &ClassicGroup, image: &MetadataImage) -> Result<ConsumerGroup, &'static str> {
     // Members that wait for their first generation have nothing, and may not know their ids. They join anew.
     let mut members = Vec::new();
     for member in group.members.in_order().filter(|member| !member.is_new) {
@@ -89,15 +89,16 @@ fn assigned(image: &MetadataImage, assignment: &Bytes) -> Result<Partitions, &'s
     Ok(existing(image, said.assigned_partitions.iter().map(|topic| (&topic.topic, &topic.partitions))))
 }
 
-impl Group {
+impl ClassicGroup {
     /// Hands the members of a classic group over to the group that [`upgraded`] has made of it. Those that wait for a rebalance are told
     /// to join again.
     pub(in crate::groups) fn hand_over<T: GroupType>(
         &mut self,
         cx: &mut Context<'_>,
+        history: &mut History,
         modern: &mut ModernGroup<T>,
     ) {
-        self.note_group(cx, &Cause::Upgraded);
+        history.note_group(cx, self.generation, &Cause::Upgraded);
         self.set_join_due(cx, None);
         self.set_sync_due(cx, None);
         for id in self.members.ids_in_order() {

@@ -15,7 +15,7 @@ const TXN_STALE_EPOCH_SINCE: i16 = 6;
 
 /// A member commits with its epoch, or with an earlier one for partitions that it has had ever since (KIP-1251). Other clients may commit
 /// only while the group has no members, and producers that name no member always.
-pub(super) fn check_commit<T: GroupType>(
+pub(in crate::groups) fn check_commit<T: GroupType>(
     group: &ModernGroup<T>,
     image: &MetadataImage,
     commit: &CommitRequest<'_>,
@@ -53,7 +53,7 @@ pub(super) fn check_commit<T: GroupType>(
 }
 
 /// Clients that name no member may always fetch.
-pub(super) fn check_fetch<T: GroupType>(
+pub(in crate::groups) fn check_fetch<T: GroupType>(
     group: &ModernGroup<T>,
     asked: &OffsetFetchRequestGroup,
 ) -> Result<(), ErrorCode> {

@@ -1,17 +1,17 @@
 //! How a shard finds, creates and ends modern groups, and how an empty group changes its type.
 
-use std::any::Any;
-
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 
 use super::{Change, GroupType, Key, ModernGroup, Refusal};
+use crate::groups::classic::{ClassicGroup, State};
 use crate::groups::context::Context;
 use crate::groups::explain::shown;
-use crate::groups::group::{Group, State};
+use crate::groups::group::{Core, Group};
+use crate::groups::kind::{Kind, Variant, match_kind};
 use crate::groups::limits::{GROUP_ID_BYTES_MAX, GROUPS_MAX};
 use crate::groups::record::group_tombstone;
-use crate::groups::{Action, GroupShard, Now, Reply, RequestId};
+use crate::groups::{Action, Event, GroupShard, Now, Reply, RequestId, StateRecord};
 
 /// A request to a modern group.
 #[derive(Clone, Copy)]
@@ -27,14 +27,14 @@ pub(in crate::groups) struct Call<'a> {
 
 impl GroupShard {
     /// The group, if it is of type `T`.
-    pub(in crate::groups) fn modern<T: GroupType>(&self, group_id: &str) -> Result<&ModernGroup<T>, Refusal> {
+    pub(in crate::groups) fn modern<T: Variant>(&self, group_id: &str) -> Result<&ModernGroup<T>, Refusal> {
         let group = self.groups.get(group_id).ok_or_else(|| not_found(group_id))?;
-        group.modern().ok_or_else(|| other_type::<T>(group_id))
+        T::of(&group.kind).ok_or_else(|| other_type::<T>(group_id))
     }
 
     /// Passes a heartbeat or another request to a group of type `T`, and replies when all of the group's records are committed. `handle`
     /// must not change anything before it refuses.
-    pub(in crate::groups) fn heartbeat<T: GroupType>(
+    pub(in crate::groups) fn heartbeat<T: Variant>(
         &mut self,
         call: Call<'_>,
         out: &mut Vec<Action>,
@@ -66,102 +66,127 @@ impl GroupShard {
                 }
                 refused(refusal)
             });
-            group.reply_when_stored(request_id, reply, move |code| refused(code.into()));
+            group.core.reply_when_stored(request_id, reply, move |code| refused(code.into()));
         });
     }
 }
 
 impl Group {
-    pub fn modern<T: GroupType>(&self) -> Option<&ModernGroup<T>> {
-        (self.modern.as_deref()? as &dyn Any).downcast_ref()
-    }
-
-    pub fn modern_mut<T: GroupType>(&mut self) -> Option<&mut ModernGroup<T>> {
-        (self.modern.as_deref_mut()? as &mut dyn Any).downcast_mut()
-    }
-
-    /// Whether a member of another type may take over the group with its offsets.
-    pub fn can_change_type(&self) -> bool {
-        self.state == State::Empty
-            && self.modern.as_ref().is_none_or(|modern| modern.has_offsets() && modern.members_count() == 0)
-    }
-
     /// Makes it a group of type `T`. The records of its former type are removed atomically with the first ones of the new.
-    pub fn become_modern<T: GroupType>(&mut self, cx: &mut Context<'_>, mut modern: ModernGroup<T>) {
-        self.end_modern(cx);
-        for id in self.pending.keys().cloned().collect::<Vec<_>>() {
-            self.remove_pending(cx, &id);
-        }
-        if self.recorded {
-            self.queue.add([group_tombstone(&self.id)]);
-        }
-        self.reset_classic();
+    pub fn become_modern<T: Variant>(&mut self, cx: &mut Context<'_>, mut modern: ModernGroup<T>) {
+        match_kind!(&mut self.kind,
+            classic => {
+                classic.clear_pending(cx);
+                self.core.queue.add(classic.recorded.then(|| group_tombstone(&classic.id)));
+            },
+            former => self.core.queue.add(former.end(cx)),
+        );
         modern.mark_dirty(Key::Epoch);
-        self.modern = Some(Box::new(modern));
+        self.restart_as(T::kind(modern));
     }
 
     /// Makes it an empty classic group, if it is a modern one.
     pub fn end_modern(&mut self, cx: &mut Context<'_>) {
-        if let Some(mut modern) = self.modern.take() {
-            self.queue.add(modern.end(cx));
-        }
+        let tombstones = match_kind!(&mut self.kind, _ => return, modern => modern.end(cx));
+        self.core.queue.add(tombstones);
+        self.kind = Kind::Classic(ClassicGroup::new(&self.core.id));
     }
 
     /// Ends an event: stores what it has changed, and sends the replies that need not wait.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
-        if let Some(modern) = &mut self.modern {
-            let changes = modern.take_changes();
-            if modern.members_count() == 0
-                && changes.iter().any(|change| matches!(change, Change::Removed(..)))
-            {
-                self.state_since_ms = Some(cx.now.wall_ms);
-            }
-            for part in modern.take_records() {
-                self.queue.add(part);
-                self.queue.end_part();
-            }
-            if !changes.is_empty() {
-                self.note_changes(cx, changes);
-                self.maybe_downgrade(cx);
-            }
+        let has_changed = match_kind!(&mut self.kind, _ => false, modern => modern.flush(cx, &mut self.core));
+        if has_changed {
+            self.maybe_downgrade(cx);
         }
-        self.write_queued(cx);
+        self.core.write_queued(cx);
     }
 
-    fn as_modern<T: GroupType>(
+    fn as_modern<T: Variant>(
         &mut self,
         cx: &mut Context<'_>,
         creates: bool,
         handle: impl FnOnce(&mut ModernGroup<T>, &mut Context<'_>) -> Result<Reply, Refusal>,
     ) -> Result<Reply, Refusal> {
-        if self.state == State::Dead || self.queue.is_full() {
+        if self.kind.is_dead() || self.core.queue.is_full() {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
-        if let Some(modern) = self.modern_mut() {
+        if let Some(modern) = T::of_mut(&mut self.kind) {
             modern.update_settings(cx);
             return handle(modern, cx);
         }
         if creates
-            && self.modern.is_none()
-            && !self.can_change_type()
-            && let Some(upgraded) = T::upgraded(self, cx)
+            && let Kind::Classic(classic) = &mut self.kind
+            && classic.state != State::Empty
+            && let Some(upgraded) = T::upgraded(classic, cx)
         {
             let mut modern = upgraded?;
             modern.update_settings(cx);
             let reply = handle(&mut modern, cx)?;
-            self.hand_over(cx, &mut modern);
+            classic.hand_over(cx, &mut self.core.history, &mut modern);
             self.become_modern(cx, modern);
             return Ok(reply);
         }
-        let is_unused = self.modern.is_none() && !self.recorded && self.offsets.is_empty();
-        if !(creates && self.can_change_type() && (T::HAS_OFFSETS || is_unused)) {
-            return Err(other_type::<T>(&self.id));
+        let is_unused =
+            self.kind.classic().is_some_and(|classic| !classic.recorded) && self.core.offsets.is_empty();
+        if !(creates && self.kind.can_change() && (T::HAS_OFFSETS || is_unused)) {
+            return Err(other_type::<T>(&self.core.id));
         }
-        let mut modern = ModernGroup::new(&self.id);
+        let mut modern = ModernGroup::new(&self.core.id);
         modern.update_settings(cx);
         let reply = handle(&mut modern, cx)?;
         self.become_modern(cx, modern);
         Ok(reply)
+    }
+}
+
+impl<T: GroupType> ModernGroup<T> {
+    /// The group has been loaded: its members get whole timeouts.
+    pub fn begin(&mut self, cx: &mut Context<'_>, core: &mut Core) {
+        // Its records do not say when it became empty.
+        core.state_since_ms = Some(cx.now.wall_ms);
+        self.own.loaded(cx);
+        self.update_settings(cx);
+        self.assigned_count = self.members.values().map(|member| member.target.len()).sum();
+        for id in self.members.keys().cloned().collect::<Vec<_>>() {
+            self.touch_session(cx, &id);
+            self.time_revocation(cx, &id);
+        }
+        // The log ends within a target assignment that a member has already followed. The next one may differ, so it needs a new epoch.
+        if self.members.values().any(|member| member.current.epoch > self.target_epoch) {
+            self.bump_epoch();
+        }
+        if !self.members.is_empty() {
+            self.note_loaded(cx, &mut core.history);
+        }
+    }
+
+    /// Queues the records of the present event, and notes its changes. Returns whether there were any changes.
+    fn flush(&mut self, cx: &mut Context<'_>, core: &mut Core) -> bool {
+        for part in self.take_parts() {
+            core.queue.add(part);
+            core.queue.end_part();
+        }
+        let changes = std::mem::take(&mut self.changes);
+        let has_changed = !changes.is_empty();
+        let is_emptied =
+            self.members.is_empty() && changes.iter().any(|change| matches!(change, Change::Removed(..)));
+        for change in changes {
+            self.note_change(cx, &mut core.history, change);
+        }
+        if is_emptied {
+            core.state_since_ms = Some(cx.now.wall_ms);
+            let reasons = core.history.emptied(cx.now.wall_ms, self.epoch);
+            cx.log(Event::Emptied { group_id: core.id.clone(), generation: self.epoch, reasons });
+        }
+        has_changed
+    }
+
+    /// Stops the timers, and returns the tombstones of all records.
+    fn end(&mut self, cx: &mut Context<'_>) -> Vec<StateRecord> {
+        for id in self.members.keys().cloned().collect::<Vec<_>>() {
+            self.stop_timers(cx, &id);
+        }
+        self.all_tombstones()
     }
 }
 

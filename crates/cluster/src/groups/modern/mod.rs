@@ -5,7 +5,6 @@
 //! A type's heartbeat runs in [`GroupShard::heartbeat`](super::GroupShard::heartbeat), and is either [`ModernGroup::leave`] or
 //! [`ModernGroup::check`], [`ModernGroup::admit`], [`ModernGroup::update_target`] and [`ModernGroup::reconcile`].
 
-mod any;
 mod commits;
 mod config;
 mod counts;
@@ -24,7 +23,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
-pub(super) use any::AnyModernGroup;
+pub(super) use commits::{check_commit, check_fetch};
 pub(super) use config::Settings;
 pub use config::{Bounded, TypeConfig};
 pub(super) use counts::Counts;
@@ -33,8 +32,9 @@ pub(super) use member::{Current, Member, Profile};
 pub(super) use membership::{Heartbeat, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 pub(super) use records::{Key, KeyTags};
 
+use super::classic::ClassicGroup;
 use super::context::Context;
-use super::group::Group;
+use super::limits::{FIRST_MEMBER_BYTES, GROUP_BYTES};
 use super::{GroupConfig, ReplayError, StateRecord};
 use crate::image::MetadataImage;
 
@@ -83,7 +83,7 @@ pub(super) trait GroupType: Debug + Default + Send + Sized + 'static {
     }
 
     /// The group that a classic one with members would become, for a type that can take them over.
-    fn upgraded(_classic: &Group, _cx: &Context<'_>) -> Option<Result<ModernGroup<Self>, Refusal>> {
+    fn upgraded(_classic: &ClassicGroup, _cx: &Context<'_>) -> Option<Result<ModernGroup<Self>, Refusal>> {
         None
     }
 
@@ -260,6 +260,31 @@ impl<T: GroupType> ModernGroup<T> {
             refreshed: None,
             dirty: BTreeSet::new(),
         }
+    }
+
+    pub fn type_name(&self) -> &'static str {
+        T::NAME
+    }
+
+    pub fn has_offsets(&self) -> bool {
+        T::HAS_OFFSETS
+    }
+
+    pub fn state(&self) -> &'static str {
+        T::state(self)
+    }
+
+    pub fn held_bytes(&self) -> usize {
+        GROUP_BYTES
+            + FIRST_MEMBER_BYTES
+            + self.members_bytes
+            + self.own.held_bytes()
+            + self.own.remote_bytes(&self.id)
+    }
+
+    /// Only members use topics, whatever a type remembers.
+    pub fn is_subscribed(&self, topic: &str) -> bool {
+        !self.members.is_empty() && self.own.is_subscribed(topic)
     }
 
     /// By id.

@@ -7,6 +7,8 @@ use ottla_protocol::generated::records::group::{ConsumerGroupMemberMetadataKey, 
 use ottla_protocol::wire::{Reader, Str};
 
 use super::{Current, GroupType, ModernGroup};
+use crate::groups::classic::ClassicGroup;
+use crate::groups::kind::{Kind, Variant};
 use crate::groups::limits::{ATOMIC_BYTES_MAX, GROUP_BATCH_BYTES_MAX};
 use crate::groups::write_queue::bytes_of;
 use crate::groups::{GroupShard, ReplayError, Replayed, StateRecord};
@@ -159,7 +161,7 @@ impl<T: GroupType> ModernGroup<T> {
 
 impl GroupShard {
     /// Applies a record if it is one of type `T`. A value makes its group one of that type; a tombstone does not.
-    pub(in crate::groups) fn replay_as<T: GroupType>(
+    pub(in crate::groups) fn replay_as<T: Variant>(
         &mut self,
         raw_key: &[u8],
         value: Option<&[u8]>,
@@ -172,15 +174,16 @@ impl GroupShard {
             None => modern.own.replay_own(raw_key, value),
         };
         let mut outcome = Ok(());
-        self.change_group(&group_id, |group, _| match group.modern_mut::<T>() {
-            Some(_) if key == Some(Key::Epoch) && value.is_none() => group.modern = None,
+        self.change_group(&group_id, |group, _| match T::of_mut(&mut group.kind) {
+            Some(_) if key == Some(Key::Epoch) && value.is_none() => {
+                group.kind = Kind::Classic(ClassicGroup::new(&group.core.id))
+            }
             Some(modern) => outcome = apply(modern),
             None if value.is_some() => {
                 let mut modern = ModernGroup::new(&group_id);
                 outcome = apply(&mut modern);
                 if outcome.is_ok() {
-                    group.reset_classic();
-                    group.modern = Some(Box::new(modern));
+                    group.restart_as(T::kind(modern));
                 }
             }
             None => {}

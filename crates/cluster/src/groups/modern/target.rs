@@ -85,7 +85,7 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     /// The members in whose targets the first `PARTITIONS_EXPLAINED_MAX` partitions are. None for a type whose partitions have no single owner.
-    pub(super) fn target_owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str> {
+    pub fn target_owners(&self, image: &MetadataImage) -> BTreeMap<OffsetKey, Str> {
         let members = self.members.values();
         let owners: BTreeMap<_, _> =
             members.flat_map(|member| member.target.iter().map(|item| (item, &member.id))).collect();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::notation::{assignment, subscription};
 use super::*;
-use crate::groups::group::State;
+use crate::groups::classic::{ClassicGroup, State};
 use crate::groups::record::{Key, read_key};
 use crate::testing::Rng;
 
@@ -411,7 +411,7 @@ impl World {
             let said = self.committed.get(&partition).copied();
             assert_eq!(is, said, "seed {seed}: partition {partition} has an offset that was not committed");
         }
-        let Some(group) = self.shard.groups.get(GROUP) else { return };
+        let Some(group) = classic_of(&self.shard) else { return };
         let is_rebalancing = group.state == State::PreparingRebalance;
         assert!(is_rebalancing || group.members.len() <= self.size_max, "seed {seed}: too many members");
         if group.state == State::Stable {
@@ -430,7 +430,7 @@ impl World {
 
     fn offset_of(&self, shard: &GroupShard, partition: i32) -> Option<i64> {
         let group = shard.groups.get(GROUP)?;
-        group.offsets.get("t", partition).map(|offset| offset.offset)
+        group.core.offsets.get("t", partition).map(|offset| offset.offset)
     }
 
     /// Ends the faults: all writes succeed, and time advances until no request waits. Then the log must have the same state as the shard.
@@ -464,12 +464,16 @@ impl World {
         if self.failed.is_some() {
             return;
         }
-        let Some(group) = self.shard.groups.get(GROUP).filter(|group| group.recorded) else { return };
+        let Some(group) = classic_of(&self.shard).filter(|group| group.recorded) else { return };
         if matches!(group.state, State::Stable | State::Empty) {
             assert_eq!(describe_of(&self.shard), describe_of(&other), "seed {seed}");
-            assert_eq!(Some(group.generation), other.groups.get(GROUP).map(|g| g.generation), "seed {seed}");
+            assert_eq!(Some(group.generation), classic_of(&other).map(|g| g.generation), "seed {seed}");
         }
     }
+}
+
+fn classic_of(shard: &GroupShard) -> Option<&ClassicGroup> {
+    Some(shard.groups.get(GROUP)?.kind.classic().unwrap())
 }
 
 fn describe_of(shard: &GroupShard) -> ottla_protocol::generated::describe_groups::DescribedGroup {

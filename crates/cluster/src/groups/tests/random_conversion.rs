@@ -83,7 +83,12 @@ impl World {
     fn is_member(&self, id: &str) -> bool {
         match self.script.shard.modern::<Consumer>("g") {
             Ok(group) => group.members().contains_key(id),
-            Err(_) => self.script.shard.groups.get("g").is_some_and(|group| group.members.contains(id)),
+            Err(_) => self
+                .script
+                .shard
+                .groups
+                .get("g")
+                .is_some_and(|group| group.kind.classic().unwrap().members.contains(id)),
         }
     }
 

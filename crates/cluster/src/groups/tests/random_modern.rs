@@ -11,6 +11,7 @@ use ottla_protocol::generated::consumer_group_heartbeat::{
 use super::topics::{id_of, set_topic};
 use super::*;
 use crate::groups::consumer_group::{Consumer, Partition, by_topic, partitions_of};
+use crate::groups::kind::Variant;
 use crate::groups::modern::{GroupType, ModernGroup};
 use crate::image::MetadataImage;
 use crate::testing::Rng;
@@ -21,7 +22,7 @@ pub(in crate::groups) const GROUP: &str = "g";
 pub(in crate::groups) const TOPICS: [&str; 2] = ["t", "u"];
 
 /// The client's side of a type of group.
-pub(in crate::groups) trait Speaker: GroupType {
+pub(in crate::groups) trait Speaker: Variant {
     fn request(process: &Process<Self>, shard: &GroupShard) -> Request;
     fn answer(reply: Reply) -> Answer<Self>;
     /// Whether two members must not both use this item.

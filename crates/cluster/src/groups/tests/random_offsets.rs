@@ -22,8 +22,8 @@ fn state_of_shard(shard: &GroupShard) -> State {
     let mut state = State::default();
     for (id, group) in &shard.groups {
         let named = |topic, partition| format!("{id} {topic}-{partition}");
-        state.0.extend(group.offsets.iter().map(|(topic, p, offset)| (named(topic, p), offset.offset)));
-        state.1.extend(group.offsets.iter_pending().map(|(topic, p, _)| named(topic, p)));
+        state.0.extend(group.core.offsets.iter().map(|(topic, p, offset)| (named(topic, p), offset.offset)));
+        state.1.extend(group.core.offsets.iter_pending().map(|(topic, p, _)| named(topic, p)));
     }
     state
 }

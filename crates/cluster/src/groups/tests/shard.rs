@@ -345,7 +345,7 @@ fn a_thousand_members_take_one_generation() {
     assert_eq!((script.shard.groups_count(), members_count(&script.shard)), (10_001, 1000));
     script.run("at 35000");
     assert_eq!(members_count(&script.shard), 0);
-    assert_eq!(script.shard.groups["g"].generation, 2);
+    assert_eq!(script.shard.groups["g"].kind.classic().unwrap().generation, 2);
 }
 
 #[test]
@@ -358,7 +358,7 @@ fn only_groups_that_have_long_been_empty_give_up_their_histories() {
         script.shard.forget_histories();
         let now = script.now();
         script.shard.tick(Now { wall_ms: now.wall_ms + passed_ms, ..now });
-        script.shard.groups["g"].history.held_bytes()
+        script.shard.groups["g"].core.history.held_bytes()
     };
     assert!(held_after(crate::groups::limits::HISTORY_KEPT_MS - 1) > 0);
     assert_eq!(held_after(crate::groups::limits::HISTORY_KEPT_MS), 0);
