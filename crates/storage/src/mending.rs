@@ -314,11 +314,11 @@ pub(crate) fn cut_mended(log: &mut Log, report: &mut RecoveryReport, now_ms: i64
     let path = log.dir.join(MENDED_FILE);
     let failed = |error| LogError::io(format!("cannot read or remove {}", path.display()), error);
     let Some(from) = read_mended_from(log.files(), &log.dir).map_err(failed)? else { return Ok(()) };
-    if from < log.end_offset {
+    if from < log.end_offset() {
         log.truncate_to(from, now_ms)?;
         let last = log.segments.back();
         let file = last.map_or(log.dir.clone(), |last| segment_path(&log.dir, last.base_offset, "log"));
-        report.cut_at = Some(log.end_offset);
+        report.cut_at = Some(log.end_offset());
         report.damage.get_or_insert(DamagedRange {
             file: file.display().to_string(),
             position: last.map_or(0, |last| last.size_bytes),

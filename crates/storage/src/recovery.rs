@@ -23,7 +23,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use crate::checkpoint::CheckpointError;
-use crate::epochs::{EpochStart, LEADER_EPOCH_FILE, LeaderEpochs};
+use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::log::{
@@ -93,30 +93,30 @@ pub(crate) fn recover(
     from.clean &= !recover_moved(&log, &entries, on_damage, &mut report)?;
     log.gaps_below = read_gaps(&log, &entries)?;
     let epochs = read_epochs(&log, &entries)?;
-    log.epochs = epochs.clone();
+    log.epochs.load(epochs.clone());
     add_segments(&mut log, &entries);
     let marked = marked_segments(&entries);
-    log.note_deleted(&entries);
+    log.deleted.adopt(&log.dir, &entries);
     remove_leftovers(&log, &entries)?;
     if log.segments.is_empty() {
         recover_without_segments(&mut log, from.recovery_point, on_damage, now_ms, &mut report)?;
         // Leftovers of a log that was emptied say nothing about its next records.
-        log.epochs = LeaderEpochs::default();
-        log.cleaned_to = log.start_offset;
+        log.epochs.load(LeaderEpochs::default());
+        log.cleaned_to = log.start_offset();
         remove_snapshots_above(&log, &snapshot_offsets(&entries), Offset(-1))?;
         return Ok((log, report));
     }
-    if from.clean && load_end(&mut log) && log.end_offset >= from.recovery_point {
-        log.durable_offset = log.end_offset;
+    if from.clean && load_end(&mut log) && log.end_offset() >= from.recovery_point {
+        log.durability.reset(log.durable_start(), log.end_offset());
     } else {
         scan(&mut log, &marked, from.recovery_point, found, on_damage, &mut report)?;
     }
     remove_marks(&log, &marked)?;
     complete_or_cut(&mut log, from, entries, &epochs, on_damage, now_ms, &mut report)?;
-    if planted(Bug::RecoveryCuts) && log.end_offset > log.start_offset {
-        log.truncate_to(log.end_offset.plus(-1), now_ms)?;
+    if planted(Bug::RecoveryCuts) && log.end_offset() > log.start_offset() {
+        log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
-    (log.durable_start, log.durable_offset) = (log.start_offset, log.end_offset);
+    log.durability.reset(log.start_offset(), log.end_offset());
     Ok((log, report))
 }
 
@@ -167,20 +167,12 @@ fn complete(
     check_indexes(log, entries, from.clean, report)?;
     check_bounds(log, from, now_ms)?;
     if !epochs.entries().is_empty() || log.segments.iter().all(Segment::was_scanned) {
-        log.epochs.truncate_from_start(log.start_offset);
-        log.epochs.truncate_from_end(log.end_offset);
+        log.epochs.truncate_from_start(log.start_offset());
+        log.epochs.truncate_from_end(log.end_offset());
     } else {
-        log.epochs = collect_epochs(log)?;
+        log.epochs.load(collect_epochs(log)?);
     }
-    log.epochs_changed = log.epochs != *epochs;
-    // Epochs that were read from closed segments are written with the next sync; until then the recovery point stays. Those of the
-    // active segment can wait until it is closed: every unclean opening reads it.
-    let active = log.segment_start(log.end_offset);
-    let is_closed = |epoch: &&EpochStart| epoch.start_offset < active;
-    let are_written =
-        log.epochs.entries().iter().filter(is_closed).eq(epochs.entries().iter().filter(is_closed));
-    log.unsynced.epochs |= !are_written && !from.clean;
-    log.epochs_on_disk = epochs.clone();
+    log.epochs.note_recovered(epochs, log.segment_start(log.end_offset()), from.clean);
     // Cutting removes files, so they are listed again.
     report.producers_from_snapshot = if report.cut_at.is_none() {
         rebuild(log, entries, now_ms)?
@@ -257,7 +249,7 @@ fn add_segments(log: &mut Log, entries: &[Entry]) {
         // Most segments are small and have no index entries: no index file has to be opened for them.
         let is_new = !filled.contains(&base_offset);
         let segment = Segment::new(&log.descriptors, &log.dir, base_offset, is_new);
-        log.segments.push_back(segment.existing(size_bytes, next.unwrap_or(base_offset)));
+        log.segments.push(segment.existing(size_bytes, next.unwrap_or(base_offset)));
     }
 }
 
@@ -285,9 +277,10 @@ fn remove(log: &Log, path: &Path) -> Result<(), LogError> {
 
 /// Reads only the end of the log, after a clean stop. False if it is not what a clean stop leaves.
 fn load_end(log: &mut Log) -> bool {
-    let Some(active) = log.segments.back_mut() else { return true };
+    let Some(active) = log.segments.active_mut() else { return true };
     let is_loaded = active.load_end(active.size_bytes).is_ok();
-    log.end_offset = active.next_offset;
+    let end = active.next_offset;
+    log.segments.set_end(end);
     is_loaded
 }
 
@@ -327,7 +320,7 @@ fn scan(
         }
         expected = log.segments[index].next_offset;
     }
-    log.end_offset = expected;
+    log.segments.set_end(expected);
     if expected < recovery_point {
         let last = log.segments.len() - 1;
         let position = log.segments[last].size_bytes;
@@ -339,7 +332,7 @@ fn scan(
     }
     // On disk there may still be filler, or what a killed process has cut off. This is synced only when another segment begins or
     // the log is closed, since there may be thousands of logs like this one.
-    log.is_cut_unsynced = is_filler_cut || found == Found::MaybeUnsynced;
+    log.durability.set_cut_unsynced(is_filler_cut || found == Found::MaybeUnsynced);
     Ok(())
 }
 
@@ -404,7 +397,7 @@ fn scan_segment(log: &mut Log, index: usize, report: &mut RecoveryReport) -> Res
     let interval_bytes = log.config.index_interval_bytes;
     let dir = log.dir.clone();
     let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.gaps_below };
-    let segment = &mut log.segments[index];
+    let segment = log.segments.at_mut(index);
     let path = segment_path(&dir, segment.base_offset, "log");
     let read_error = |error| LogError::io(format!("cannot read {}", path.display()), error);
     let file = segment.log.get().map_err(read_error)?;
@@ -463,7 +456,7 @@ fn end_at(
         |error: SegmentError| LogError::io("cannot truncate an incomplete log", io::Error::other(error));
     // Later segments hold nothing whole, or nothing that was durable. They are removed from the end, so that a crash leaves no gap.
     while log.segments.len() > index + 1 {
-        let Some(segment) = log.segments.pop_back() else { break };
+        let Some(segment) = log.segments.pop_last() else { break };
         report.cut_bytes += segment.size_bytes;
         for extension in std::iter::once("log").chain(SIDE_EXTENSIONS) {
             remove(log, &segment_path(&log.dir, segment.base_offset, extension))?;
@@ -472,13 +465,14 @@ fn end_at(
     sync_dir(log)?;
     let blank_from = blank_from(log, index, torn.position).map_err(|error| what(error.into()))?;
     report.cut_bytes += blank_from - torn.position;
-    let segment = &mut log.segments[index];
+    let segment = log.segments.at_mut(index);
     segment.cut(torn.position).map_err(what)?;
     if torn.position == 0 {
         segment.next_offset = segment.base_offset;
     }
-    log.end_offset = segment.next_offset;
-    report.cut_at = Some(log.end_offset);
+    let end = segment.next_offset;
+    log.segments.set_end(end);
+    report.cut_at = Some(end);
     Ok(())
 }
 
@@ -540,14 +534,14 @@ fn damaged(log: &Log, index: usize, torn: &Torn, until: Option<Offset>) -> Damag
 /// Sets the log's start offset, and makes start, end and cleaned offset consistent.
 fn check_bounds(log: &mut Log, from: OpenFrom, now_ms: i64) -> Result<(), LogError> {
     let first = log.segments.front().map_or(from.log_start_offset, |segment| segment.base_offset);
-    log.start_offset = from.log_start_offset.max(first);
-    if log.start_offset > log.end_offset {
+    log.segments.set_start(from.log_start_offset.max(first));
+    if log.start_offset() > log.end_offset() {
         // DeleteRecords had deleted everything that is left, and the later records never reached the disk.
         log.truncate_all_and_start_at(from.log_start_offset, now_ms)?;
     }
-    if log.cleaned_to > log.end_offset {
+    if log.cleaned_to > log.end_offset() {
         // The checkpoint refers to records that no longer exist: as in Kafka, cleaning begins again from the start.
-        log.cleaned_to = log.start_offset;
+        log.cleaned_to = log.start_offset();
     }
     Ok(())
 }
@@ -569,7 +563,7 @@ fn check_indexes(
     let interval_bytes = log.config.index_interval_bytes;
     let closed_count = log.segments.len().saturating_sub(1);
     for i in 0..closed_count {
-        let segment = &mut log.segments[i];
+        let segment = log.segments.at_mut(i);
         let base_offset = segment.base_offset;
         let is_good = segment.was_scanned()
             || has_shape(base_offset, "index", OffsetEntry::BYTES)
@@ -590,8 +584,8 @@ fn check_indexes(
 /// Reads the epochs from all batch headers, if their file is missing or damaged.
 fn collect_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
     let mut epochs = LeaderEpochs::default();
-    each_header(log, log.start_offset, log.end_offset, |header, _| {
-        epochs.assign(header.partition_leader_epoch, header.base_offset.max(log.start_offset));
+    each_header(log, log.start_offset(), log.end_offset(), |header, _| {
+        epochs.assign(header.partition_leader_epoch, header.base_offset.max(log.start_offset()));
     })?;
     Ok(epochs)
 }

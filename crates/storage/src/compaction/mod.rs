@@ -277,7 +277,7 @@ impl Cleaning {
     /// Takes out of a group what retention has removed since the plan was made, so that the rest can be copied. False if that is
     /// nothing, or if the log was truncated.
     pub fn leave_out_removed(&mut self, log: &Log, index: usize) -> bool {
-        let start = log.segments.front().map_or(log.start_offset, |first| first.base_offset);
+        let start = log.segments.first_base();
         let group = &mut self.groups[index];
         let count = group.iter().take_while(|source| source.base_offset < start).count();
         if count == 0 || log.is_stale(&self.plan) {
@@ -312,7 +312,7 @@ impl Cleaning {
                 self.stats.replaced_bytes += replaced.iter().map(|source| source.size_bytes).sum::<u64>();
                 self.stats.kept_bytes += size_bytes;
                 self.released.extend(replaced);
-                let rebuild = || log.indexing_begin(log.segment_index(base_offset), IndexSource::Batches);
+                let rebuild = || log.indexing_begin(log.segments.index_of(base_offset), IndexSource::Batches);
                 self.indexing = has_transactions.then(rebuild);
                 Ok(())
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
+use super::segments::Segments;
 use super::{Log, LogError, read_error};
 use crate::aborts::{
     AbortIndex, Extent, INDEX_EXTENSION, SEAL_EXTENSION, SEGMENT_ABORTS_MAX, SealedIndex, remove_index,
@@ -92,37 +93,15 @@ impl Indexing {
     }
 }
 
-impl Log {
-    pub(super) fn extent(&self, index: usize) -> Extent {
-        let segment = &self.segments[index];
-        let end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
-        Extent { base_offset: segment.base_offset, end, size_bytes: segment.size_bytes }
-    }
-
-    /// The contents of the index files of the segment at `index`; `None` if it needs none.
-    pub(super) fn sealed_index(&self, index: usize) -> Option<SealedIndex> {
-        self.segments[index].aborts.as_ref()?.sealed(&self.dir, self.extent(index))
-    }
-
-    /// Completes the index of the segment at `index`, which ends where the log does, and returns what is to be written.
-    pub(super) fn close_abort_index(&mut self, index: usize) -> Option<SealedIndex> {
-        let open_from = self.producers.first_open_offset().unwrap_or(self.end_offset);
-        let aborts = self.segments[index].aborts.as_mut()?;
-        aborts.open_from = open_from;
-        if !aborts.entries.is_empty() {
-            self.shrink_abort_indexes(index);
-        }
-        self.sealed_index(index)
-    }
-
+impl Segments {
     /// Limits the memory of closed segments' indexes. That of the segment at `kept` stays whole.
     fn shrink_abort_indexes(&mut self, kept: usize) {
-        let closed = self.segments.len() - 1;
-        let loaded = self.segments.iter().take(closed).filter_map(|segment| segment.aborts.as_ref());
+        let closed = self.len() - 1;
+        let loaded = self.iter().take(closed).filter_map(|segment| segment.aborts.as_ref());
         if loaded.map(|aborts| aborts.entries.len()).sum::<usize>() <= LOADED_MAX {
             return;
         }
-        for (_, segment) in self.segments.iter_mut().enumerate().take(closed).filter(|(i, _)| *i != kept) {
+        for (_, segment) in self.iter_mut().enumerate().take(closed).filter(|(i, _)| *i != kept) {
             if let Some(aborts) = &mut segment.aborts {
                 aborts.shrink(segment.base_offset);
             }
@@ -131,13 +110,31 @@ impl Log {
 
     /// Cuts the index of the last segment, which is the active one now, to the log's end.
     pub(super) fn cut_abort_index(&mut self) {
-        let end = self.end_offset;
-        let Some(active) = self.segments.back_mut() else { return };
+        let end = self.end();
+        let Some(active) = self.active_mut() else { return };
         let whole = active.aborts.take().filter(|aborts| !aborts.is_shrunk);
         let mut aborts = whole.unwrap_or_else(|| AbortIndex::empty_from(end));
         aborts.entries.retain(|entry| entry.last_offset < end && !planted(Bug::AbortForgotten));
         aborts.complete_from = aborts.complete_from.min(end);
         active.aborts = Some(aborts);
+    }
+}
+
+impl Log {
+    /// The contents of the index files of the segment at `index`; `None` if it needs none.
+    pub(super) fn sealed_index(&self, index: usize) -> Option<SealedIndex> {
+        self.segments[index].aborts.as_ref()?.sealed(&self.dir, self.segments.extent(index))
+    }
+
+    /// Completes the index of the segment at `index`, which ends where the log does, and returns what is to be written.
+    pub(super) fn close_abort_index(&mut self, index: usize) -> Option<SealedIndex> {
+        let open_from = self.producers.first_open_offset().unwrap_or(self.end_offset());
+        let aborts = self.segments.at_mut(index).aborts.as_mut()?;
+        aborts.open_from = open_from;
+        if !aborts.entries.is_empty() {
+            self.segments.shrink_abort_indexes(index);
+        }
+        self.sealed_index(index)
     }
 
     pub(crate) fn indexing_begin(&self, index: usize, source: IndexSource) -> Indexing {
@@ -146,7 +143,9 @@ impl Log {
             descriptors: Arc::clone(&self.descriptors),
             dir: self.dir.clone(),
             source,
-            segments: (first..=index).map(|i| (self.extent(i), Arc::clone(&self.segments[i].log))).collect(),
+            segments: (first..=index)
+                .map(|i| (self.segments.extent(i), Arc::clone(&self.segments[i].log)))
+                .collect(),
             copied: self.copied(),
             truncations: self.truncations,
             done: None,
@@ -160,14 +159,14 @@ impl Log {
     pub(crate) fn indexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
         let Indexing { source, segments, truncations, done, .. } = indexing;
         let is_there = |(extent, slot): &(Extent, Arc<DescriptorSlot>)| {
-            let segment = self.segments.get(self.segment_index(extent.base_offset));
+            let segment = self.segments.holding(extent.base_offset);
             segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, slot))
         };
         let is_valid = truncations == self.truncations && segments.iter().all(is_there);
         let (Some(done), Some((extent, _)), true) = (done, segments.last(), is_valid) else { return Ok(()) };
         let mut read = done?;
-        let index = self.segment_index(extent.base_offset);
-        let segment = &mut self.segments[index];
+        let index = self.segments.index_of(extent.base_offset);
+        let segment = self.segments.at_mut(index);
         match &segment.aborts {
             // Another reader was quicker, and may have rebuilt it.
             Some(known) if source == IndexSource::Files && !known.is_shrunk => return Ok(()),
@@ -180,7 +179,7 @@ impl Log {
             Some(_) | None => return Ok(()),
         }
         segment.aborts = Some(read);
-        self.shrink_abort_indexes(index);
+        self.segments.shrink_abort_indexes(index);
         if source == IndexSource::Batches {
             self.keep_abort_index(index);
         }
@@ -203,7 +202,7 @@ impl Log {
         let mut is_removed = false;
         let failed = |error| LogError::io("cannot remove an index of aborted transactions", error);
         for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)) {
-            let segment = self.segments.get(self.segment_index(base_offset));
+            let segment = self.segments.holding(base_offset);
             if segment.is_some_and(|segment| segment.base_offset == base_offset && segment.was_scanned()) {
                 is_removed |= remove_index(self.files(), &self.dir, base_offset).map_err(failed)?;
             }
@@ -212,9 +211,9 @@ impl Log {
             self.files().sync_dir(&self.dir).map_err(failed)?;
         }
         for index in 0..self.segments.len() {
-            let Extent { base_offset, end, .. } = self.extent(index);
+            let Extent { base_offset, end, .. } = self.segments.extent(index);
             let is_active = index + 1 == self.segments.len();
-            let segment = &mut self.segments[index];
+            let segment = self.segments.at_mut(index);
             if segment.was_scanned() && (!segment.has_transactions || planted(Bug::AbortForgotten)) {
                 segment.aborts = Some(AbortIndex::empty_from(base_offset));
                 self.keep_abort_index(index);

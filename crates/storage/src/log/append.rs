@@ -10,8 +10,9 @@ use ottla_protocol::records::{Batch, BatchHeader, HEADER_BYTES};
 use rustix::io::Errno;
 
 use super::journaled::watched;
-use super::rolled::{Rolled, Snapshot, UNSYNCED_MARK};
-use super::{Log, LogConfig, LogError, Unsynced, is_no_space};
+use super::rolled::{Rolled, UNSYNCED_MARK};
+use super::snapshots::Snapshot;
+use super::{Log, LogConfig, LogError, is_no_space};
 use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
 use crate::files::{File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
@@ -40,10 +41,6 @@ const PART_WITHOUT_FILLER: u64 = 128;
 
 /// While copied batches come faster than their segments are synced, `segment.bytes` counts as at least this.
 const HURRIED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
-/// In a compacted log, a gap among copied batches allows further ones for this many times the offsets of its append, up to
-/// [`GAPS_AHEAD_MAX`]: recording them takes two syncs. Not in other logs, where recovery could not tell them from a loss after the copy.
-const GAPS_AHEAD_APPENDS: i64 = 8;
-const GAPS_AHEAD_MAX: i64 = 1 << 20;
 
 /// What a segment holds, including batches that are about to be written.
 struct Fill {
@@ -92,7 +89,7 @@ impl Log {
     pub fn append(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         self.check_descriptors()?;
-        check_batch(self.end_offset, self.config.segment_bytes, header, payload)?;
+        check_batch(self.end_offset(), self.config.segment_bytes, header, payload)?;
         self.make_room(header, now_ms)?;
         self.write(&mut [IoSlice::new(&header.encode()), IoSlice::new(payload), IoSlice::new(&[])])?;
         self.note(header, payload, now_ms);
@@ -116,8 +113,8 @@ impl Log {
         let mut rest = batches;
         while let Some(first) = rest.first() {
             let header = first.header();
-            check_batch(self.end_offset, u64::MAX, header, first.payload())?;
-            if header.base_offset > self.end_offset {
+            check_batch(self.end_offset(), u64::MAX, header, first.payload())?;
+            if header.base_offset > self.end_offset() {
                 self.begin_before_gap(header)?;
                 self.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
             }
@@ -133,20 +130,10 @@ impl Log {
         Ok(())
     }
 
-    /// How far to allow gaps if these batches are copies. No high watermark tells where the gaps end that are yet to come.
-    fn copied_gaps_below(&self, batches: &[Batch<'_>]) -> Offset {
-        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Offset(0) };
-        let (first, last) = (first.header().base_offset.0, last.header().base_offset.0);
-        let ahead = last.saturating_sub(first).saturating_mul(GAPS_AHEAD_APPENDS).min(GAPS_AHEAD_MAX);
-        let ahead = if self.config.compact_enabled { ahead } else { 0 };
-        Offset(last.saturating_add(ahead)).min(self.config.copy.mark())
-    }
-
     /// Files with unsynced data stay open, so their number is limited. At the limit a log without such files has to wait until
     /// others are synced. The limit is well below that of the process, since a sync needs descriptors, too, for directories.
     fn check_descriptors(&self) -> Result<(), LogError> {
-        let Unsynced { rolled, data, .. } = &self.unsynced;
-        let has_some = data.is_some() || !rolled.is_empty() || !self.in_flight.is_empty();
+        let has_some = self.durability.has_unsynced_data() || self.has_unsynced_segments();
         if has_some || !self.descriptors.is_full() {
             return Ok(());
         }
@@ -159,8 +146,8 @@ impl Log {
         if !self.segments.is_empty() {
             return Ok(());
         }
-        let does_fit = header.last_offset().0 - self.end_offset.0 <= RELATIVE_MAX;
-        self.begin_first_segment(if does_fit { self.end_offset } else { header.base_offset })
+        let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
+        self.begin_first_segment(if does_fit { self.end_offset() } else { header.base_offset })
     }
 
     /// How many of the batches certainly fit the active segment one after the other. The first one does, so at least 1; where it is
@@ -193,9 +180,9 @@ impl Log {
             Some(active) if self.is_roll_due(active, &Fill::of(active), header, now_ms)? => {
                 // If the segment began behind a gap, a crash could leave a log that ends there without a batch. As the leader's, its
                 // end would never be committed.
-                let does_fit = header.last_offset().0 - self.end_offset.0 <= RELATIVE_MAX;
+                let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
                 self.roll_at(if does_fit && self.is_below_mark() {
-                    self.end_offset
+                    self.end_offset()
                 } else {
                     header.base_offset
                 })
@@ -206,22 +193,18 @@ impl Log {
 
     /// Updates the log's state after a batch was written at the end.
     fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
-        if let Some(active) = self.segments.back_mut() {
-            active.note(header, self.config.index_interval_bytes);
-        }
-        self.begun_ms.get_or_insert(now_ms);
-        self.epochs_changed |= self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        let (end, mark) = (self.end_offset(), self.copied().end);
+        self.segments.note(header, self.config.index_interval_bytes, now_ms);
+        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         // A marker that cannot be read ends its transaction all the same.
         let marker = EndMarker::of(header, payload).unwrap_or_default();
-        let ended =
-            self.producers.replay_after(self.end_offset, header, marker, self.config.copy.mark(), now_ms);
+        let ended = self.producers.replay_after(end, header, marker, mark, now_ms);
         if header.attributes.is_transactional() {
             self.unstable.note(header, ended);
-            if let Some(aborts) = self.segments.back_mut().and_then(|active| active.aborts.as_mut()) {
+            if let Some(aborts) = self.segments.active_mut().and_then(|active| active.aborts.as_mut()) {
                 aborts.note(ended);
             }
         }
-        self.end_offset = header.next_offset();
     }
 
     /// Writes at the end of the active segment. The last of `parts` is empty: filler may take its place.
@@ -230,8 +213,10 @@ impl Log {
         let position = self.segments.back().map_or(0, |active| active.size_bytes);
         if position == 0 {
             // A killed process may have left the segment, or only the directory, without syncing their names.
-            self.unsynced.dir = true;
-            self.unsynced.parent |= self.size_bytes() == 0;
+            self.durability.note_names();
+            if self.size_bytes() == 0 {
+                self.durability.note_directory();
+            }
         }
         let end = position + parts.iter().map(|part| part.len() as u64).sum::<u64>();
         self.reserve(&*file, position..end);
@@ -246,22 +231,16 @@ impl Log {
 
     /// The active segment's file, which the next ticket will sync.
     fn unsynced_file(&mut self) -> Result<Arc<dyn File>, LogError> {
-        if let Some((file, _)) = &self.unsynced.data {
-            return Ok(Arc::clone(file));
-        }
         let Some(active) = self.segments.back() else {
             return Err(LogError::InvalidAppend("there is no segment".into()));
         };
-        let file = active.log.pin().map_err(|error| LogError::io("cannot open the active segment", error))?;
-        self.unsynced.data = Some((Arc::clone(&file), Arc::clone(&active.log)));
-        self.unsynced.tail_from = Some(active.size_bytes);
-        Ok(file)
+        self.durability.pin(active).map_err(|error| LogError::io("cannot open the active segment", error))
     }
 
     /// How much filler has to follow what is written; see [`FILLER_BLOCK_BYTES`].
     fn filler_bytes(&mut self, written: Range<u64>) -> usize {
         let segment_bytes = self.config.segment_bytes;
-        let Some(active) = self.segments.back_mut() else { return 0 };
+        let Some(active) = self.segments.active_mut() else { return 0 };
         let part = segment_bytes / PART_WITHOUT_FILLER;
         // The segment is full when the next batch does not fit, which is most likely as large as this one.
         let full_from = segment_bytes.saturating_sub(part.max(written.end - written.start));
@@ -283,9 +262,9 @@ impl Log {
     /// recovery would take filler between them for data loss.
     fn cut_behind(&mut self) -> Result<(), LogError> {
         let file = self.unsynced_file()?;
-        let Some(active) = self.segments.back_mut() else { return Ok(()) };
+        let Some(active) = self.segments.active_mut() else { return Ok(()) };
         (active.reserved_bytes, active.filled_to) = (0, 0);
-        self.unsynced.tail_from = None;
+        self.durability.note_shortened();
         let cut = file.set_len(active.size_bytes);
         cut.map_err(|error| self.fence("cannot truncate the segment after the last batch", &error))
     }
@@ -293,7 +272,7 @@ impl Log {
     /// Reserves disk space for a write to the active segment; see [`RESERVED_BYTES`].
     fn reserve(&mut self, file: &dyn File, written: Range<u64>) {
         let segment_bytes = self.config.segment_bytes;
-        let Some(active) = self.segments.back_mut() else { return };
+        let Some(active) = self.segments.active_mut() else { return };
         if written.start >= RESERVED_FROM_BYTES && written.end > active.reserved_bytes {
             active.reserved_bytes = (written.end + RESERVED_BYTES).min(segment_bytes).max(written.end);
             file.reserve(written.start..active.reserved_bytes);
@@ -332,7 +311,7 @@ impl Log {
         }
         let age_ms = match fill.first_timestamp {
             Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),
-            Some(_) | None => self.begun_ms.map_or(0, |begun| now_ms.saturating_sub(begun)),
+            Some(_) | None => self.segments.begun_ms().map_or(0, |begun| now_ms.saturating_sub(begun)),
         };
         if age_ms > self.segment_ms() - self.jitter_ms() {
             return Ok(true);
@@ -367,9 +346,9 @@ impl Log {
         self.make_dir()?;
         self.add_segment(base_offset)?;
         // The directory may be new.
-        self.unsynced.parent = true;
-        if self.end_offset != base_offset || self.start_offset > base_offset {
-            self.start_offset = base_offset;
+        self.durability.note_directory();
+        if self.end_offset() != base_offset || self.start_offset() > base_offset {
+            self.segments.set_start(base_offset);
         }
         Ok(())
     }
@@ -382,16 +361,18 @@ impl Log {
     /// `Failed`. `NoSpace`, and `Io` if too many files are open: no segment was made.
     pub fn keep_start(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
-        if !self.segments.is_empty() || self.end_offset == Offset(0) {
+        if !self.segments.is_empty() || self.end_offset() == Offset(0) {
             return Ok(());
         }
-        self.begin_first_segment(self.end_offset)
+        self.begin_first_segment(self.end_offset())
     }
 
     /// Makes the log's directory, which names the topic before there is any record. Otherwise records of a deleted topic would be
     /// taken for those of a new topic of the same name.
     pub(super) fn make_dir(&mut self) -> Result<(), LogError> {
-        self.journaled.has_made_dir |= matches!(self.files().exists(&self.dir), Ok(false));
+        if matches!(self.files().exists(&self.dir), Ok(false)) {
+            self.journaled.note_made_dir();
+        }
         let made = self.descriptors.with_reclaim(|| {
             self.files().create_dir_all(&self.dir)?;
             self.metadata.map_or(Ok(()), |metadata| metadata.begin(self.files(), &self.dir))
@@ -413,10 +394,9 @@ impl Log {
         if let Err(error) = segment.log.make() {
             return Err(self.creation_error("cannot create a segment in", error));
         }
-        self.unsynced.dir = true;
+        self.durability.note_names();
         self.is_changed = true;
-        self.begun_ms = None;
-        self.segments.push_back(segment);
+        self.segments.begin(segment);
         Ok(())
     }
 
@@ -426,7 +406,7 @@ impl Log {
     /// `NoSpace` (the active segment stays), `Failed`, `Io`.
     pub fn roll(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
-        self.roll_at(self.end_offset)
+        self.roll_at(self.end_offset())
     }
 
     fn roll_at(&mut self, base_offset: Offset) -> Result<(), LogError> {
@@ -439,30 +419,21 @@ impl Log {
         }
         self.cut_filler()?;
         self.sync_cut()?;
-        let is_synced = self.unsynced.data.is_none() && self.in_flight.is_empty();
+        let is_synced = !self.durability.has_unsynced_data();
         let mark = if is_synced { None } else { Some(self.make_mark(base_offset)?) };
         if let Err(error) = self.add_segment(base_offset) {
             self.unmake_mark(mark.as_deref())?;
             return Err(error);
         }
-        let data = self.unsynced.data.take();
-        let aborts = self.close_abort_index(self.segments.len() - 2);
-        if let Some(closed) = self.segments.iter_mut().nth_back(1) {
-            closed.complete();
-            // A producer whose records are far apart in time causes thousands of segments with one batch each. So no snapshot is
-            // written that would be larger than the batches since the last one, which hold the same information.
-            self.unnoted_bytes += closed.size_bytes;
-            let is_worth_it = self.unnoted_bytes >= self.producers.encoded_bytes_min();
-            let is_wanted = is_worth_it && self.snapshot_at != Some(self.end_offset);
-            let snapshot = is_wanted.then(|| Snapshot::of(&self.producers, &self.dir, self.end_offset));
-            if is_wanted {
-                self.snapshot_at = Some(self.end_offset);
-                self.unnoted_bytes = 0;
-            }
-            let rolled = Rolled::new(base_offset, data, closed.indexes.clone(), mark, aborts, snapshot);
-            self.unsynced.rolled.push(Arc::new(rolled));
-        }
-        self.unsynced.epochs |= std::mem::take(&mut self.epochs_changed);
+        let (index, end) = (self.segments.len() - 2, self.end_offset());
+        let aborts = self.close_abort_index(index);
+        let closed = self.segments.at_mut(index);
+        closed.complete();
+        let is_wanted = self.snapshots.note_rolled(closed.size_bytes, end, &self.producers);
+        let snapshot = is_wanted.then(|| Snapshot::of(&self.producers, &self.dir, end));
+        let indexes = closed.indexes.clone();
+        self.durability.note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
+        self.epochs.make_due();
         Ok(())
     }
 
@@ -470,13 +441,13 @@ impl Log {
     /// another segment begins and before the log counts as clean. Runs at most once after an unclean opening, and seldom, since the
     /// first ticket with data has the same effect.
     fn sync_cut(&mut self) -> Result<(), LogError> {
-        if self.is_cut_unsynced
+        if self.durability.is_cut_unsynced()
             && let Some(active) = self.segments.back()
         {
             let file =
                 active.log.get().map_err(|error| LogError::io("cannot open the active segment", error))?;
             file.sync_data().map_err(|error| self.fence("sync failed", &error))?;
-            self.is_cut_unsynced = false;
+            self.durability.set_cut_unsynced(false);
         }
         Ok(())
     }
@@ -494,51 +465,39 @@ impl Log {
     fn unmake_mark(&mut self, mark: Option<&Path>) -> Result<(), LogError> {
         let Some(mark) = mark else { return Ok(()) };
         // The next ticket makes this durable.
-        self.unsynced.dir = true;
+        self.durability.note_names();
         self.files().remove_file(mark).map_err(|error| self.fence("cannot remove a segment's marker", &error))
     }
 
     /// Syncs the data of all segments, but not their names.
     pub(super) fn sync_all_data(&mut self) -> Result<(), LogError> {
-        let rolled = self.rolled();
-        let active = self.in_flight.data.iter().chain(self.unsynced.data.iter().map(|(file, _)| file));
-        let sync = || {
-            // Includes what a ticket has begun to sync: how much of it is on disk is unknown.
-            rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
-            active.cloned().try_for_each(|file| file.sync_data())?;
-            rolled.iter().try_for_each(|rolled| rolled.remove_mark(self.files()))
-        };
+        let sync = || self.durability.sync_data(self.files());
         if let Err(error) = watched(self.journaled.journal(), &self.dir, sync) {
             return Err(self.fence("sync failed", &error));
         }
-        if let Some((_, slot)) = self.unsynced.data.take() {
-            slot.unpin();
-        }
+        self.durability.unpin();
         Ok(())
-    }
-
-    /// The closed segments that no ticket has synced yet, the oldest first.
-    pub(super) fn rolled(&self) -> Vec<Arc<Rolled>> {
-        self.in_flight.rolled.iter().chain(&self.unsynced.rolled).cloned().collect()
     }
 
     /// Writes the active segment's indexes. With `is_synced`, that of aborted transactions is synced if it matters.
     pub(super) fn seal_active(&mut self, is_synced: bool) -> Result<(), LogError> {
-        let Some(active) = self.segments.back_mut() else { return Ok(()) };
+        let Some(active) = self.segments.active_mut() else { return Ok(()) };
         let sealed = active.seal();
         let aborts = self.close_abort_index(self.segments.len() - 1);
         let is_synced = is_synced && aborts.as_ref().is_some_and(SealedIndex::has_transactions);
-        self.unsynced.dir |= is_synced;
+        if is_synced {
+            self.durability.note_names();
+        }
         let write = |()| aborts.map_or(Ok(()), |aborts| aborts.write(self.files(), is_synced));
         sealed.and_then(write).map_err(|error| self.fence("cannot write an index", &error))
     }
 
     /// Writes the producer snapshot for the end of the log.
     fn write_snapshot(&mut self) -> io::Result<()> {
-        if self.snapshot_at != Some(self.end_offset) {
-            let snapshot = Snapshot::of(&self.producers, &self.dir, self.end_offset);
+        if !self.snapshots.has_one_at(self.end_offset()) {
+            let snapshot = Snapshot::of(&self.producers, &self.dir, self.end_offset());
             if snapshot.write(self.files())? {
-                self.snapshot_at = Some(self.end_offset);
+                self.snapshots.set_last(Some(self.end_offset()));
             }
         }
         Ok(())
@@ -557,12 +516,12 @@ impl Log {
             if let Err(error) = self.write_snapshot() {
                 return Err(self.fence("cannot write a producer snapshot", &error));
             }
-            self.unsynced.epochs |= std::mem::take(&mut self.epochs_changed);
+            self.epochs.make_due();
         }
         if self.is_dirty() {
             self.sync()?;
         }
-        if self.unsynced.epochs {
+        if self.epochs.is_due() {
             // A clean opening does not look for them in the batches.
             let error = io::Error::other("no space left, or no free file descriptor");
             return Err(LogError::io("cannot write leader epochs", error));
@@ -592,7 +551,7 @@ mod tests {
     }
 
     fn try_append(log: &mut Log) -> Result<(), LogError> {
-        let mut builder = Builder::new(Compression::None).base_offset(log.end_offset);
+        let mut builder = Builder::new(Compression::None).base_offset(log.end_offset());
         builder.append(0, None, Some(&[1; 20_000]), &[]).unwrap();
         let batch = builder.finish().unwrap();
         log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0)
@@ -618,7 +577,7 @@ mod tests {
         drop(log);
 
         let (mut log, report) = open(&files, false);
-        assert_eq!((log.end_offset, report.cut_bytes), (Offset(2), 0), "nothing was lost");
+        assert_eq!((log.end_offset(), report.cut_bytes), (Offset(2), 0), "nothing was lost");
         assert_eq!(file_sizes(&files), [log.size_bytes()]);
         append(&mut log);
         append(&mut log);
@@ -630,7 +589,7 @@ mod tests {
         assert_eq!(file_sizes(&files), [closed_bytes, FILLER_BLOCK_BYTES as u64]);
         log.close().unwrap();
         assert_eq!(file_sizes(&files), [closed_bytes, log.size_bytes() - closed_bytes]);
-        assert_eq!(open(&files, true).0.end_offset, Offset(6));
+        assert_eq!(open(&files, true).0.end_offset(), Offset(6));
     }
 
     /// The producer got an error for it.
@@ -643,7 +602,7 @@ mod tests {
         let error = io::ErrorKind::StorageFull;
         files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 30_000 });
         assert!(matches!(try_append(&mut log), Err(LogError::NoSpace)));
-        assert_eq!((file_sizes(&files), log.end_offset), (vec![log.size_bytes()], Offset(1)));
+        assert_eq!((file_sizes(&files), log.end_offset()), (vec![log.size_bytes()], Offset(1)));
         files.heal();
         append(&mut log);
         assert_eq!(file_sizes(&files), [FILLER_BLOCK_BYTES as u64]);

@@ -175,11 +175,11 @@ impl Log {
     /// # Errors
     /// `Io`, `Damaged` when a segment's age cannot be read.
     pub fn cleanable(&self, upper: Offset, now_ms: i64) -> Result<Cleanable, LogError> {
-        let first_dirty = self.cleaned_to.max(self.start_offset);
+        let first_dirty = self.cleaned_to.max(self.start_offset());
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
         let is_clean = self.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
-        if is_clean || self.config.copy.is_closed() {
+        if is_clean || self.is_being_filled() {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
@@ -212,9 +212,13 @@ impl Log {
     /// Where the part ends that may be cleaned. Behind it records are not durable, not stable, or in a segment that
     /// waits for its first sync.
     fn cleaning_limit(&self, upper: Offset) -> Offset {
-        let unsynced =
-            self.rolled().iter().find(|rolled| rolled.is_unsynced()).map(|rolled| rolled.end.plus(-1));
-        upper.min(self.durable_offset).min(unsynced.unwrap_or(upper)).min(self.last_stable_offset(upper))
+        let unsynced = self
+            .durability
+            .rolled()
+            .iter()
+            .find(|rolled| rolled.is_unsynced())
+            .map(|rolled| rolled.end.plus(-1));
+        upper.min(self.durability.end()).min(unsynced.unwrap_or(upper)).min(self.last_stable_offset(upper))
     }
 
     /// Closes the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, so that it can be
@@ -227,9 +231,9 @@ impl Log {
         let Some(active) = self.segments.back().filter(|active| active.size_bytes > 0) else {
             return Ok(false);
         };
-        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.begun_ms);
+        let first = active.first_timestamp.filter(|&first| first >= 0).or(self.segments.begun_ms());
         let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
-        if !compact_enabled || self.config.copy.is_closed() || age_ms <= max_compaction_lag_ms {
+        if !compact_enabled || self.is_being_filled() || age_ms <= max_compaction_lag_ms {
             return Ok(false);
         }
         self.roll().map(|()| true)
@@ -245,9 +249,8 @@ impl Log {
         if cleanable.dirty_bytes == 0 || !self.config.compact_enabled {
             return Ok(None);
         }
-        let nexts = self.segments.iter().skip(1).map(|next| next.base_offset).chain([self.end_offset]);
-        let sources: io::Result<Vec<SourceSegment>> =
-            self.segments.iter().zip(nexts).map(|(segment, next)| SourceSegment::of(segment, next)).collect();
+        let source = |index| SourceSegment::of(&self.segments[index], self.segments.extent(index).end);
+        let sources: io::Result<Vec<SourceSegment>> = (0..self.segments.len()).map(source).collect();
         let mut sources = sources.map_err(|error| LogError::io("cannot read an index", error))?;
         let count = sources.iter().take_while(|source| source.next_offset <= cleanable.end).count();
         let rest = sources.split_off(count);
@@ -261,7 +264,7 @@ impl Log {
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             last_batches: last_batches.collect(),
-            epoch_changes: self.epochs.entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
+            epoch_changes: self.epochs().entries().iter().skip(1).map(|epoch| epoch.start_offset).collect(),
             keeps_markers: false,
             gaps_below: self.gaps_below,
             shared_files: Arc::clone(&self.shared_files),
@@ -324,15 +327,14 @@ impl Log {
             return Err(self.fence("cannot replace segments by a compacted one", &error));
         }
         cleaned.moved_to(&self.dir);
-        self.segments.drain(first..first + group.len());
         // With transactions, the cleaning has it rebuilt.
         cleaned.aborts =
             Some(AbortIndex::empty_from(if cleaned.has_transactions { end } else { base_offset }));
-        self.segments.insert(first, cleaned);
+        self.segments.replace(first..first + group.len(), cleaned);
         self.keep_abort_index(first);
         self.gaps_below = self.gaps_below.max(plan.end);
         self.is_changed = true;
-        self.unsynced.dir = true;
+        self.durability.note_names();
         Ok(Swapped::Done)
     }
 
@@ -341,7 +343,7 @@ impl Log {
     /// never reach the disk, or be removed when the log is truncated. Mostly the snapshot is there already.
     fn keep_producers(&mut self, end: Offset, now_ms: i64) -> Result<(), LogError> {
         // A ticket may be about to write it, and two writers would interfere.
-        for rolled in self.rolled().into_iter().filter(|rolled| rolled.end == end) {
+        for rolled in self.durability.rolled().into_iter().filter(|rolled| rolled.end == end) {
             let written = rolled.write_side_files(self.files());
             written.map_err(|error| self.fence("cannot write a producer snapshot", &error))?;
         }
@@ -352,10 +354,7 @@ impl Log {
         // Nothing more may be written to the old indexes, whose names the new ones are about to get.
         self.segments[first].retire();
         for index in (first + 1..first + count).rev() {
-            let Some(segment) = self.segments.remove(index) else { break };
-            let renamed = self.rename_deleted(&segment, now_ms);
-            self.segments.insert(index, segment);
-            renamed?;
+            self.rename_deleted(index, now_ms)?;
         }
         SWAPPED_EXTENSIONS
             .iter()

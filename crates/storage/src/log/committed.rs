@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::abort_indexes::{IndexSource, Indexing};
+use super::segments::Segments;
 use super::{Log, LogError, LogSlice, read_error};
 use crate::aborts::AbortedTransaction;
 use crate::descriptors::Borrower;
@@ -81,7 +82,7 @@ impl CommittedRead {
         if let Some(indexing) = self.indexing.take() {
             log.indexing_end(indexing)?;
         }
-        let upper = upper.min(log.end_offset);
+        let upper = upper.min(log.end_offset());
         let Some((index, first)) = log.locate(self.from, upper)? else { return Ok(Some(Default::default())) };
         let slice_to = |end: Offset| {
             let (segment, at_least_one) = (&log.segments[index], self.at_least_one_batch);
@@ -99,7 +100,7 @@ impl CommittedRead {
             return Ok(Some((slice_to(plain_to.min(upper))?, Vec::new())));
         }
         let last_position = first.position.saturating_add(self.max_bytes.max(1) as u64);
-        match log.aborted(index, &first, last_position, upper) {
+        match log.segments.aborted(index, &first, last_position, upper) {
             Ok((end, aborted)) => return Ok(Some((slice_to(end)?, aborted))),
             Err((_, IndexSource::Batches)) if plain_to.is_none() => {
                 let segment = &log.segments[index];
@@ -137,7 +138,7 @@ impl CommittedRead {
     }
 }
 
-impl Log {
+impl Segments {
     /// Where a slice has to end that begins with `first`, in the segment at `index`, and its aborted transactions. The slice reaches
     /// neither `last_position` nor `upper`. The error is the segment whose index is lacking, and where to look for it.
     fn aborted(
@@ -147,7 +148,7 @@ impl Log {
         last_position: u64,
         upper: Offset,
     ) -> Result<(Offset, Vec<AbortedTransaction>), (usize, IndexSource)> {
-        let known_from = |index: usize, from: Offset| match &self.segments[index].aborts {
+        let known_from = |index: usize, from: Offset| match &self[index].aborts {
             None => Err((index, IndexSource::Files)),
             Some(aborts) if aborts.complete_from > from => Err((index, IndexSource::Batches)),
             Some(aborts) => Ok(aborts),
@@ -159,8 +160,7 @@ impl Log {
         if own.is_shrunk {
             return Err((index, IndexSource::Files));
         }
-        let near =
-            if own.entries.is_empty() { None } else { self.segments[index].offset_behind(last_position) };
+        let near = if own.entries.is_empty() { None } else { self[index].offset_behind(last_position) };
         let mut end = near.unwrap_or(upper).min(self.extent(index).end).clamp(first.next_offset(), upper);
         let mut aborted = Vec::new();
         let mut aborts = own;
@@ -171,10 +171,10 @@ impl Log {
             let last = entries.iter().position(|entry| entry.last_stable_offset >= end);
             let candidates = last.map_or(entries, |last| &entries[..=last]);
             aborted.extend(candidates.iter().filter(|entry| entry.first_offset < end));
-            if last.is_some() || next == self.segments.len() || aborts.open_from >= end {
+            if last.is_some() || next == self.len() || aborts.open_from >= end {
                 break;
             }
-            aborts = known_from(next, self.segments[next].base_offset)?;
+            aborts = known_from(next, self[next].base_offset)?;
             entries = &aborts.entries;
         }
         aborted.sort_unstable_by_key(|entry: &AbortedTransaction| entry.first_offset);

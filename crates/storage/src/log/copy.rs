@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::Offset;
 
-use super::trim::DELETED_SUFFIX;
+use super::deleted::DELETED_SUFFIX;
 use super::{CLEANED_SUFFIX, Log, SIDE_EXTENSIONS};
 use crate::descriptors::DescriptorSlot;
 use crate::directory::COPY_MARK;
@@ -85,7 +85,7 @@ impl LogCopy {
     /// # Errors
     /// What has kept the last round from copying a segment.
     pub fn plan(&mut self, log: &Log) -> io::Result<()> {
-        let unsettled_end = log.rolled().first().map_or(Offset(i64::MAX), |rolled| rolled.end);
+        let unsettled_end = log.durability.rolled().first().map_or(Offset(i64::MAX), |rolled| rolled.end);
         let mut earlier = std::mem::take(&mut self.segments).into_iter().peekable();
         self.next = None;
         for (index, segment) in log.segments.iter().enumerate() {

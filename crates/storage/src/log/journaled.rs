@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::{Log, LogError, Unsynced, is_out_of_files};
+use super::{Log, LogError, is_out_of_files};
+use crate::files::File;
 use crate::journal::{Journal, Tail};
 use crate::planted::{Bug, planted};
 
@@ -16,13 +17,14 @@ pub(super) struct Journaled {
     /// The journal, and the log's name in it.
     link: Option<(Arc<Journal>, Arc<str>)>,
     /// This process has made the log's directory.
-    pub(super) has_made_dir: bool,
-    /// Only an entry vouches for the directory, its topic id and its first segment. Replay would make them anew, without what a
-    /// direct sync has written: so that has to sync them.
-    pub(super) has_lazy_names: bool,
+    has_made_dir: bool,
 }
 
 impl Journaled {
+    pub(super) fn note_made_dir(&mut self) {
+        self.has_made_dir = true;
+    }
+
     pub(super) fn journal(&self) -> Option<&Arc<Journal>> {
         self.link.as_ref().map(|(journal, _)| journal)
     }
@@ -52,41 +54,36 @@ impl Log {
     /// Whether an entry of the journal can stand for the next sync: nothing is unsynced but a short tail of the active segment.
     #[must_use]
     pub fn fits_journal(&self) -> bool {
-        let Unsynced { rolled, data, tail_from, epochs, dir, parent } = &self.unsynced;
-        let (Some(journal), Some(active), Some(from)) =
-            (self.journaled.journal(), self.segments.back(), tail_from)
-        else {
-            return false;
-        };
+        self.short_tail().is_some()
+    }
+
+    /// That tail, as the log's durability describes it.
+    fn short_tail(&self) -> Option<(&Arc<dyn File>, u64, bool)> {
+        let (journal, active) = (self.journaled.journal()?, self.segments.back()?);
         // Replay makes a new directory with a topic id and a first segment, and nothing else.
         let is_bare = self.journaled.has_made_dir
             && active.base_offset == Offset(0)
             && self.gaps_below == Offset(0)
             && self.truncations == 0;
-        let are_names_covered =
-            if *dir || *parent { is_bare && *from == 0 } else { is_bare || !self.journaled.has_lazy_names };
-        data.is_some()
-            && rolled.is_empty()
-            && !epochs
-            && are_names_covered
-            // Replay cuts nothing off.
-            && !self.is_cut_unsynced
-            && self.metadata.is_some()
-            && active.size_bytes > *from
-            && journal.takes(active.size_bytes - from)
+        self.durability.tail(is_bare).filter(|&(_, from, _)| {
+            !self.epochs.is_due()
+                && self.metadata.is_some()
+                && active.size_bytes > from
+                && journal.takes(active.size_bytes - from)
+        })
     }
 
     /// What the next ticket offers to the journal, for as long as `offer` lives.
     pub(super) fn tail(&self, offer: &Arc<()>) -> Option<Tail> {
-        let (_, name) = self.journaled.link.as_ref().filter(|_| self.fits_journal())?;
-        let (active, from) = (self.segments.back()?, self.unsynced.tail_from?);
+        let (file, from, is_new) = self.short_tail()?;
+        let ((_, name), active) = (self.journaled.link.as_ref()?, self.segments.back()?);
         Some(Tail {
             log: Arc::clone(name),
             topic_id: self.metadata?.topic_id,
             base_offset: active.base_offset,
             bytes: from + u64::from(planted(Bug::JournalLeavesGap) && from > 0)..active.size_bytes,
-            is_new: self.unsynced.dir || self.unsynced.parent,
-            file: Arc::clone(&self.unsynced.data.as_ref()?.0),
+            is_new,
+            file: Arc::clone(file),
             offer: Arc::downgrade(offer),
         })
     }
@@ -96,7 +93,7 @@ impl Log {
     /// # Errors
     /// `Io` if too many files are open; `Failed`.
     pub(super) fn leave_journal(&mut self, below: Offset) -> Result<(), LogError> {
-        self.in_flight.offer = None;
+        self.durability.withdraw_offer();
         let Some((journal, name)) = &self.journaled.link else { return Ok(()) };
         match journal.void([&**name], below) {
             Ok(()) => Ok(()),

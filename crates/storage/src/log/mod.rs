@@ -10,20 +10,24 @@ mod clean;
 mod committed;
 mod config;
 mod copy;
+mod copy_mark;
+mod deleted;
+mod durability;
+mod epoch_file;
 mod journaled;
 mod moving;
 mod read;
 mod rolled;
+mod segments;
 mod shared_files;
+mod snapshots;
 mod stable;
 mod staged;
 mod start_producers;
 mod sync;
 mod trim;
 
-use std::collections::VecDeque;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -32,17 +36,21 @@ use ottla_protocol::records::BatchHeader;
 use rustix::io::Errno;
 
 use crate::descriptors::Descriptors;
-use crate::epochs::{EpochStart, LeaderEpochs};
-use crate::files::{File, Files};
+use crate::epochs::LeaderEpochs;
+use crate::files::Files;
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
 use crate::recovery::Found;
 use crate::segment::{Segment, SegmentError, segment_path};
 
+use deleted::DeletedFiles;
+use durability::Durability;
+use epoch_file::EpochFile;
 use journaled::Journaled;
-use rolled::{Pinned, Rolled};
+use segments::Segments;
 use shared_files::SharedFiles;
+use snapshots::Snapshots;
 use stable::Unstable;
 
 pub use crate::recovery::OnDamage;
@@ -55,6 +63,7 @@ pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
 pub use committed::{CommittedRead, READ_ABORTS_MAX};
 pub use config::{COPIED_OFFSET_MAX, CopyState, DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
 pub use copy::{CopyProgress, LogCopy};
+pub use deleted::Removal;
 pub use moving::MoveError;
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
@@ -62,8 +71,8 @@ pub use read::{
 pub(crate) use rolled::UNSYNCED_MARK;
 pub use staged::StagedFiles;
 pub use sync::SyncTicket;
+pub use trim::RemovedSegment;
 pub(crate) use trim::SIDE_EXTENSIONS;
-pub use trim::{Removal, RemovedSegment};
 
 /// One partition's log. All offsets are absolute, and end offsets are exclusive.
 #[derive(Debug)]
@@ -73,75 +82,24 @@ pub struct Log {
     pub(crate) config: LogConfig,
     /// Content of the directory's `partition.metadata`, if it is to have one.
     metadata: Option<PartitionMetadata>,
-    /// In offset order; the last one is active. Empty before the first append and after the log was emptied.
-    pub(crate) segments: VecDeque<Segment>,
-    pub(crate) start_offset: Offset,
-    pub(crate) end_offset: Offset,
-    pub(crate) durable_start: Offset,
-    pub(crate) durable_offset: Offset,
+    pub(crate) segments: Segments,
+    pub(crate) durability: Durability,
+    journaled: Journaled,
     /// Where compaction continues. Below, each key occurs at most once, not counting records that DeleteRecords has hidden.
     pub(crate) cleaned_to: Offset,
     /// Below this offset there may be gaps, whatever the cleanup policy is now. A file beside the segments holds it.
     pub(crate) gaps_below: Offset,
-    pub(crate) epochs: LeaderEpochs,
-    /// The epochs have changed since their file was last due to be written. That happens when a segment is closed: until then the
-    /// active segment's batches hold them, and every unclean opening reads those.
-    pub(crate) epochs_changed: bool,
+    pub(crate) epochs: EpochFile,
     pub(crate) producers: ProducerStates,
+    pub(crate) snapshots: Snapshots,
     unstable: Unstable,
-    pub(crate) unsynced: Unsynced,
-    /// Recovery did not sync the active segment: its file on disk may still be longer than in the page cache.
-    pub(crate) is_cut_unsynced: bool,
-    /// The leader epochs known to be in their file on disk.
-    pub(crate) epochs_on_disk: LeaderEpochs,
+    pub(crate) deleted: DeletedFiles,
     shared_files: Arc<SharedFiles>,
     /// Counts truncations and moves. A sync that began before one says nothing about data appended after it.
     truncations: u64,
-    /// Data of the outstanding ticket. How much of it is on disk is unknown.
-    in_flight: InFlight,
-    journaled: Journaled,
-    /// When the active segment got its first batch since it was created, or since the log was opened. Its age counts from here if
-    /// its batches have no timestamps.
-    begun_ms: Option<i64>,
     /// Whether anything was written since the log was opened as clean.
     pub(crate) is_changed: bool,
-    /// The log's end when the last producer snapshot was made, so that none is written twice.
-    pub(crate) snapshot_at: Option<Offset>,
-    /// Bytes of the segments that were closed since that snapshot.
-    unnoted_bytes: u64,
-    deleted: Vec<trim::Deleted>,
     fenced: Option<String>,
-}
-
-/// What the next sync has to bring to disk.
-#[derive(Debug, Default)]
-pub(crate) struct Unsynced {
-    /// Closed segments, the oldest first.
-    rolled: Vec<Arc<Rolled>>,
-    /// The active segment's file, pinned, when it has unsynced data.
-    data: Option<Pinned>,
-    /// Where that data begins, if the file was only appended to since.
-    tail_from: Option<u64>,
-    pub(crate) epochs: bool,
-    /// The log's directory may hold names that are not on disk.
-    pub(crate) dir: bool,
-    /// The name of the directory itself, and its `partition.metadata`, may not be on disk.
-    pub(crate) parent: bool,
-}
-
-/// The data of an outstanding ticket.
-#[derive(Debug, Default)]
-struct InFlight {
-    rolled: Vec<Arc<Rolled>>,
-    data: Option<Arc<dyn File>>,
-    /// While it lives, the journal may take the ticket.
-    offer: Option<Arc<()>>,
-}
-
-impl InFlight {
-    fn is_empty(&self) -> bool {
-        self.rolled.is_empty() && self.data.is_none()
-    }
 }
 
 impl Log {
@@ -206,29 +164,19 @@ impl Log {
             dir,
             config,
             metadata: None,
-            segments: VecDeque::new(),
-            start_offset: from.log_start_offset,
-            end_offset: from.log_start_offset,
-            durable_start: from.log_start_offset,
-            durable_offset: from.log_start_offset,
+            segments: Segments::empty_at(from.log_start_offset),
+            durability: Durability::at(from.log_start_offset),
+            journaled: Journaled::default(),
             cleaned_to: from.cleaned_to,
             gaps_below: Offset(0),
-            epochs: LeaderEpochs::default(),
-            epochs_changed: false,
-            epochs_on_disk: LeaderEpochs::default(),
-            shared_files: Arc::default(),
+            epochs: EpochFile::default(),
             producers: ProducerStates::default(),
+            snapshots: Snapshots::default(),
             unstable: Unstable::default(),
-            unsynced: Unsynced::default(),
-            is_cut_unsynced: false,
+            deleted: DeletedFiles::default(),
+            shared_files: Arc::default(),
             truncations: 0,
-            in_flight: InFlight::default(),
-            journaled: Journaled::default(),
-            begun_ms: None,
             is_changed: false,
-            snapshot_at: None,
-            unnoted_bytes: 0,
-            deleted: Vec::new(),
             fenced: None,
         }
     }
@@ -242,25 +190,25 @@ impl Log {
     /// First offset that can be read.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
-        self.start_offset
+        self.segments.start()
     }
 
     /// The next record's offset.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
-        self.end_offset
+        self.segments.end()
     }
 
     /// Everything below is deleted durably. At most [`Log::start_offset`].
     #[must_use]
     pub fn durable_start(&self) -> Offset {
-        self.durable_start
+        self.durability.start()
     }
 
     /// Everything below is on disk.
     #[must_use]
     pub fn durable_offset(&self) -> Offset {
-        if planted(Bug::AckBeforeSync) { self.end_offset } else { self.durable_offset }
+        if planted(Bug::AckBeforeSync) { self.end_offset() } else { self.durability.end() }
     }
 
     /// The recovery point to checkpoint. Recovery learns leader epochs from the segments that it reads, which begin at the recovery
@@ -268,29 +216,23 @@ impl Log {
     /// disk, or a crash before the next roll; if it were lost, replicas would truncate at different offsets.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        if self.epochs == self.epochs_on_disk {
-            return self.durable_offset;
-        }
-        // Deleting records does not rewrite the file; opening the log truncates its content in the same way.
-        let mut on_disk = self.epochs_on_disk.clone();
-        on_disk.truncate_from_start(self.start_offset);
-        let is_missing = |epoch: &&EpochStart| !on_disk.entries().contains(epoch);
-        let missing = self.epochs.entries().iter().find(is_missing).map(|epoch| epoch.start_offset);
-        let is_behind = |start: &Offset| self.segment_index(*start) < self.segment_index(self.durable_offset);
-        missing.filter(is_behind).map_or(self.durable_offset, |start| start.min(self.durable_offset))
+        let durable = self.durability.end();
+        let is_behind = |start: &Offset| self.segments.index_of(*start) < self.segments.index_of(durable);
+        let missing = self.epochs.first_unwritten(self.start_offset());
+        missing.filter(is_behind).map_or(durable, |start| start.min(durable))
     }
 
     /// Whether something waits for a sync.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
-        let Unsynced { rolled, data, epochs, dir, parent, .. } = &self.unsynced;
-        !rolled.is_empty() || data.is_some() || *epochs || *dir || *parent
+        self.durability.is_dirty() || self.epochs.is_due()
     }
 
     /// Whether a sync would change what is known to be on disk.
     #[must_use]
     pub fn wants_sync(&self) -> bool {
-        let is_ahead = self.durable_offset() < self.end_offset || self.durable_start < self.start_offset;
+        let is_ahead =
+            self.durable_offset() < self.end_offset() || self.durability.start() < self.start_offset();
         // A log without files has nothing to sync.
         self.is_dirty() || (is_ahead && !self.segments.is_empty())
     }
@@ -298,7 +240,7 @@ impl Log {
     /// Whether closed segments wait for a sync. Their files stay open until then, even if the segments are deleted.
     #[must_use]
     pub fn has_unsynced_segments(&self) -> bool {
-        !self.unsynced.rolled.is_empty()
+        self.durability.has_unsynced_segments()
     }
 
     /// Whether this log should be synced soon to free file descriptors: files with unsynced data stay open, and all logs together
@@ -317,7 +259,7 @@ impl Log {
     /// Bytes of all segments, without indexes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.size_bytes).sum()
+        self.segments.size_bytes()
     }
 
     /// How many segments there are.
@@ -329,12 +271,12 @@ impl Log {
     /// The start offsets of the leader epochs.
     #[must_use]
     pub fn epochs(&self) -> &LeaderEpochs {
-        &self.epochs
+        self.epochs.current()
     }
 
     /// Records that a leader epoch begins at the end of the log, before its first batch.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
-        self.epochs_changed |= self.epochs.assign(epoch, self.end_offset);
+        self.epochs.assign(epoch, self.end_offset());
     }
 
     /// The producers whose batches are in the log.
@@ -351,7 +293,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<SequenceCheck, ProducerError> {
         // The producer state is complete for what this leader has appended itself, since its leadership began.
-        let led_from = self.epochs.latest().map_or(self.gaps_below, |latest| latest.start_offset);
+        let led_from = self.epochs().latest().map_or(self.gaps_below, |latest| latest.start_offset);
         self.producers.check_behind_gaps(header, self.gaps_below.min(led_from), now_ms)
     }
 
@@ -376,39 +318,14 @@ impl Log {
         &self.config
     }
 
-    /// Changes the settings, from the next append on.
-    pub fn set_config(&mut self, config: LogConfig) {
-        let mark = config.copy.mark();
-        if mark != self.config.copy.mark() && mark == self.end_offset {
-            self.producers.clear();
-        }
-        self.config = config;
-    }
-
-    /// Whether the log ends among copied batches, so that its producers are those of another cluster.
-    #[must_use]
-    pub fn is_below_mark(&self) -> bool {
-        self.end_offset < self.config.copy.mark()
-    }
-
-    /// From the log's start to its mark; empty unless it holds copied batches, or is about to.
-    pub(crate) fn copied(&self) -> Range<Offset> {
-        self.start_offset..self.config.copy.mark()
-    }
-
     pub(crate) fn files(&self) -> &dyn Files {
         &**self.descriptors.files()
-    }
-
-    /// The segment that holds `offset`, or the last that begins below it.
-    pub(crate) fn segment_index(&self, offset: Offset) -> usize {
-        self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
 
     /// Base offset of the segment that holds `offset`.
     #[must_use]
     pub fn segment_start(&self, offset: Offset) -> Offset {
-        self.segments.get(self.segment_index(offset)).map_or(self.start_offset, |segment| segment.base_offset)
+        self.segments.holding(offset).map_or(self.start_offset(), |segment| segment.base_offset)
     }
 
     fn check_usable(&self) -> Result<(), LogError> {

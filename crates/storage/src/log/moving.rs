@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
+use super::deleted::DeletedFiles;
 use super::journaled::Journaled;
 use super::{Log, LogCopy, LogError, is_passing};
 use crate::directory::{COPY_MARK, CheckpointOffsets, LogDirectory, moved_mark};
@@ -47,13 +48,13 @@ impl Log {
         name: &TopicPartition,
         high_watermark: Offset,
     ) -> Result<(), MoveError> {
-        assert!(self.in_flight.is_empty(), "a ticket would sync the old files");
+        assert!(!self.durability.is_in_flight(), "a ticket would sync the old files");
         self.check_usable()?;
         check_online(target)?;
         if self.segments.is_empty() {
             // The mark needs a directory.
             self.make_dir()?;
-            (self.unsynced.dir, self.unsynced.parent) = (true, true);
+            self.durability.note_directory();
         }
         self.sync()?;
         copy.complete(self).map_err(MoveError::Copy)?;
@@ -91,14 +92,14 @@ impl Log {
         self.segments.iter_mut().for_each(|segment| segment.copied_to(&copy.dir));
         // Cleanings and readers of indexes that are under way use the old directory.
         self.truncations += 1;
-        self.is_cut_unsynced = false;
-        self.deleted.clear();
+        self.durability.note_moved();
+        self.deleted = DeletedFiles::default();
         // Entries in the old journal are cancelled when the old directory is deleted. Until then they apply to that one.
         self.journaled = Journaled::default();
         self.set_journal(Arc::clone(target.journal()));
         // If it stays, the next opening removes it. The next sync makes this durable.
         drop(self.files().remove_file(&self.dir.join(COPY_MARK)));
-        self.unsynced.dir = true;
+        self.durability.note_names();
     }
 }
 

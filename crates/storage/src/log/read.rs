@@ -334,7 +334,7 @@ impl Log {
         max_bytes: usize,
         at_least_one_batch: bool,
     ) -> Result<LogSlice, LogError> {
-        let upper = upper.min(self.end_offset);
+        let upper = upper.min(self.end_offset());
         match self.locate(from, upper)? {
             Some((index, first)) => {
                 self.slice(reader, &self.segments[index], &first, upper, max_bytes, at_least_one_batch)
@@ -349,14 +349,14 @@ impl Log {
         from: Offset,
         upper: Offset,
     ) -> Result<Option<(usize, BatchLocation)>, LogError> {
-        let (start, end) = (self.start_offset, self.end_offset);
+        let (start, end) = (self.start_offset(), self.end_offset());
         if from < start || from > end {
             return Err(LogError::OffsetOutOfRange { asked: from, start, end });
         }
         if from >= upper {
             return Ok(None);
         }
-        for (index, segment) in self.segments.iter().enumerate().skip(self.segment_index(from)) {
+        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(from)) {
             // A segment may end before `from`, since compaction leaves gaps.
             let located = segment.locate(from).map_err(|error| self.segment_error(segment, from, error))?;
             if let Some(first) = located {
@@ -466,8 +466,8 @@ impl Log {
         timestamp: i64,
         from: Offset,
     ) -> Result<Option<ScanRange>, LogError> {
-        let from = from.max(self.start_offset);
-        for (index, segment) in self.segments.iter().enumerate().skip(self.segment_index(from)) {
+        let from = from.max(self.start_offset());
+        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(from)) {
             if self.in_segment(segment, Segment::max_timestamp)?.timestamp < timestamp {
                 continue;
             }
@@ -484,8 +484,8 @@ impl Log {
     /// # Errors
     /// `Damaged`, `Io`.
     pub fn scan_range(&self, from: Offset) -> Result<Option<ScanRange>, LogError> {
-        let from = from.clamp(self.start_offset, self.end_offset);
-        let Some((index, first)) = self.locate(from, self.end_offset)? else { return Ok(None) };
+        let from = from.clamp(self.start_offset(), self.end_offset());
+        let Some((index, first)) = self.locate(from, self.end_offset())? else { return Ok(None) };
         let file = self.in_segment(&self.segments[index], |segment| Ok(segment.log.get()?))?;
         Ok(Some(self.scan_range_of(index, file, [Some(first.position); 2])))
     }
@@ -498,7 +498,7 @@ impl Log {
             positions,
             end: segment.size_bytes,
             next_segment: self.segments.get(index + 1).map(|next| next.base_offset),
-            start: self.start_offset,
+            start: self.start_offset(),
         }
     }
 
@@ -508,7 +508,7 @@ impl Log {
     /// `Damaged`, `Io`.
     pub fn max_timestamp(&self) -> Result<i64, LogError> {
         let mut highest = -1;
-        for segment in &self.segments {
+        for segment in self.segments.iter() {
             highest = highest.max(self.in_segment(segment, Segment::max_timestamp)?.timestamp);
         }
         Ok(highest)

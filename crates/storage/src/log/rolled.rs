@@ -1,19 +1,17 @@
 //! A segment that was closed while it had unsynced data, and its side files. The append that closes it only records this; the next
 //! ticket does the work.
 
-use std::io::{self, IoSlice};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_protocol::ids::Offset;
 
-use super::is_passing;
+use super::snapshots::Snapshot;
 use crate::aborts::SealedIndex;
-use crate::checkpoint;
 use crate::descriptors::DescriptorSlot;
-use crate::files::{File, Files, Open, remove_if_there};
+use crate::files::{File, Files, remove_if_there};
 use crate::index::Indexes;
-use crate::producers::{ProducerStates, snapshot_file_name};
 
 /// Extension of a marker file: the segment began before everything before it was on disk. The marker is made before the segment,
 /// and removed durably before anything of the segment counts as durable. So if it is there after a crash, a hole before the segment
@@ -35,39 +33,6 @@ pub(super) struct Rolled {
     pub(super) mark: Option<PathBuf>,
     /// Locked while they are written, so that no file appears after it was cancelled.
     unwritten: Mutex<(Option<SealedIndex>, Option<Snapshot>)>,
-}
-
-/// The producer state at the end of the segment.
-#[derive(Debug)]
-pub(super) struct Snapshot {
-    path: PathBuf,
-    bytes: Vec<u8>,
-    /// Without producers it only saves the next opening a walk over the batches, which is not worth a sync.
-    is_empty: bool,
-}
-
-impl Snapshot {
-    pub(super) fn of(producers: &ProducerStates, dir: &Path, offset: Offset) -> Self {
-        let path = dir.join(snapshot_file_name(offset));
-        Self { path, bytes: producers.encode(), is_empty: producers.is_empty() }
-    }
-
-    /// Writes the snapshot, durably unless it is empty. False if the disk is full or no file descriptor is left: this is no error,
-    /// since the log holds the same information.
-    pub(super) fn write(&self, files: &dyn Files) -> io::Result<bool> {
-        let written = if self.is_empty {
-            files.open(&self.path, Open::Create).and_then(|file| {
-                file.set_len(0)?;
-                file.write_all_at(&mut [IoSlice::new(&self.bytes)], 0)
-            })
-        } else {
-            checkpoint::write_atomically(files, &self.path, &self.bytes)
-        };
-        match written {
-            Err(error) if is_passing(&error) => Ok(false),
-            other => other.map(|()| true),
-        }
-    }
 }
 
 impl Rolled {

@@ -53,7 +53,7 @@ impl Log {
         let ended = self.unstable.ended.get(self.unstable.committed_count(high_watermark));
         let ended = ended.map(|(_, first)| *first).filter(|_| !planted(Bug::StablePassesMarker));
         let open = || self.producers.first_open_offset().filter(|_| !planted(Bug::StableIgnoresOpen));
-        ended.or_else(open).map_or(high_watermark, |first| first.min(high_watermark)).max(self.start_offset)
+        ended.or_else(open).map_or(high_watermark, |first| first.min(high_watermark)).max(self.start_offset())
     }
 
     /// The offset after the last transactional batch or marker; 0 if there is none. Those that were committed when the log was opened
@@ -88,9 +88,9 @@ impl Log {
         if !self.producers.has_transactional() && self.copied().is_empty() {
             return Ok(());
         }
-        self.unstable.unseen_end = high_watermark.min(self.end_offset);
-        if high_watermark < self.end_offset {
-            self.unstable = self.read_unstable(self.end_offset, now_ms)?;
+        self.unstable.unseen_end = high_watermark.min(self.end_offset());
+        if high_watermark < self.end_offset() {
+            self.unstable = self.read_unstable(self.end_offset(), now_ms)?;
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl Log {
         });
         match replayed {
             // What follows the damage is unknown, so that nothing is stable before all of it is committed.
-            Err(LogError::Damaged(_)) => unstable.ended = [(end.plus(-1), self.start_offset)].into(),
+            Err(LogError::Damaged(_)) => unstable.ended = [(end.plus(-1), self.start_offset())].into(),
             replayed => replayed?,
         }
         Ok(unstable)

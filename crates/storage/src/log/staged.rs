@@ -46,21 +46,19 @@ impl Log {
         }
         self.check_usable()?;
         self.cut_filler()?;
-        if let Some((_, slot)) = self.unsynced.data.take() {
-            slot.unpin();
-        }
+        self.durability.unpin();
         if self.is_changed && !self.segments.is_empty() && !self.is_bare() {
             self.seal_active(false)?;
-            if self.snapshot_at != Some(self.end_offset) {
-                match self.stage(&snapshot_file_name(self.end_offset), &self.producers.encode()) {
+            if !self.snapshots.has_one_at(self.end_offset()) {
+                match self.stage(&snapshot_file_name(self.end_offset()), &self.producers.encode()) {
                     Ok(path) => staged.0.push(path),
                     // The batches hold the same information.
                     Err(error) if is_passing(&error) => {}
                     Err(error) => return Err(self.fence("cannot write a producer snapshot", &error)),
                 }
             }
-            if self.epochs_changed {
-                let written = self.stage(LEADER_EPOCH_FILE, self.epochs.encode().as_bytes());
+            if self.epochs.is_changed() {
+                let written = self.stage(LEADER_EPOCH_FILE, self.epochs().encode().as_bytes());
                 staged.0.push(written.map_err(|error| LogError::io("cannot write leader epochs", error))?);
             }
         }

@@ -13,14 +13,14 @@ impl Log {
     /// # Errors
     /// `Io`.
     pub fn start_producers(&self, now_ms: i64) -> Result<Option<ProducerStates>, LogError> {
-        if self.start_offset == Offset(0) || self.producers.is_empty() {
+        if self.start_offset() == Offset(0) || self.producers.is_empty() {
             return Ok(None);
         }
-        if self.start_offset == self.end_offset {
+        if self.start_offset() == self.end_offset() {
             return Ok(Some(self.producers.clone()));
         }
         let before = |first| crate::recovery::producers_before(self, first, now_ms);
-        match self.batch_boundary(self.start_offset).and_then(before) {
+        match self.batch_boundary(self.start_offset()).and_then(before) {
             Ok((producers, _)) => Ok(Some(producers).filter(|producers| !producers.is_empty())),
             // Damage in deleted records must not keep a follower from getting the others.
             Err(LogError::Damaged(_)) => Ok(None),
@@ -33,23 +33,23 @@ impl Log {
     /// # Errors
     /// `NoSpace`, `Io`: they were not taken. `Failed`.
     pub fn adopt_producers(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
-        let is_blank = self.start_offset == self.end_offset && self.producers.is_empty();
+        let is_blank = self.start_offset() == self.end_offset() && self.producers.is_empty();
         // The leader may have answered before it knew the mark.
-        let is_at_mark = self.end_offset > Offset(0) && self.end_offset == self.config.copy.mark();
-        if !is_blank || is_at_mark || planted(Bug::DeletedProducersUnknown) {
+        if !is_blank || self.is_at_mark() || planted(Bug::DeletedProducersUnknown) {
             return Ok(());
         }
         self.keep_start()?;
         // Recovery removes a snapshot beyond the log's end, so the segment that shows the end is on disk first.
-        let written = self.sync_all_names().and_then(|()| {
+        let written = self.durability.sync_all_names(&self.descriptors, &self.dir).and_then(|()| {
             self.descriptors
-                .with_reclaim(|| producers.write_snapshot(self.files(), &self.dir, self.end_offset))
+                .with_reclaim(|| producers.write_snapshot(self.files(), &self.dir, self.end_offset()))
         });
         written.map_err(|error| match is_passing(&error) {
             true => self.creation_error("cannot write a producer snapshot in", error),
             false => self.fence("cannot write a producer snapshot", &error),
         })?;
-        (self.producers, self.snapshot_at) = (producers.clone(), Some(self.end_offset));
+        self.producers = producers.clone();
+        self.snapshots.set_last(Some(self.end_offset()));
         Ok(())
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use rustix::io::Errno;
 
+use super::durability::Unsynced;
 use super::journaled::watched;
-use super::rolled::{Pinned, Rolled};
 use super::shared_files::SharedFiles;
-use super::{InFlight, Log, LogError, Unsynced, is_out_of_files, is_passing};
+use super::{Log, LogError, is_out_of_files, is_passing};
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::index::Indexes;
@@ -28,14 +28,9 @@ pub struct SyncTicket {
     first: Offset,
     up_to: Offset,
     truncations: u64,
-    /// Closed segments, the oldest first. They are synced before `data`, the active one's: later data must not count as durable
-    /// before earlier.
-    rolled: Vec<Arc<Rolled>>,
-    data: Option<Pinned>,
+    unsynced: Unsynced,
     epochs: Option<LeaderEpochs>,
     shared_files: Arc<SharedFiles>,
-    sync_dir: bool,
-    sync_parent: bool,
     /// The active segment's indexes, if they have enough unwritten entries.
     indexes: Option<Indexes>,
     journal: Option<Arc<Journal>>,
@@ -83,15 +78,15 @@ impl SyncTicket {
         if let Some(journaled) = &self.journaled {
             return journaled.clone().map(|()| missed).map_err(io::Error::other);
         }
-        if self.sync_parent {
+        if self.unsynced.parent {
             // Before any record counts as durable: otherwise its topic could not be determined.
             missed.names |= self.misses(|| PartitionMetadata::sync(files, &self.dir))?;
         }
         watched(self.journal.as_ref(), &self.dir, || {
-            self.rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
-            self.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+            self.unsynced.rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
+            self.unsynced.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
         })?;
-        for rolled in &self.rolled {
+        for rolled in &self.unsynced.rolled {
             rolled.write_side_files(files)?;
             rolled.remove_mark(files)?;
         }
@@ -110,10 +105,10 @@ impl SyncTicket {
                 }
             }
         };
-        if self.sync_dir && !is_dir_synced {
+        if self.unsynced.dir && !is_dir_synced {
             missed.names |= self.misses(|| files.sync_dir(&self.dir))?;
         }
-        if self.sync_parent
+        if self.unsynced.parent
             && let Some(parent) = self.dir.parent()
         {
             missed.names |= self.misses(|| files.sync_dir(parent))?;
@@ -158,27 +153,19 @@ impl Log {
     pub fn sync_begin(&mut self) -> SyncTicket {
         let offer = Arc::new(());
         let tail = self.tail(&offer);
-        let Unsynced { rolled, data, epochs, dir, parent, .. } = std::mem::take(&mut self.unsynced);
-        let has_lazy_names = std::mem::take(&mut self.journaled.has_lazy_names);
+        let unsynced = self.durability.begin_ticket(offer);
         let active = self.segments.back();
         let indexes = active.map(|active| &active.indexes).filter(|indexes| indexes.offsets.wants_flush());
-        let file = data.as_ref().map(|(file, _)| Arc::clone(file));
-        self.in_flight = InFlight { rolled: rolled.clone(), data: file, offer: Some(offer) };
         SyncTicket {
             descriptors: Arc::clone(&self.descriptors),
             dir: self.dir.clone(),
             // Without files, nothing on disk shows where the log begins or ends, and a sync does not change that.
-            first: self.segments.front().map_or(self.durable_start, |first| first.base_offset),
-            up_to: if active.is_some() { self.end_offset } else { self.durable_offset },
+            first: self.segments.front().map_or(self.durability.start(), |first| first.base_offset),
+            up_to: if active.is_some() { self.end_offset() } else { self.durability.end() },
             truncations: self.truncations,
-            // It stays pinned until the ticket is back. An append in between pins it once more.
-            data,
-            epochs: epochs.then(|| self.epochs.clone()),
+            unsynced,
+            epochs: self.epochs.take_due(),
             shared_files: Arc::clone(&self.shared_files),
-            // Closed segments get side files, and their markers are removed.
-            sync_dir: dir || has_lazy_names || !rolled.is_empty(),
-            rolled,
-            sync_parent: parent || has_lazy_names,
             indexes: indexes.cloned(),
             journal: self.journaled.journal().cloned(),
             tail,
@@ -194,33 +181,21 @@ impl Log {
     /// report success without having written anything. `Io` if no file descriptor was left to sync a directory: the next ticket
     /// does the rest.
     pub fn sync_end(&mut self, ticket: SyncTicket) -> Result<Offset, LogError> {
-        self.in_flight = InFlight::default();
-        ticket.rolled.iter().for_each(|rolled| rolled.unpin());
-        if let Some((_, slot)) = &ticket.data {
-            slot.unpin();
-        }
+        self.durability.release(&ticket.unsynced);
         let missed = ticket.done.map_err(|why| self.fence("sync failed", &io::Error::other(why)))?;
-        self.journaled.has_lazy_names |= ticket.journaled.is_some() && ticket.sync_parent;
-        self.is_cut_unsynced &= ticket.data.is_none();
+        self.durability.note_synced(&ticket.unsynced, ticket.journaled.is_some(), missed.names);
         let is_truncated = ticket.truncations != self.truncations && !planted(Bug::SyncCoversCut);
         // After a truncation these epochs are out of date, and the truncation has written its own.
-        if let Some(epochs) = ticket.epochs.as_ref().filter(|_| !is_truncated) {
-            if missed.epochs {
-                self.unsynced.epochs = true;
-            } else {
-                self.epochs_on_disk = epochs.clone();
-            }
+        if let Some(epochs) = ticket.epochs.filter(|_| !is_truncated) {
+            self.epochs.note_synced(epochs, missed.epochs);
         }
         if missed.names {
-            self.unsynced.dir |= ticket.sync_dir;
-            self.unsynced.parent |= ticket.sync_parent;
             return Err(LogError::io(format!("cannot sync {}", self.dir.display()), Errno::MFILE.into()));
         }
         if !is_truncated {
-            self.durable_start = self.durable_start.max(ticket.first);
-            self.durable_offset = self.durable_offset.max(ticket.up_to);
+            self.durability.advance(ticket.first, ticket.up_to);
         }
-        Ok(self.durable_offset)
+        Ok(self.durability.end())
     }
 
     /// Begins, runs and ends a sync, for owners without another thread.

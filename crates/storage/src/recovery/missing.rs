@@ -19,8 +19,8 @@ pub(super) fn recover_without_directory(
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    log.cleaned_to = log.start_offset;
-    let from = log.start_offset;
+    log.cleaned_to = log.start_offset();
+    let from = log.start_offset();
     let why = if recovery_point > from {
         format!("it is missing, but contained records up to offset {recovery_point}")
     } else if from > Offset(0) && on_damage == OnDamage::Cut {
@@ -39,7 +39,7 @@ pub(super) fn recover_without_segments(
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    if recovery_point <= log.start_offset {
+    if recovery_point <= log.start_offset() {
         return Ok(());
     }
     let why = format!("it has no segments, but contained records up to offset {recovery_point}");
@@ -60,7 +60,8 @@ pub(super) fn recover_moved(
         "it was moved to the log directory with id {target}, where it is missing; bring that back, or remove {} to lose what was written since",
         mark.display()
     );
-    on_damage.handle(DamagedRange { file, position: 0, from: log.start_offset, until: None, why }, report)?;
+    on_damage
+        .handle(DamagedRange { file, position: 0, from: log.start_offset(), until: None, why }, report)?;
     remove(log, &mark)?;
     sync_dir(log).map(|()| true)
 }
@@ -72,7 +73,7 @@ fn begin_anew(
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let (file, from) = (log.dir.display().to_string(), log.start_offset);
+    let (file, from) = (log.dir.display().to_string(), log.start_offset());
     on_damage.handle(DamagedRange { file, position: 0, from, until: None, why }, report)?;
     log.truncate_all_and_start_at(Offset(0), now_ms)
 }

@@ -51,8 +51,8 @@ pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<()
 /// Sets the log's producers. Returns whether there was a snapshot of them.
 pub(super) fn rebuild(log: &mut Log, entries: &[Entry], now_ms: i64) -> Result<bool, LogError> {
     let mut offsets = snapshot_offsets(entries);
-    remove_snapshots_above(log, &offsets, log.end_offset)?;
-    let end = log.end_offset;
+    remove_snapshots_above(log, &offsets, log.end_offset())?;
+    let end = log.end_offset();
     let (producers, found) = producers_at(log, &mut offsets, end, end, now_ms)?;
     // An older snapshot is useful only if the log may be truncated to it: at the beginning of a segment.
     for offset in offsets {
@@ -62,7 +62,7 @@ pub(super) fn rebuild(log: &mut Log, entries: &[Entry], now_ms: i64) -> Result<b
         }
     }
     log.producers = if planted(Bug::ProducersForgotten) { ProducerStates::default() } else { producers };
-    log.snapshot_at = found.filter(|&offset| offset == log.end_offset);
+    log.snapshots.set_last(found.filter(|&offset| offset == end));
     Ok(found.is_some())
 }
 
@@ -76,7 +76,9 @@ fn producers_at(
     read_from: Offset,
     now_ms: i64,
 ) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    let first = first_base(log);
+    // Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier snapshots do not help:
+    // the batches after them are gone, so that the producers' next batches would look out of order.
+    let first = log.segments.first_base();
     let (producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
     let from = found.unwrap_or(first);
     let mut replay = Replay::new(producers, from, &log.copied());
@@ -100,7 +102,7 @@ pub(crate) fn replay_transactions(
     now_ms: i64,
     mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
 ) -> Result<(), LogError> {
-    let (first, mut offsets) = (first_base(log), snapshot_offsets(&list(log)?));
+    let (first, mut offsets) = (log.segments.first_base(), snapshot_offsets(&list(log)?));
     let (producers, found) =
         newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
     let from = found.unwrap_or(first);
@@ -110,12 +112,6 @@ pub(crate) fn replay_transactions(
             take(header, replay.take(header, marker, now_ms));
         }
     })
-}
-
-/// Where a replay can begin. Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier
-/// snapshots do not help: the batches after them are gone, so that the producers' next batches would look out of order.
-fn first_base(log: &Log) -> Offset {
-    log.segments.front().map_or(log.start_offset, |first| first.base_offset)
 }
 
 /// The newest whole snapshot `within` these offsets, and its offset; without one, no producers. `offsets` are those of all

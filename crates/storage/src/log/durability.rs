@@ -1,0 +1,229 @@
+//! What of a log's segments and names is on disk, and what the next sync has to bring there.
+//!
+//! A change is recorded as unsynced. [`Durability::begin_ticket`] hands all of that to a ticket; when it is back,
+//! [`Durability::release`] follows, and after a success [`Durability::note_synced`] and [`Durability::advance`].
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
+
+use super::rolled::{Pinned, Rolled};
+use crate::descriptors::Descriptors;
+use crate::files::{File, Files};
+use crate::meta::PartitionMetadata;
+use crate::segment::Segment;
+
+#[derive(Debug, Default)]
+pub(crate) struct Durability {
+    /// Everything below is deleted durably.
+    start: Offset,
+    /// Everything below is on disk.
+    end: Offset,
+    unsynced: Unsynced,
+    in_flight: InFlight,
+    /// Recovery did not sync the active segment: its file on disk may still be longer than in the page cache.
+    is_cut_unsynced: bool,
+    /// Only an entry of the journal vouches for the directory, its topic id and its first segment. Replay would make them anew,
+    /// without what a direct sync has written: so that has to sync them.
+    has_lazy_names: bool,
+}
+
+/// What one sync has to bring to disk.
+#[derive(Debug, Default)]
+pub(super) struct Unsynced {
+    /// Closed segments, the oldest first. They are synced before `data`: later data must not count as durable before earlier.
+    pub(super) rolled: Vec<Arc<Rolled>>,
+    /// The active segment's file, pinned, when it has unsynced data.
+    pub(super) data: Option<Pinned>,
+    /// Where that data begins, if the file was only appended to since.
+    tail_from: Option<u64>,
+    /// The log's directory may hold names that are not on disk.
+    pub(super) dir: bool,
+    /// The name of the directory itself, and its `partition.metadata`, may not be on disk.
+    pub(super) parent: bool,
+}
+
+/// The data of an outstanding ticket. How much of it is on disk is unknown.
+#[derive(Debug, Default)]
+struct InFlight {
+    rolled: Vec<Arc<Rolled>>,
+    data: Option<Arc<dyn File>>,
+    /// While it lives, the journal may take the ticket.
+    offer: Option<Arc<()>>,
+}
+
+impl Durability {
+    pub(super) fn at(offset: Offset) -> Self {
+        Self { start: offset, end: offset, ..Self::default() }
+    }
+
+    pub(super) fn start(&self) -> Offset {
+        self.start
+    }
+
+    pub(super) fn end(&self) -> Offset {
+        self.end
+    }
+
+    pub(super) fn is_dirty(&self) -> bool {
+        let Unsynced { rolled, data, dir, parent, .. } = &self.unsynced;
+        !rolled.is_empty() || data.is_some() || *dir || *parent
+    }
+
+    pub(super) fn has_unsynced_segments(&self) -> bool {
+        !self.unsynced.rolled.is_empty()
+    }
+
+    /// Whether a ticket with data is outstanding.
+    pub(super) fn is_in_flight(&self) -> bool {
+        !self.in_flight.rolled.is_empty() || self.in_flight.data.is_some()
+    }
+
+    /// Whether the active segment has unsynced data, or a ticket has any.
+    pub(super) fn has_unsynced_data(&self) -> bool {
+        self.unsynced.data.is_some() || self.is_in_flight()
+    }
+
+    pub(super) fn is_cut_unsynced(&self) -> bool {
+        self.is_cut_unsynced
+    }
+
+    /// The closed segments that no ticket has synced yet, the oldest first.
+    pub(super) fn rolled(&self) -> Vec<Arc<Rolled>> {
+        self.in_flight.rolled.iter().chain(&self.unsynced.rolled).cloned().collect()
+    }
+
+    /// The active segment's file, where its unsynced data begins, and whether the log's directory is new, if an entry of the
+    /// journal can stand for all that is unsynced. `is_bare`: replay would make the directory as it is.
+    pub(super) fn tail(&self, is_bare: bool) -> Option<(&Arc<dyn File>, u64, bool)> {
+        let Unsynced { rolled, data, tail_from, dir, parent } = &self.unsynced;
+        let ((file, _), from, is_new) = (data.as_ref()?, (*tail_from)?, *dir || *parent);
+        let are_names_covered = if is_new { is_bare && from == 0 } else { is_bare || !self.has_lazy_names };
+        // Replay cuts nothing off.
+        (rolled.is_empty() && are_names_covered && !self.is_cut_unsynced).then_some((file, from, is_new))
+    }
+
+    /// Sets both offsets after recovery or a truncation, which may lower them.
+    pub(crate) fn reset(&mut self, start: Offset, end: Offset) {
+        (self.start, self.end) = (start, end);
+    }
+
+    pub(super) fn advance(&mut self, start: Offset, end: Offset) {
+        (self.start, self.end) = (self.start.max(start), self.end.max(end));
+    }
+
+    pub(crate) fn set_cut_unsynced(&mut self, is_unsynced: bool) {
+        self.is_cut_unsynced = is_unsynced;
+    }
+
+    /// A file was made, renamed or removed in the log's directory.
+    pub(super) fn note_names(&mut self) {
+        self.unsynced.dir = true;
+    }
+
+    /// The log's directory may be new.
+    pub(super) fn note_directory(&mut self) {
+        (self.unsynced.dir, self.unsynced.parent) = (true, true);
+    }
+
+    /// The active segment's file is made shorter.
+    pub(super) fn note_shortened(&mut self) {
+        self.unsynced.tail_from = None;
+    }
+
+    /// The log continues in a copy whose files are synced.
+    pub(super) fn note_moved(&mut self) {
+        (self.is_cut_unsynced, self.has_lazy_names) = (false, false);
+    }
+
+    /// The active segment's file, to be changed. The next ticket will sync it.
+    pub(super) fn pin(&mut self, active: &Segment) -> io::Result<Arc<dyn File>> {
+        if let Some((file, _)) = &self.unsynced.data {
+            return Ok(Arc::clone(file));
+        }
+        let file = active.log.pin()?;
+        self.unsynced.data = Some((Arc::clone(&file), Arc::clone(&active.log)));
+        self.unsynced.tail_from = Some(active.size_bytes);
+        Ok(file)
+    }
+
+    /// The active segment's data was synced, or is left to a sync of the file system.
+    pub(super) fn unpin(&mut self) {
+        if let Some((_, slot)) = self.unsynced.data.take() {
+            slot.unpin();
+        }
+    }
+
+    /// The active segment was closed. `rolled` gets its file, if that has unsynced data.
+    pub(super) fn note_rolled(&mut self, rolled: impl FnOnce(Option<Pinned>) -> Rolled) {
+        let data = self.unsynced.data.take();
+        self.unsynced.rolled.push(Arc::new(rolled(data)));
+    }
+
+    /// Syncs the data of all segments, but not their names. Includes what a ticket has begun to sync.
+    pub(super) fn sync_data(&self, files: &dyn Files) -> io::Result<()> {
+        let rolled = self.rolled();
+        let mut active = self.in_flight.data.iter().chain(self.unsynced.data.iter().map(|(file, _)| file));
+        rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
+        active.try_for_each(|file| file.sync_data())?;
+        rolled.iter().try_for_each(|rolled| rolled.remove_mark(files))
+    }
+
+    /// Syncs the names in the log's directory `dir`, if they have changed since the last ticket began.
+    pub(super) fn sync_names(&mut self, descriptors: &Descriptors, dir: &Path) -> io::Result<()> {
+        if self.unsynced.dir {
+            descriptors.with_reclaim(|| descriptors.files().sync_dir(dir))?;
+            self.unsynced.dir = false;
+        }
+        Ok(())
+    }
+
+    /// Syncs all names, including those that an outstanding ticket has taken over. For operations that are durable when they
+    /// return.
+    pub(super) fn sync_all_names(&mut self, descriptors: &Descriptors, dir: &Path) -> io::Result<()> {
+        let files = &**descriptors.files();
+        descriptors.with_reclaim(|| PartitionMetadata::sync(files, dir))?;
+        descriptors.with_reclaim(|| files.sync_dir(dir))?;
+        if let Some(parent) = dir.parent() {
+            descriptors.with_reclaim(|| files.sync_dir(parent))?;
+        }
+        (self.unsynced.dir, self.unsynced.parent, self.has_lazy_names) = (false, false, false);
+        Ok(())
+    }
+
+    /// What a new ticket has to sync. Its file stays pinned until it is back; an append in between pins that once more.
+    pub(super) fn begin_ticket(&mut self, offer: Arc<()>) -> Unsynced {
+        let mut taken = std::mem::take(&mut self.unsynced);
+        let has_lazy_names = std::mem::take(&mut self.has_lazy_names);
+        // Closed segments get side files, and their markers are removed.
+        taken.dir |= has_lazy_names || !taken.rolled.is_empty();
+        taken.parent |= has_lazy_names;
+        let data = taken.data.as_ref().map(|(file, _)| Arc::clone(file));
+        self.in_flight = InFlight { rolled: taken.rolled.clone(), data, offer: Some(offer) };
+        taken
+    }
+
+    /// The journal must not take the outstanding ticket any more.
+    pub(super) fn withdraw_offer(&mut self) {
+        self.in_flight.offer = None;
+    }
+
+    /// The ticket is back, whatever its result is.
+    pub(super) fn release(&mut self, taken: &Unsynced) {
+        self.in_flight = InFlight::default();
+        taken.rolled.iter().for_each(|rolled| rolled.unpin());
+        if let Some((_, slot)) = &taken.data {
+            slot.unpin();
+        }
+    }
+
+    /// The ticket's data is on disk, in the segments or in the journal. Names that it has missed are left to the next one.
+    pub(super) fn note_synced(&mut self, taken: &Unsynced, is_journaled: bool, has_missed_names: bool) {
+        self.has_lazy_names |= is_journaled && taken.parent;
+        self.is_cut_unsynced &= taken.data.is_none();
+        self.unsynced.dir |= has_missed_names && taken.dir;
+        self.unsynced.parent |= has_missed_names && taken.parent;
+    }
+}
