@@ -48,21 +48,6 @@ pub enum Acks {
 const EIO: i32 = 5;
 
 impl Inner {
-    /// Fails if the log directory is offline or full, before a write is tried.
-    pub(crate) fn check_room(&self) -> Result<(), PartitionError> {
-        self.check_online()?;
-        let is_full = self.directory.as_ref().is_some_and(|directory| directory.is_full());
-        if is_full { Err(PartitionError::NoSpace) } else { Ok(()) }
-    }
-
-    /// Fails if the log directory is offline.
-    pub(crate) fn check_online(&self) -> Result<(), PartitionError> {
-        match self.directory.as_ref().and_then(|directory| directory.fenced()) {
-            Some(why) => Err(PartitionError::Failed(format!("the log directory is offline: {why}"))),
-            None => Ok(()),
-        }
-    }
-
     /// Chooses the error for a refused batch, and remembers it if the producer will retry. The producer has sent more batches after
     /// such a one. Those now follow a sequence gap, and get a retriable error, too: if librdkafka got that error, it would
     /// begin a new epoch, and send again what other partitions have in their logs but have not acknowledged yet.
@@ -74,7 +59,7 @@ impl Inner {
     ) -> PartitionError {
         match error {
             PartitionError::OutOfOrderSequence(_) if self.refused.are_recent(now_ms) => {
-                self.check_room().err().unwrap_or(PartitionError::NotLeader)
+                self.slot.check_room().err().unwrap_or(PartitionError::NotLeader)
             }
             PartitionError::NoSpace
             | PartitionError::NotLeader
@@ -140,7 +125,7 @@ impl Partition {
     /// where a gap may be legitimate. A producer that is unknown here may continue with any sequence, as in Kafka: some clients do.
     pub fn note_refused_for_good(&self, header: &BatchHeader, at_ms: i64) {
         let mut inner = self.lock();
-        if inner.open_log().is_some_and(|log| log.producers().knows(header.producer_id)) {
+        if inner.slot.log().is_some_and(|log| log.producers().knows(header.producer_id)) {
             inner.refused.note_missing(header, at_ms);
         }
     }
@@ -191,7 +176,7 @@ impl Partition {
         if header.attributes.is_transactional() {
             self.check_transaction(inner, header, guard, now_ms)?;
         }
-        inner.check_room()?;
+        inner.slot.check_room()?;
         self.write_batch(inner, header, payload, epoch, acks, now_ms)
     }
 
@@ -209,7 +194,7 @@ impl Partition {
         let (log_start_offset, base_offset) = (log.start_offset(), log.end_offset());
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
         if let Err(error) = self.writing(|| log.append(&header, payload, now_ms)) {
-            if let (LogError::NoSpace, Some(directory)) = (&error, &inner.directory) {
+            if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
                 self.observer.no_room(directory, header.size_bytes());
             }
             return Err(self.write_error(inner, error));
@@ -218,9 +203,9 @@ impl Partition {
             // The directory is new: the first sync also brings its topic id to disk.
             inner.want_sync(SyncUrgency::Later);
         }
-        inner.unsynced_bytes += header.size_bytes() as u64;
+        inner.unsynced.add_bytes(header.size_bytes());
         if acks == Acks::Leader {
-            inner.acknowledged_end = header.next_offset();
+            inner.unsynced.note_acknowledged(header.next_offset());
         }
         inner.waiters.release_ended(header.next_offset());
         self.after_progress(inner, acks == Acks::All, now_ms);
@@ -267,7 +252,7 @@ impl Partition {
     pub fn commit_log_end(self: &Arc<Self>) -> Option<PendingCommit> {
         let mut inner = self.lock_syncing();
         let epoch = inner.replica.leadership().filter(|_| inner.replica.needs_disk())?.epoch;
-        let upto = inner.open_log()?.end_offset();
+        let upto = inner.slot.log()?.end_offset();
         if inner.replica.high_watermark() >= upto {
             return None;
         }
@@ -291,7 +276,7 @@ impl Partition {
 
     fn watch_locked(self: &Arc<Self>, inner: &mut Inner, beyond: Offset, waiter: &Arc<Waiter>) {
         let has_no_leader = inner.replica.leadership().is_none() || inner.replica.is_stale_leader();
-        let is_over = has_no_leader || inner.failure().is_some();
+        let is_over = has_no_leader || inner.slot.failure().is_some();
         if is_over || inner.replica.high_watermark() > beyond {
             waiter.wake();
             return;
@@ -317,7 +302,7 @@ impl Partition {
         epoch: LeaderEpoch,
         needs_isr: bool,
     ) -> Result<bool, PartitionError> {
-        if let Some(reason) = inner.failure() {
+        if let Some(reason) = inner.slot.failure() {
             return Err(PartitionError::Failed(reason.to_owned()));
         }
         match inner.replica.leadership() {

@@ -9,7 +9,7 @@ use ottla_storage::compaction::{Cleaning, CleaningError, CleaningOptions, Cleani
 use ottla_storage::log::{Cleanable, LogError};
 
 use crate::error::Fault;
-use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::partition::{Partition, SyncUrgency};
 
 /// Allows one cleaning at a time, and none once the partition is retired.
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl Partition {
         self.read_ages(now_ms);
         let mut inner = self.lock();
         let high_watermark = inner.replica.high_watermark();
-        let Some(log) = inner.open_log().filter(|log| log.config().compact_enabled) else { return Ok(None) };
+        let Some(log) = inner.slot.log().filter(|log| log.config().compact_enabled) else { return Ok(None) };
         match log.roll_overdue(now_ms) {
             // Only what is on disk can be cleaned.
             Ok(true) => self.observer.wants_flush(self, SyncUrgency::Later),
@@ -90,7 +90,7 @@ impl Partition {
                 return Err(error);
             }
         }
-        let Some(log) = inner.open_log() else { return Ok(None) };
+        let Some(log) = inner.slot.log() else { return Ok(None) };
         let cleanable = log.cleanable(high_watermark, now_ms)?;
         Ok(Some(LogToClean { cleanable, min_ratio: log.config().min_cleanable_dirty_ratio }))
     }
@@ -112,7 +112,7 @@ impl Partition {
         let plan = {
             let mut inner = self.lock();
             let high_watermark = inner.replica.high_watermark();
-            let Some(log) = inner.open_log() else { return Err(CleaningError::Stopped) };
+            let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
             log.plan_cleaning(high_watermark, options.now_ms)?
         };
         let Some(mut plan) = plan else { return Ok(None) };
@@ -124,14 +124,14 @@ impl Partition {
         let cleaned = Cleaning::prepare(plan, options, &mut throttle).and_then(|mut cleaning| {
             self.clean_groups(&mut cleaning, &mut throttle)?;
             let mut inner = self.lock();
-            let Some(log) = inner.open_log() else { return Err(CleaningError::Stopped) };
+            let Some(log) = inner.slot.log() else { return Err(CleaningError::Stopped) };
             let cleaned_to = cleaning.finish(log);
             Ok(Cleaned { stats: cleaning.stats(), cleaned_to })
         });
         match cleaned {
             Ok(cleaned) => Ok(Some(cleaned)),
             // What was read of a log that was cut meanwhile may look damaged, or be gone.
-            Err(_) if self.lock().open_log().is_some_and(|log| log.is_cut_since(stamp)) => {
+            Err(_) if self.lock().slot.log().is_some_and(|log| log.is_cut_since(stamp)) => {
                 Err(CleaningError::Stale)
             }
             Err(error) => Err(error),
@@ -175,11 +175,11 @@ impl Partition {
     ) -> Result<(), CleaningError> {
         let copied = cleaning.copy(index, throttle)?;
         let mut inner = self.lock();
-        if !can_write(&inner) {
+        if inner.slot.check_online().is_err() {
             cleaning.discard(copied);
             return Err(CleaningError::Stopped);
         }
-        let Some(log) = inner.open_log() else {
+        let Some(log) = inner.slot.log() else {
             cleaning.discard(copied);
             return Err(CleaningError::Stopped);
         };
@@ -197,9 +197,4 @@ impl Partition {
         drop(self.cleaning.closing.wait_timeout_while(waiting, pause, open));
         !self.cleaning.is_closed()
     }
-}
-
-/// Whether the log may be changed: not if its directory is offline.
-fn can_write(inner: &Inner) -> bool {
-    inner.directory.as_ref().is_none_or(|directory| directory.fenced().is_none())
 }

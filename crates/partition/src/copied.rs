@@ -78,23 +78,40 @@ fn fault_of(batch: &Batch<'_>, end: Offset) -> Option<String> {
     EndMarker::of(header, batch.payload()).err().map(|error| format!("has an invalid marker: {error}"))
 }
 
-impl Inner {
-    /// The topic's settings for the log, with this partition's part in a copy.
-    pub(crate) fn log_config(&self) -> LogConfig {
-        LogConfig { copy: self.copy, ..self.settings.log.clone() }
+/// The partition's part in a copy, and who may write because of it.
+#[derive(Default)]
+pub(crate) struct CopyStatus {
+    state: CopyState,
+    /// The epoch in which this replica led when it got the mark.
+    opened_in_epoch: Option<LeaderEpoch>,
+}
+
+impl CopyStatus {
+    /// Returns whether `state` is new. `led` is the epoch in which this replica leads.
+    fn set(&mut self, state: CopyState, led: Option<LeaderEpoch>) -> bool {
+        if self.state == state {
+            return false;
+        }
+        let has_mark = matches!(state, CopyState::Opened { mark } if mark > Offset(0));
+        *self = Self { state, opened_in_epoch: led.filter(|_| has_mark) };
+        true
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.is_closed()
     }
 
     /// Fails unless clients may write in the leadership of `epoch`.
     pub(crate) fn check_open(&self, epoch: LeaderEpoch) -> Result<(), PartitionError> {
-        match self.copy {
+        match self.state {
             CopyState::Closed { .. } => Err(PartitionError::Closed),
             CopyState::Opened { .. } if self.opened_in_epoch == Some(epoch) => Err(PartitionError::NotLeader),
             CopyState::None | CopyState::Opened { .. } => Ok(()),
         }
     }
 
-    fn check_copy_epoch(&self, asked: i32) -> Result<(), PartitionError> {
-        match self.copy {
+    fn check_epoch(&self, asked: i32) -> Result<(), PartitionError> {
+        match self.state {
             CopyState::Closed { epoch } if epoch == asked => Ok(()),
             CopyState::Closed { epoch } if epoch > asked => Err(PartitionError::CopyFenced(format!(
                 "copy epoch {asked} is older than {epoch}: another run has taken the topic over"
@@ -108,20 +125,25 @@ impl Inner {
     }
 }
 
+impl Inner {
+    /// The topic's settings for the log, with this partition's part in a copy.
+    pub(crate) fn log_config(&self) -> LogConfig {
+        LogConfig { copy: self.copy.state, ..self.settings.log.clone() }
+    }
+}
+
 impl Partition {
     /// Sets the partition's part in a copy: before its log is opened, since recovery needs the mark, and before [`Partition::lead`] or
     /// [`Partition::follow`] of the same metadata. A leader that gets a mark takes writes from its next epoch on: followers of this one
     /// may not know the mark, and would keep the producers of the copy.
     pub fn set_copy(&self, copy: CopyState) {
         let mut inner = self.lock();
-        if inner.copy == copy {
+        let led = inner.replica.leadership().map(|led| led.epoch);
+        if !inner.copy.set(copy, led) {
             return;
         }
-        inner.copy = copy;
-        let has_mark = matches!(copy, CopyState::Opened { mark } if mark > Offset(0));
-        inner.opened_in_epoch = inner.replica.leadership().filter(|_| has_mark).map(|led| led.epoch);
         let config = inner.log_config();
-        if let Some(log) = inner.open_log() {
+        if let Some(log) = inner.slot.log() {
             log.set_config(config);
         }
     }
@@ -141,7 +163,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
         let inner = &mut self.lock_syncing();
-        inner.check_copy_epoch(copy_epoch)?;
+        inner.copy.check_epoch(copy_epoch)?;
         let epoch = Self::check_appending(inner, Acks::All)?;
         let log = self.log(inner, now_ms)?;
         let end = log.end_offset();
@@ -181,7 +203,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<CopiedBounds, PartitionError> {
         let inner = &mut self.lock();
-        inner.check_copy_epoch(copy_epoch)?;
+        inner.copy.check_epoch(copy_epoch)?;
         Self::check_serving(inner, LeaderEpoch::NONE)?;
         if !inner.replica.has_led_since(appended.epoch) {
             return Err(PartitionError::NotLeader);
@@ -199,9 +221,9 @@ impl Partition {
     }
 
     fn delete_copied(&self, inner: &mut Inner, start: Offset, now_ms: i64) -> Result<(), PartitionError> {
-        inner.check_online()?;
+        inner.slot.check_online()?;
         // First, since the log forgets the transactions below its start: their records must not come back after a crash.
-        if let Some(directory) = &inner.directory {
+        if let Some(directory) = inner.slot.directory() {
             let raised = directory.raise_log_start(&self.name(), start);
             raised
                 .map_err(|error| PartitionError::Storage(format!("cannot write the log's start: {error}")))?;
@@ -221,11 +243,11 @@ impl Partition {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), PartitionError> {
-        inner.check_open(epoch)?;
-        if inner.copy == CopyState::None || !self.log(inner, now_ms)?.is_below_mark() {
+        inner.copy.check_open(epoch)?;
+        if inner.copy.state == CopyState::None || !self.log(inner, now_ms)?.is_below_mark() {
             return Ok(());
         }
-        let base_offset = inner.copy.mark().plus(-1);
+        let base_offset = inner.copy.state.mark().plus(-1);
         let empty = emptied(&BatchHeader { base_offset, last_offset_delta: 0, ..BatchHeader::default() });
         self.write_at_offsets(inner, &[Batch::from_parts(empty, &[])], epoch, now_ms)
     }
@@ -237,7 +259,7 @@ impl Partition {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<(), PartitionError> {
-        inner.check_room()?;
+        inner.slot.check_room()?;
         // The checksum does not cover the epoch.
         let stamped: Vec<_> = batches
             .iter()
@@ -251,7 +273,7 @@ impl Partition {
         let before = log.end_offset();
         let written = self.writing(|| log.append_fetched(&stamped, before, now_ms));
         let end = log.end_offset();
-        if let (Err(LogError::NoSpace), Some(directory)) = (&written, &inner.directory) {
+        if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.slot.directory()) {
             self.observer.no_room(directory, size_bytes);
         }
         let written = written.map_err(|error| self.write_error(inner, error));
@@ -261,7 +283,7 @@ impl Partition {
                 // The directory is new: the first sync also brings its topic id to disk.
                 inner.want_sync(SyncUrgency::Later);
             }
-            inner.unsynced_bytes += size_bytes as u64;
+            inner.unsynced.add_bytes(size_bytes);
             inner.waiters.release_ended(end);
             self.after_progress(inner, true, now_ms);
         }

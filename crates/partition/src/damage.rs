@@ -5,18 +5,19 @@
 //! What is sent is not verified: consumers and followers verify what they get. A follower that requests the same offset twice may
 //! have found damage, so the leader then verifies that batch itself. What nobody reads is verified from time to time.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::Following;
-use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use ottla_storage::log::{LogError, LogSlice};
 
 use crate::error::PartitionError;
 use crate::follow::progress_of;
+use crate::guard::Published;
 use crate::partition::{Inner, Partition};
 
 /// The result of [`Partition::verify_batches`].
@@ -38,17 +39,55 @@ pub struct CorruptBatch {
     pub why: String,
 }
 
+/// What is known to be damaged in an open log, and when it is cut.
+#[derive(Default)]
+pub(crate) struct Damage {
+    /// Offset of the first batch that is known to be damaged.
+    from: Option<Offset>,
+    /// The leader epoch in which the damage has to be cut, before anything is fetched from its leader. Set only with `from`.
+    cut_in_epoch: Option<LeaderEpoch>,
+    /// The offset from which each follower was last sent records.
+    given: BTreeMap<BrokerId, Offset>,
+}
+
+impl Damage {
+    /// A new leadership begins: what followers were sent before says nothing about damage.
+    pub(crate) fn forget_given(&mut self) {
+        self.given.clear();
+    }
+
+    /// The damage that is known now is cut in `epoch`.
+    fn plan_cut(&mut self, epoch: LeaderEpoch) {
+        self.cut_in_epoch = self.from.and(Some(epoch));
+    }
+
+    /// Where the log has to be cut before anything is fetched in `epoch`.
+    fn due_in(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        self.from.filter(|_| self.cut_in_epoch == Some(epoch))
+    }
+
+    fn note_found(&mut self, from: Offset, published: &Published) {
+        self.from = Some(from);
+        published.set_damage(true);
+    }
+
+    fn note_cut(&mut self, published: &Published) {
+        (self.from, self.cut_in_epoch) = (None, None);
+        published.set_damage(false);
+    }
+}
+
 impl Inner {
     /// Offset of the first batch that is known to be damaged. Damage that was deleted since does not count.
     fn known_damage(&mut self) -> Option<Offset> {
-        let start = self.open_log().map(|log| log.start_offset());
-        self.damaged_from.filter(|from| start.is_none_or(|start| *from >= start))
+        let start = self.slot.log().map(|log| log.start_offset());
+        self.damage.from.filter(|from| start.is_none_or(|start| *from >= start))
     }
 
     /// Whether damage was found after the current leadership had begun: it is cut only in the next one.
     fn is_damage_late(&mut self) -> bool {
         let following = self.replica.following();
-        let is_late = following.is_some_and(|following| self.cut_damage_in_epoch != Some(following.epoch));
+        let is_late = following.is_some_and(|following| self.damage.due_in(following.epoch).is_none());
         is_late && self.known_damage().is_some()
     }
 }
@@ -59,7 +98,7 @@ impl Partition {
     /// [`Observer::damaged`]: crate::partition::Observer::damaged
     pub fn confirm_damage(&self, offset: Offset) -> bool {
         let mut inner = self.lock();
-        let Some(log) = inner.open_log() else { return false };
+        let Some(log) = inner.slot.log() else { return false };
         let why = match log.read(offset, log.end_offset(), 1, true) {
             Ok(slice) => batch_error(&slice),
             Err(LogError::Damaged(damage)) => Some(damage.to_string()),
@@ -121,7 +160,7 @@ impl Partition {
         offset: Offset,
         slice: &LogSlice,
     ) {
-        let is_again = inner.given.insert(follower, offset) == Some(offset);
+        let is_again = inner.damage.given.insert(follower, offset) == Some(offset);
         if let Some(why) = is_again.then(|| batch_error(slice)).flatten() {
             self.note_damage(inner, offset, &why);
         }
@@ -132,8 +171,7 @@ impl Partition {
             return;
         }
         let known = inner.known_damage();
-        inner.damaged_from = Some(known.map_or(offset, |known| known.min(offset)));
-        self.has_damage.store(true, Ordering::Release);
+        inner.damage.note_found(known.map_or(offset, |known| known.min(offset)), &self.published);
         if known.is_none() {
             // Last, because the observer then queries this partition for what is damaged.
             self.observer.damaged(self.key(), &format!("the batch at offset {offset} is damaged: {why}"));
@@ -149,7 +187,7 @@ impl Partition {
                 let why = damage.to_string();
                 // Damage below the log's start matters, too: the deleted batches of the first segment still show what producers
                 // have written.
-                let start = inner.open_log().map_or(damage.from, |log| log.start_offset());
+                let start = inner.slot.log().map_or(damage.from, |log| log.start_offset());
                 self.note_damage(inner, damage.from.max(start), &why);
                 PartitionError::Storage(why)
             }
@@ -166,14 +204,14 @@ impl Partition {
     /// Whether another replica has to lead because something in this log is damaged. Does not wait for a log that is being opened.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
-        if !self.has_damage.load(Ordering::Acquire) && !self.has_failed() {
+        if !self.published.has_damage() && !self.has_failed() {
             return false;
         }
         let mut inner = self.lock();
         let leads = inner.replica.leadership().is_some();
         // A follower that was eligible when it opened its log has not cut the damage. It will in the next leadership.
-        let could_cut = inner.replica.following().is_some() && inner.is_closed_by_damage();
-        inner.known_damage().is_some() || (inner.failure().is_some() && leads) || could_cut
+        let could_cut = inner.replica.following().is_some() && inner.slot.is_closed_by_damage();
+        inner.known_damage().is_some() || (inner.slot.failure().is_some() && leads) || could_cut
     }
 
     /// Whether to report to the controller that this replica is damaged; `is_told` if the controller believes so already. Damage
@@ -198,7 +236,7 @@ impl Partition {
     ) -> Result<Option<Offset>, PartitionError> {
         let mut inner = self.lock();
         if self.follow_locked(&mut inner, following) {
-            inner.cut_damage_in_epoch = inner.damaged_from.and(Some(following.epoch));
+            inner.damage.plan_cut(following.epoch);
         }
         self.mend(&mut inner, now_ms)
     }
@@ -206,10 +244,9 @@ impl Partition {
     /// Cuts what was damaged when the current leadership began, if that is still to be done. Damage that is found later waits for
     /// the next leadership: within one, a leader never accepts that a follower has less than before.
     pub(crate) fn mend(&self, inner: &mut Inner, now_ms: i64) -> Result<Option<Offset>, PartitionError> {
-        let following = inner.replica.following();
-        let is_due = following.is_some_and(|following| inner.cut_damage_in_epoch == Some(following.epoch));
-        let Some(from) = inner.damaged_from.filter(|_| is_due) else { return Ok(None) };
-        if inner.open_log().is_none() {
+        let due = inner.replica.following().and_then(|following| inner.damage.due_in(following.epoch));
+        let Some(from) = due else { return Ok(None) };
+        if inner.slot.log().is_none() {
             return Ok(None);
         }
         // The damage may have been deleted since, and the rest is whole.
@@ -217,8 +254,7 @@ impl Partition {
             self.cut_damage(inner, from, now_ms)?;
         }
         let local = progress_of(self.log(inner, now_ms)?);
-        (inner.damaged_from, inner.cut_damage_in_epoch) = (None, None);
-        self.has_damage.store(false, Ordering::Release);
+        inner.damage.note_cut(&self.published);
         // This loses no committed record: the leader has them.
         inner.replica.handle_truncated(local);
         inner.progressed();

@@ -1,11 +1,12 @@
 //! The partition as an item of the flusher: syncs what is in memory, then raises the high watermark.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use ottla_cluster::replica::Durability;
+use ottla_protocol::ids::Offset;
 use ottla_storage::flusher::{FlushState, Flushable};
 use ottla_storage::journal::Journal;
 use ottla_storage::log::{LogError, SyncTicket};
@@ -14,9 +15,90 @@ use crate::append::is_disk_error;
 use crate::error::Fault;
 use crate::partition::{Inner, Partition};
 
+/// When this many bytes have gathered on a durable topic, a sync is needed soon even if nobody waits.
+const UNSYNCED_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// Orders the partition's flushes: among each other, and among those of other partitions.
+#[derive(Default)]
+pub(crate) struct Flushing {
+    state: FlushState,
+    /// Held during a flush, taken before the partition's lock. Once [`Partition::retire`] has held it, nothing accesses the files any more.
+    running: Mutex<()>,
+    /// See [`Partition::set_topic_owner`].
+    topic_owner: AtomicU64,
+}
+
+impl Flushing {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
+        self.running.lock().expect("a panic during a flush ends the process")
+    }
+}
+
+/// What the next flush has to do, and in which of the owner's lists the partition waits for it. Readable without a lock.
+#[derive(Default)]
+pub(crate) struct FlushMarks {
+    /// Whether this process has made sure that the directory holds the topic's id.
+    has_topic_id: AtomicBool,
+    /// See [`Partition::note_for_flush`].
+    noted_for_flush: AtomicBool,
+    /// See [`Partition::note_for_journal`].
+    noted_for_journal: AtomicBool,
+    /// See [`Partition::fits_journal`].
+    fits_journal: AtomicBool,
+}
+
+impl FlushMarks {
+    pub(crate) fn set_fits_journal(&self, fits: bool) {
+        self.fits_journal.store(fits, Ordering::Relaxed);
+    }
+}
+
+/// What was appended and waits for a sync to begin.
+#[derive(Default)]
+pub(crate) struct Unsynced {
+    /// When the oldest bytes were appended that no sync covers yet.
+    since_ms: Option<i64>,
+    /// Bytes that were appended since the last sync began.
+    bytes: u64,
+    /// The offset after the last batch whose producer did not wait for its commit.
+    acknowledged_end: Offset,
+}
+
+impl Unsynced {
+    pub(crate) fn add_bytes(&mut self, size_bytes: usize) {
+        self.bytes += size_bytes as u64;
+    }
+
+    /// A sync begins, or none is needed any more. Returns the bytes that have waited for it.
+    pub(crate) fn take_bytes(&mut self) -> u64 {
+        self.stop_waiting();
+        std::mem::take(&mut self.bytes)
+    }
+
+    pub(crate) fn is_much(&self) -> bool {
+        self.bytes >= UNSYNCED_BYTES_MAX
+    }
+
+    pub(crate) fn begin_waiting(&mut self, now_ms: i64) {
+        self.since_ms.get_or_insert(now_ms);
+    }
+
+    pub(crate) fn stop_waiting(&mut self) {
+        self.since_ms = None;
+    }
+
+    pub(crate) fn note_acknowledged(&mut self, end: Offset) {
+        self.acknowledged_end = end;
+    }
+
+    pub(crate) fn acknowledged_end(&self) -> Offset {
+        self.acknowledged_end
+    }
+}
+
 impl Flushable for Partition {
     fn flush_state(&self) -> &FlushState {
-        &self.flush_state
+        &self.flushing.state
     }
 
     fn flush(&self) {
@@ -24,7 +106,7 @@ impl Flushable for Partition {
     }
 
     fn owner(&self) -> u64 {
-        self.topic_owner.load(Ordering::Relaxed)
+        self.flushing.topic_owner.load(Ordering::Relaxed)
     }
 }
 
@@ -34,7 +116,7 @@ impl Partition {
     pub fn set_topic_owner(&self, owner: Option<&str>) {
         let mut hasher = DefaultHasher::new();
         owner.hash(&mut hasher);
-        self.topic_owner.store(hasher.finish(), Ordering::Relaxed);
+        self.flushing.topic_owner.store(hasher.finish(), Ordering::Relaxed);
     }
 
     /// Syncs everything that has been appended so far; the lock is not held during the sync. A failed sync takes the partition
@@ -47,22 +129,22 @@ impl Partition {
     }
 
     fn flush_and_tell(&self) {
-        let _flushing = self.flush_lock();
+        let _flushing = self.flushing.lock();
         if self.begin_flush().is_some_and(|ticket| !self.complete_flush(ticket)) {
-            self.flush_state.want_again();
+            self.flushing.state.want_again();
         }
     }
 
     /// Whether the last append has left only what the journal can take. A hint; never blocks.
     #[must_use]
     pub fn fits_journal(&self) -> bool {
-        self.fits_journal.load(Ordering::Relaxed)
+        self.flush_marks.fits_journal.load(Ordering::Relaxed)
     }
 
     /// Marks this partition as listed for [`Partition::flush_together`], which clears the mark. False if it was already.
     #[must_use]
     pub fn note_for_journal(&self) -> bool {
-        !self.noted_for_journal.swap(true, Ordering::AcqRel)
+        !self.flush_marks.noted_for_journal.swap(true, Ordering::AcqRel)
     }
 
     /// Flushes partitions of one log directory by one sync of its journal. Returns those that need a flush of their own.
@@ -72,9 +154,9 @@ impl Partition {
         first.observer.flush_begins(first.key());
         let (mut left, mut begun, mut tickets) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
-            partition.noted_for_journal.swap(false, Ordering::AcqRel);
+            partition.flush_marks.noted_for_journal.swap(false, Ordering::AcqRel);
             // Nobody waits for a flush lock while holding others. It comes first: the end of a move holds it and the log, for long.
-            let Ok(flushing) = partition.flushing.try_lock() else {
+            let Ok(flushing) = partition.flushing.running.try_lock() else {
                 left.push(partition);
                 continue;
             };
@@ -129,10 +211,10 @@ impl Partition {
     pub fn begin_flush(&self) -> Option<SyncTicket> {
         {
             let mut inner = self.lock();
-            if !inner.open_log()?.wants_sync() {
+            if !inner.slot.log()?.wants_sync() {
                 return None;
             }
-            let directory = inner.directory.clone();
+            let directory = inner.slot.directory().cloned();
             if let Some(why) = directory.as_ref().and_then(|directory| directory.fenced()) {
                 // Another log's failure has made the directory suspect: nothing is written to it any more.
                 let why = format!("the log directory is offline: {why}");
@@ -150,23 +232,22 @@ impl Partition {
             return None;
         }
         let mut inner = self.lock();
-        let ticket = inner.open_log()?.sync_begin();
-        inner.unsynced_since_ms = None;
-        self.observer.sync_begins(self.key(), std::mem::take(&mut inner.unsynced_bytes));
+        let ticket = inner.slot.log()?.sync_begin();
+        self.observer.sync_begins(self.key(), inner.unsynced.take_bytes());
         Some(ticket)
     }
 
     /// Takes back the ticket of [`Partition::begin_flush`], whether its sync succeeded or not.
     pub fn end_flush(&self, ticket: SyncTicket) {
         if !self.take_back(ticket) {
-            self.flush_state.want_again();
+            self.flushing.state.want_again();
         }
     }
 
     /// False if another flush has to do the rest.
     fn take_back(&self, ticket: SyncTicket) -> bool {
         let mut inner = self.lock();
-        let Some(log) = inner.open_log() else { return true };
+        let Some(log) = inner.slot.log() else { return true };
         // If the sync failed, this fences the log, which then accepts no more appends.
         match log.sync_end(ticket) {
             Ok(_) => self.after_sync(&mut inner),
@@ -192,8 +273,8 @@ impl Partition {
         if inner.replica.following().is_none() {
             return;
         }
-        let directory = inner.directory.clone();
-        let (Some(directory), Some(log)) = (directory, inner.open_log()) else { return };
+        let directory = inner.slot.directory().cloned();
+        let (Some(directory), Some(log)) = (directory, inner.slot.log()) else { return };
         if let Some(start) = log.unwritten_start()
             && directory.raise_log_start(&self.name(), start).is_ok()
         {
@@ -204,14 +285,14 @@ impl Partition {
     /// Writes the topic's id into the partition's directory, once per process. Without room or a file descriptor for it, the next
     /// flush does it.
     fn write_topic_id(&self) -> Result<(), LogError> {
-        if self.has_topic_id.load(Ordering::Relaxed) {
+        if self.flush_marks.has_topic_id.load(Ordering::Relaxed) {
             return Ok(());
         }
         match self.opener.write_topic_id(self.key()) {
             Err(error) if error.is_no_space() || error.is_out_of_files() => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
-                self.has_topic_id.store(true, Ordering::Relaxed);
+                self.flush_marks.has_topic_id.store(true, Ordering::Relaxed);
                 Ok(())
             }
         }
@@ -220,18 +301,18 @@ impl Partition {
     /// Marks this partition as listed for a later sync. False if it was already.
     #[must_use]
     pub fn note_for_flush(&self) -> bool {
-        !self.noted_for_flush.swap(true, Ordering::AcqRel)
+        !self.flush_marks.noted_for_flush.swap(true, Ordering::AcqRel)
     }
 
     /// Clears that mark, since the owner now handles the partition.
     pub fn forget_note_for_flush(&self) {
-        self.noted_for_flush.store(false, Ordering::Release);
+        self.flush_marks.noted_for_flush.store(false, Ordering::Release);
     }
 
     /// How long bytes have been waiting for a sync, in ms; `None` if none wait.
     #[must_use]
     pub fn unsynced_for_ms(&self, now_ms: i64) -> Option<i64> {
-        self.lock().unsynced_since_ms.map(|since| now_ms - since)
+        self.lock().unsynced.since_ms.map(|since| now_ms - since)
     }
 
     /// The topic's durability.

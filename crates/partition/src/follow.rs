@@ -82,7 +82,7 @@ impl Partition {
         if is_new {
             // This leader's log may begin earlier.
             inner.leaders_start = Offset(0);
-            inner.reopen_if_damaged();
+            inner.slot.reopen_if_damaged();
             inner.waiters.release_all();
         }
         is_new
@@ -124,7 +124,7 @@ impl Partition {
     /// Where the log begins, as reported to its leader: this also holds after a crash. `None` if the log is not open.
     #[must_use]
     pub fn durable_start(&self) -> Option<Offset> {
-        self.lock().open_log().map(|log| log.durable_start())
+        self.lock().slot.log().map(|log| log.durable_start())
     }
 
     /// Handles the leader's answer to a fetch: appends the batches unchanged, or truncates what the leader does not have. Verifies
@@ -173,7 +173,7 @@ impl Partition {
         inner.leaders_start = inner.leaders_start.max(data.log_start_offset);
         self.adopt_producers(inner, data, now_ms)?;
         let appended = self.append_fetched(inner, &batches, data, now_ms);
-        if let Some(log) = inner.open_log() {
+        if let Some(log) = inner.slot.log() {
             let local = progress_of(log);
             if inner.replica.handle_appended(local, data.high_watermark) {
                 inner.release();
@@ -185,7 +185,7 @@ impl Partition {
         let may_be_joining = !is_known || end < data.high_watermark;
         if may_be_joining
             && inner.replica.durability() == Durability::Replicated
-            && inner.open_log().is_some_and(|log| log.is_dirty())
+            && inner.slot.log().is_some_and(|log| log.is_dirty())
         {
             // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
             self.observer.wants_flush(self, SyncUrgency::Later);
@@ -256,7 +256,7 @@ impl Partition {
         let (new, fault) = up_to_wrong_epoch(log, &batches[known..], data.fetched.leader_epoch);
         // Markers are tried even if the disk counts as full, as on the leader.
         let are_markers = !new.is_empty() && new.iter().all(|batch| batch.header().attributes.is_control());
-        if are_markers { inner.check_online() } else { inner.check_room() }?;
+        if are_markers { inner.slot.check_online() } else { inner.slot.check_room() }?;
         if let Some(first) = new.first()
             && first.header().base_offset < end
         {
@@ -266,12 +266,12 @@ impl Partition {
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
         if let Err(error) = self.writing(|| log.append_fetched(new, data.high_watermark, now_ms)) {
-            if let (LogError::NoSpace, Some(directory)) = (&error, &inner.directory) {
+            if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
                 self.observer.no_room(directory, bytes);
             }
             return Err(self.write_error(inner, error));
         }
-        inner.unsynced_bytes += bytes as u64;
+        inner.unsynced.add_bytes(bytes);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.
@@ -343,7 +343,7 @@ impl Partition {
 
     /// Lowers the checkpointed recovery point, so that a crash during the truncation does not look like data loss.
     pub(crate) fn lower_recovery_point(&self, inner: &Inner, point: Offset) -> Result<(), PartitionError> {
-        let Some(directory) = &inner.directory else { return Ok(()) };
+        let Some(directory) = inner.slot.directory() else { return Ok(()) };
         let lowered = directory.lower_recovery_point(&self.name(), point);
         lowered.map_err(|error| PartitionError::Storage(format!("cannot write the recovery point: {error}")))
     }

@@ -27,7 +27,7 @@ impl Partition {
     /// Wakes `waiter` when this follower's high watermark passes `beyond`, or when it no longer serves consumers.
     pub fn watch_as_follower(&self, beyond: Offset, waiter: &Arc<Waiter>) {
         let mut inner = self.lock();
-        let is_over = !inner.replica.has_all_committed() || inner.failure().is_some();
+        let is_over = !inner.replica.has_all_committed() || inner.slot.failure().is_some();
         if is_over || inner.replica.high_watermark() > beyond {
             waiter.wake();
         } else {

@@ -1,4 +1,4 @@
-//! The guard of a partition's lock.
+//! The guard of a partition's lock, and what can be read without it.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,11 +6,42 @@ use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 
 use crate::partition::{Inner, Partition, SyncUrgency};
 
+/// Copies of facts that the lock guards, for those who must not wait for it. They change only while it is held.
+#[derive(Default)]
+pub(crate) struct Published {
+    has_failed: AtomicBool,
+    /// Whether damage was found that is not cut yet.
+    has_damage: AtomicBool,
+    is_stale_leader: AtomicBool,
+}
+
+impl Published {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_failed(&self, has_failed: bool) {
+        self.has_failed.store(has_failed, Ordering::Release);
+    }
+
+    pub(crate) fn has_damage(&self) -> bool {
+        self.has_damage.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_damage(&self, has_damage: bool) {
+        self.has_damage.store(has_damage, Ordering::Release);
+    }
+
+    pub(crate) fn is_stale_leader(&self) -> bool {
+        self.is_stale_leader.load(Ordering::Acquire)
+    }
+}
+
 /// Access to what the lock guards. When it is dropped, it publishes whether another replica seems to lead, and wakes the waiters
 /// that a change has released.
 pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
-    is_stale_leader: &'a AtomicBool,
+    partition: &'a Partition,
     sync: S,
 }
 
@@ -44,7 +75,7 @@ impl Partition {
     fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
         let inner = self.lock_held_in_writes(&self.inner);
         let inner = inner.expect("a panic under the partition's lock ends the process");
-        PartitionGuard { inner: Some(inner), is_stale_leader: &self.is_stale_leader, sync }
+        PartitionGuard { inner: Some(inner), partition: self, sync }
     }
 }
 
@@ -79,7 +110,7 @@ impl<S> DerefMut for PartitionGuard<'_, S> {
 impl<S> Drop for PartitionGuard<'_, S> {
     fn drop(&mut self) {
         let Some(mut inner) = self.inner.take() else { return };
-        self.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
+        self.partition.published.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
         let released = inner.waiters.take_released();
         drop(inner);
         released.wake();

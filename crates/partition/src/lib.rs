@@ -21,6 +21,7 @@ mod refused_batches;
 pub mod removal;
 pub mod replicate;
 pub mod sessions;
+mod slot;
 pub mod transactions;
 pub mod wait;
 mod writing;

@@ -19,11 +19,11 @@ impl Partition {
         target: &Arc<LogDirectory>,
         moved: impl FnOnce(),
     ) -> Result<bool, MoveError> {
-        let _flushing = self.flush_lock();
+        let _flushing = self.flushing.lock();
         let mut inner = self.lock();
-        let (high_watermark, source) = (inner.replica.high_watermark(), inner.directory.clone());
+        let (high_watermark, source) = (inner.replica.high_watermark(), inner.slot.directory().cloned());
         let source = source.filter(|source| source.fenced().is_none());
-        let (Some(source), Some(log)) = (source, inner.open_log()) else {
+        let (Some(source), Some(log)) = (source, inner.slot.log()) else {
             return Err(MoveError::Unavailable);
         };
         copy.plan(log).map_err(MoveError::Copy)?;
@@ -36,7 +36,7 @@ impl Partition {
         self.writes.replace_pace(Arc::clone(if outcome.is_ok() { target } else { &source }.pace()));
         match &outcome {
             Ok(()) => {
-                inner.directory = Some(Arc::clone(target));
+                inner.slot.note_moved(Arc::clone(target));
                 moved();
             }
             Err(MoveError::Source(error) | MoveError::Undecided(error)) => {

@@ -1,24 +1,26 @@
 //! The partition itself: the state behind its lock, and how it is led, configured and closed.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_cluster::replica::{Durability, Following, Leadership, Progress, Proposal, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
-use ottla_storage::flusher::FlushState;
-use ottla_storage::log::{CopyState, Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
 use crate::append::is_disk_error;
 use crate::clean::Gate;
+use crate::copied::CopyStatus;
+use crate::damage::Damage;
 use crate::error::{Fault, PartitionError};
-use crate::guard::SyncingGuard;
+use crate::flush::{FlushMarks, Flushing, Unsynced};
+use crate::guard::{Published, SyncingGuard};
 use crate::refused_batches::RefusedBatches;
+use crate::replicate::Ticks;
 use crate::sessions::throttle::Throttling;
+use crate::slot::Slot;
 use crate::transactions::RecentMarkers;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
@@ -99,9 +101,6 @@ pub enum SyncUrgency {
     Later,
 }
 
-/// When this many bytes have gathered on a durable topic, a sync is needed soon even if nobody waits.
-const UNSYNCED_BYTES_MAX: u64 = 16 * 1024 * 1024;
-
 /// The partition's callbacks to its owner. They may be called with the partition's lock held, and must be short.
 pub trait Observer: Send + Sync {
     /// Have `partition` flushed: bytes in memory must not become visible before they are synced.
@@ -146,30 +145,12 @@ pub struct Partition {
     key: PartitionKey,
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) opener: Arc<dyn OpenLog>,
-    pub(crate) flush_state: FlushState,
-    /// Whether this process has made sure that the directory holds the topic's id.
-    pub(crate) has_topic_id: AtomicBool,
-    /// Whether the owner has listed this partition for a later sync.
-    pub(crate) noted_for_flush: AtomicBool,
-    /// See [`Partition::note_for_journal`].
-    pub(crate) noted_for_journal: AtomicBool,
-    /// See [`Partition::fits_journal`].
-    pub(crate) fits_journal: AtomicBool,
-    /// Whether the owner was asked to call [`Partition::tick`].
-    pub(crate) ticks: AtomicBool,
+    pub(crate) flushing: Flushing,
+    pub(crate) flush_marks: FlushMarks,
     pub(crate) writes: Writes,
-    /// Whether the log has failed; readable without the lock.
-    has_failed: AtomicBool,
-    /// Whether `damaged_from` is set; readable without the lock.
-    pub(crate) has_damage: AtomicBool,
-    /// See [`Partition::is_stale_leader`]; readable without the lock.
-    pub(crate) is_stale_leader: AtomicBool,
+    pub(crate) published: Published,
     /// Guards the log, the replica machine and the waiters together, so that appends, syncs and acknowledgements have one order.
     pub(crate) inner: Mutex<Inner>,
-    /// See [`Partition::set_topic_owner`].
-    pub(crate) topic_owner: AtomicU64,
-    /// Held during a flush, taken before `inner`. Once [`Partition::retire`] has held it, nothing accesses the files any more.
-    pub(crate) flushing: Mutex<()>,
     pub(crate) cleaning: Gate,
     /// Held by the reader that rebuilds an index of aborted transactions. Nobody waits for it.
     pub(crate) rebuilding: Mutex<()>,
@@ -177,76 +158,36 @@ pub struct Partition {
 
 /// What the lock guards.
 pub(crate) struct Inner {
-    log: Slot,
-    /// The log directory that holds the log, once that was opened.
-    pub(crate) directory: Option<Arc<LogDirectory>>,
+    pub(crate) slot: Slot,
     pub(crate) replica: Replica,
     pub(crate) waiters: PartitionWaiters,
     pub(crate) settings: Arc<TopicSettings>,
-    /// See [`Partition::set_copy`].
-    pub(crate) copy: CopyState,
-    /// The epoch in which this replica led when it got the mark.
-    pub(crate) opened_in_epoch: Option<LeaderEpoch>,
-    /// When the oldest bytes were appended that no sync covers yet.
-    pub(crate) unsynced_since_ms: Option<i64>,
-    /// Bytes that were appended since the last sync began.
-    pub(crate) unsynced_bytes: u64,
-    /// The offset after the last batch whose producer did not wait for its commit.
-    pub(crate) acknowledged_end: Offset,
+    pub(crate) copy: CopyStatus,
+    pub(crate) unsynced: Unsynced,
     /// Where the leader's log begins, by its last answer in the leadership that this replica follows.
     pub(crate) leaders_start: Offset,
     pub(crate) refused: RefusedBatches,
     pub(crate) markers: RecentMarkers,
-    /// Set when a leadership begins or a replica may return to the ISR, until the next tick: on an idle partition, only a tick notices a
-    /// late or returning follower.
-    pub(crate) awaits_first_tick: bool,
-    /// Offset of the first batch that is known to be damaged.
-    pub(crate) damaged_from: Option<Offset>,
-    /// The leader epoch in which the damage has to be cut, before anything is fetched from its leader.
-    pub(crate) cut_damage_in_epoch: Option<LeaderEpoch>,
+    pub(crate) ticks: Ticks,
+    pub(crate) damage: Damage,
     /// See [`Partition::set_eligible`].
     pub(crate) is_eligible: bool,
     /// See [`Partition::set_lacks_replicas`].
     pub(crate) lacks_replicas: bool,
-    /// The offset from which each follower was last sent records.
-    pub(crate) given: BTreeMap<BrokerId, Offset>,
     pub(crate) throttling: Throttling,
 }
 
 impl Inner {
-    /// The log if it is open. Does not open a closed one.
-    pub(crate) fn open_log(&mut self) -> Option<&mut Log> {
-        if let Slot::Open(log) = &mut self.log { Some(log) } else { None }
-    }
-
-    /// Whether no file descriptor was left to open the log, and it was not tried again since.
-    pub(crate) fn lacks_files(&self) -> bool {
-        matches!(self.log, Slot::NoFiles)
-    }
-
-    /// Whether the log stays closed because it is damaged.
-    pub(crate) fn is_closed_by_damage(&self) -> bool {
-        matches!(self.log, Slot::Damaged(_))
-    }
-
-    /// Lets a log that was closed because of damage be opened, cut and fetched again: there is a leader to fetch from now.
-    pub(crate) fn reopen_if_damaged(&mut self) {
-        if self.is_closed_by_damage() {
-            self.log = Slot::Closed;
-        }
-    }
-
     /// Passes the log's end and durable offset to the replica machine, and releases waiters by the new high watermark. Returns the number
     /// of records that wait for a sync; `None` if the log is not open.
     pub(crate) fn progressed(&mut self) -> Option<i64> {
-        let Slot::Open(log) = &mut self.log else { return None };
+        let log = self.slot.log()?;
         log.note_committed(self.replica.high_watermark());
         self.replica.handle_transactional_end(log.transactional_end());
         self.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
         let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
         if progress.end == progress.durable {
-            self.unsynced_since_ms = None;
-            self.unsynced_bytes = 0;
+            self.unsynced.take_bytes();
         }
         if self.replica.handle_local_progress(progress) {
             self.release();
@@ -267,7 +208,9 @@ impl Inner {
 
     /// See [`Partition::hides_acknowledged`].
     pub(crate) fn hides_acknowledged(&self) -> bool {
-        self.replica.high_watermark() < self.acknowledged_end && self.hides_unsynced() && self.commits_alone()
+        self.replica.high_watermark() < self.unsynced.acknowledged_end()
+            && self.hides_unsynced()
+            && self.commits_alone()
     }
 
     /// Releases the waiters whose offset the high watermark has passed.
@@ -275,27 +218,6 @@ impl Inner {
         let high_watermark = self.replica.high_watermark();
         self.waiters.release_committed(high_watermark);
     }
-
-    pub(crate) fn failure(&self) -> Option<&str> {
-        match &self.log {
-            Slot::Damaged(reason) | Slot::Failed(reason) => Some(reason),
-            Slot::Open(_) | Slot::Closed | Slot::NoFiles | Slot::NoRoom | Slot::Retired => None,
-        }
-    }
-}
-
-enum Slot {
-    Closed,
-    Open(Box<Log>),
-    /// No file descriptor was left to open it. Nothing is wrong with it: the next use tries again.
-    NoFiles,
-    /// There was no disk space to open it.
-    NoRoom,
-    /// It is damaged, and there is no leader to fetch from.
-    Damaged(String),
-    Failed(String),
-    /// The partition is no longer served here.
-    Retired,
 }
 
 impl fmt::Debug for Partition {
@@ -316,45 +238,30 @@ impl Partition {
     ) -> Arc<Self> {
         let replica = Replica::new(me, settings.durability, Progress::default(), Offset(0));
         let inner = Inner {
-            log: Slot::Closed,
-            directory: None,
+            slot: Slot::default(),
             replica,
             waiters: PartitionWaiters::default(),
             settings,
-            copy: CopyState::None,
-            opened_in_epoch: None,
-            unsynced_since_ms: None,
+            copy: CopyStatus::default(),
+            unsynced: Unsynced::default(),
+            leaders_start: Offset(0),
             refused: RefusedBatches::default(),
             markers: RecentMarkers::default(),
-            unsynced_bytes: 0,
-            acknowledged_end: Offset(0),
-            leaders_start: Offset(0),
-            awaits_first_tick: false,
-            damaged_from: None,
-            cut_damage_in_epoch: None,
+            ticks: Ticks::default(),
+            damage: Damage::default(),
             is_eligible: false,
             lacks_replicas: false,
-            given: BTreeMap::new(),
             throttling: Throttling::default(),
         };
-        let flush_state = FlushState::default();
         Arc::new(Self {
             key,
             observer,
             opener,
-            flush_state,
-            has_topic_id: AtomicBool::new(false),
-            noted_for_flush: AtomicBool::new(false),
-            noted_for_journal: AtomicBool::new(false),
-            fits_journal: AtomicBool::new(false),
-            ticks: AtomicBool::new(false),
+            flushing: Flushing::default(),
+            flush_marks: FlushMarks::default(),
             writes: Writes::default(),
-            has_failed: AtomicBool::new(false),
-            has_damage: AtomicBool::new(false),
-            is_stale_leader: AtomicBool::new(false),
-            topic_owner: AtomicU64::new(0),
+            published: Published::default(),
             inner: Mutex::new(inner),
-            flushing: Mutex::new(()),
             cleaning: Gate::default(),
             rebuilding: Mutex::new(()),
         })
@@ -364,10 +271,6 @@ impl Partition {
     #[must_use]
     pub fn key(&self) -> &PartitionKey {
         &self.key
-    }
-
-    pub(crate) fn flush_lock(&self) -> MutexGuard<'_, ()> {
-        self.flushing.lock().expect("a panic during a flush ends the process")
     }
 
     /// The log; opens it if it is closed. The first call of a partition reads its directory.
@@ -381,21 +284,10 @@ impl Partition {
         inner: &'a mut Inner,
         now_ms: i64,
     ) -> Result<(&'a mut Log, &'a mut Replica), PartitionError> {
-        let is_due = match &inner.log {
-            Slot::Closed | Slot::NoFiles => true,
-            Slot::NoRoom => self.opener.has_room(&self.key),
-            Slot::Open(_) | Slot::Damaged(_) | Slot::Failed(_) | Slot::Retired => false,
-        };
-        if is_due {
+        if inner.slot.is_due(|| self.opener.has_room(&self.key)) {
             self.open(inner, now_ms)?;
         }
-        match &mut inner.log {
-            Slot::Open(log) => Ok((log, &mut inner.replica)),
-            Slot::NoRoom => Err(PartitionError::NoSpace),
-            Slot::Damaged(reason) | Slot::Failed(reason) => Err(PartitionError::Failed(reason.clone())),
-            Slot::Retired => Err(PartitionError::NotLeader),
-            Slot::Closed | Slot::NoFiles => unreachable!("open() leaves the slot open or says why not"),
-        }
+        Ok((inner.slot.usable_log()?, &mut inner.replica))
     }
 
     fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
@@ -409,15 +301,14 @@ impl Partition {
                 if let Some(leadership) = inner.replica.leadership() {
                     log.begin_epoch(leadership.epoch);
                 }
-                self.writes.pace.get_or_init(|| directory.pace().clone());
-                inner.directory = Some(directory);
-                inner.log = Slot::Open(Box::new(log));
+                self.writes.set_first_pace(directory.pace());
+                inner.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
-                self.has_failed.store(false, Ordering::Release);
+                self.published.set_failed(false);
             }
-            Err(error) if error.is_no_space() => inner.log = Slot::NoRoom,
+            Err(error) if error.is_no_space() => inner.slot.note_no_room(),
             Err(error) if error.is_out_of_files() => {
-                inner.log = Slot::NoFiles;
+                inner.slot.note_no_files();
                 return Err(error.into());
             }
             Err(error) => {
@@ -425,7 +316,7 @@ impl Partition {
                 let reason = error.to_string();
                 self.fail(inner, fault, &reason);
                 if matches!(error, LogError::Damaged(_)) {
-                    inner.log = Slot::Damaged(reason);
+                    inner.slot.note_damaged(reason);
                 }
             }
         }
@@ -458,16 +349,16 @@ impl Partition {
     }
 
     fn close_for_good(&self, inner: &mut Inner, reason: &str) {
-        self.has_failed.store(true, Ordering::Release);
-        inner.log = Slot::Failed(reason.to_owned());
-        inner.unsynced_since_ms = None;
+        self.published.set_failed(true);
+        inner.slot.note_failed(reason.to_owned());
+        inner.unsynced.stop_waiting();
         inner.waiters.release_all();
     }
 
     /// Takes the partition offline because its log directory can no longer be used. The owner calls this for all partitions in it.
     pub fn take_offline(&self, reason: &str) {
         let mut inner = self.lock();
-        if !matches!(inner.log, Slot::Failed(_) | Slot::Retired) {
+        if !inner.slot.is_closed_for_good() {
             self.close_for_good(&mut inner, reason);
         }
     }
@@ -484,7 +375,7 @@ impl Partition {
             // This leadership is older than the known one.
             return;
         }
-        if let Slot::Open(log) = &mut inner.log {
+        if let Some(log) = inner.slot.log() {
             if !renewed {
                 // Before anything is appended or a follower fetches: replicas with records of another leadership find out by it where to
                 // truncate.
@@ -497,18 +388,20 @@ impl Partition {
         if renewed {
             self.after_isr_change(&mut inner);
             // On an idle partition, nothing else triggers the check whether such a follower may join the ISR.
-            inner.awaits_first_tick |= has_new_outsider;
+            if has_new_outsider {
+                inner.ticks.await_first();
+            }
         } else {
             inner.waiters.release_all();
-            inner.given.clear();
+            inner.damage.forget_given();
             if !inner.replica.has_led_since(LeaderEpoch(epoch.0 - 1)) {
                 // No earlier guard holds, and the log may have been truncated below these markers.
                 inner.markers = RecentMarkers::default();
             }
             // Members of the ISR that never fetch in this leadership become late at some time.
-            inner.awaits_first_tick = true;
+            inner.ticks.await_first();
         }
-        self.want_ticks(&inner);
+        self.want_ticks(&mut inner);
     }
 
     /// Nobody leads the partition, as far as is known. Releases all waiters.
@@ -525,12 +418,11 @@ impl Partition {
     /// of that name made.
     pub fn retire(&self) -> Option<Box<Log>> {
         let _cleaned = self.cleaning.close();
-        let _flushed = self.flush_lock();
+        let _flushed = self.flushing.lock();
         let mut inner = self.lock();
         inner.replica.handle_unlead();
         inner.waiters.release_all();
-        let log = std::mem::replace(&mut inner.log, Slot::Retired);
-        if let Slot::Open(log) = log { Some(log) } else { None }
+        inner.slot.retire()
     }
 
     /// Applies a changed topic configuration. If the topic becomes durable, what was acknowledged from memory has to be synced.
@@ -543,7 +435,7 @@ impl Partition {
         }
         inner.settings = settings;
         let config = inner.log_config();
-        if let Slot::Open(log) = &mut inner.log {
+        if let Some(log) = inner.slot.log() {
             log.set_config(config);
         }
         inner.release();
@@ -555,16 +447,16 @@ impl Partition {
         let unsynced = inner.progressed();
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
-        inner.unsynced_since_ms.get_or_insert(now_ms);
-        self.fits_journal.store(inner.open_log().is_some_and(|log| log.fits_journal()), Ordering::Relaxed);
+        inner.unsynced.begin_waiting(now_ms);
+        self.flush_marks.set_fits_journal(inner.slot.log().is_some_and(|log| log.fits_journal()));
         let durable = inner.replica.needs_disk();
-        let is_much = inner.unsynced_bytes >= UNSYNCED_BYTES_MAX;
-        let is_crowded = inner.open_log().is_some_and(|log| log.is_crowded());
+        let is_much = inner.unsynced.is_much();
+        let is_crowded = inner.slot.log().is_some_and(|log| log.is_crowded());
         let urgency = if durable && (eager || !inner.waiters.commits.is_empty()) {
             SyncUrgency::Now
         } else if unsynced >= inner.settings.flush_messages || (durable && is_much) || is_crowded {
             SyncUrgency::Soon
-        } else if durable || inner.open_log().is_some_and(|log| log.has_unsynced_segments()) {
+        } else if durable || inner.slot.log().is_some_and(|log| log.has_unsynced_segments()) {
             // As in Kafka, which syncs closed segments of any topic.
             SyncUrgency::Later
         } else {
@@ -596,7 +488,7 @@ impl Partition {
     /// Runs the log's housekeeping: retention, and removal of files whose delay is over.
     pub fn maintain(self: &Arc<Self>, now_ms: i64) -> Result<Maintained, PartitionError> {
         let mut inner = self.lock();
-        if matches!(inner.log, Slot::NoRoom | Slot::Damaged(_) | Slot::Failed(_) | Slot::Retired) {
+        if inner.slot.log().is_none() && !inner.slot.is_due(|| false) {
             return Ok(Maintained::default());
         }
         self.log(&mut inner, now_ms)?;
@@ -606,11 +498,11 @@ impl Partition {
         // It is known once the log is open.
         let high_watermark = inner.replica.high_watermark();
         inner.markers.expire(now_ms);
-        let Some(log) = inner.open_log() else { return Ok(Maintained::default()) };
+        let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
         let before = log.start_offset();
         let removed = log.apply_retention(now_ms, high_watermark);
         let removed = removed.map_err(|error| self.write_error(&mut inner, error))?;
-        let Some(log) = inner.open_log() else { return Ok(Maintained::default()) };
+        let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
         let start_moved = log.start_offset() > before;
         if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() {
             // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
@@ -642,19 +534,19 @@ impl Partition {
 
     /// Runs `f` on the log if it is open. Does not open a closed one.
     pub fn with_open_log<T>(&self, f: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.lock().open_log().map(f)
+        self.lock().slot.log().map(f)
     }
 
     /// Whether the partition is offline here. Never blocks, even if a write hangs.
     #[must_use]
     pub fn has_failed(&self) -> bool {
-        self.has_failed.load(Ordering::Acquire)
+        self.published.has_failed()
     }
 
     /// Why the partition is offline here, if it is.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        self.lock().failure().map(str::to_owned)
+        self.lock().slot.failure().map(str::to_owned)
     }
 }
 

@@ -272,7 +272,7 @@ impl Partition {
     pub fn observe<T>(&self, f: impl FnOnce(&Log, Offset) -> T) -> Option<T> {
         let mut inner = self.lock();
         let high_watermark = inner.replica.high_watermark();
-        inner.open_log().map(|log| f(log, high_watermark))
+        inner.slot.log().map(|log| f(log, high_watermark))
     }
 
     /// The first visible record whose timestamp is at least `timestamp` (ms); for `None`, the one with the highest timestamp.
@@ -374,7 +374,7 @@ impl Partition {
         }
         let mut inner = self.lock();
         let epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
-        inner.check_open(epoch)?;
+        inner.copy.check_open(epoch)?;
         let settings = &inner.settings.log;
         if settings.compact_enabled && !settings.delete_enabled {
             return Err(PartitionError::CompactedOnly);

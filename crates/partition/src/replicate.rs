@@ -1,11 +1,10 @@
 //! Leading followers: their fetches and reports, proposals for the ISR, and the time limit for late followers.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ottla_cluster::replica::{
     Action, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership, Proposal,
-    ProposalAnswer, ProposalError, Serving,
+    ProposalAnswer, ProposalError, Replica, Serving,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
@@ -42,6 +41,32 @@ pub struct FollowerRead {
     pub start_producers: Option<ProducerStates>,
     /// What this broker's throttle does with the batches.
     pub traffic: Traffic,
+}
+
+/// Whether the owner calls [`Partition::tick`], and whether it has to although no follower is known to lag.
+#[derive(Default)]
+pub(crate) struct Ticks {
+    are_requested: bool,
+    /// Set when a leadership begins or a replica may return to the ISR, until the next tick: on an idle partition, only a tick notices a
+    /// late or returning follower.
+    awaits_first: bool,
+}
+
+impl Ticks {
+    pub(crate) fn await_first(&mut self) {
+        self.awaits_first = true;
+    }
+
+    /// Whether a follower lacks something, or has not fetched yet.
+    fn are_needed(&self, replica: &Replica) -> bool {
+        // This is checked with each append: a partition without followers is done here.
+        if replica.leadership().is_none_or(|leadership| leadership.replicas.len() < 2) {
+            return false;
+        }
+        let is_behind = replica.high_watermark() < replica.local().end;
+        let is_awaited = replica.next_deadline_ms().is_some() || replica.is_being_joined();
+        self.awaits_first || is_behind || is_awaited
+    }
 }
 
 impl Partition {
@@ -146,7 +171,7 @@ impl Partition {
     /// this is the previous answer.
     #[must_use]
     pub fn is_stale_leader(&self) -> bool {
-        self.is_stale_leader.load(Ordering::Acquire)
+        self.published.is_stale_leader()
     }
 
     /// The offset below which every replica that is eligible, or whose broker serves, has deleted its records; -1 while one of them
@@ -164,7 +189,7 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let mut inner = self.lock();
         // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
-        inner.check_online()?;
+        inner.slot.check_online()?;
         let local_start = self.log(&mut inner, now_ms)?.start_offset();
         let low = inner.replica.low_watermark(local_start, serving).ok_or(PartitionError::NotLeader)?;
         if low < awaited {
@@ -221,20 +246,20 @@ impl Partition {
     /// [`Observer::wants_ticks`]: crate::partition::Observer::wants_ticks
     pub fn tick(self: &Arc<Self>, serving: Serving<'_>, steady_ms: i64) -> bool {
         let mut inner = self.lock();
-        inner.awaits_first_tick = false;
-        if inner.failure().is_some() {
+        inner.ticks.awaits_first = false;
+        if inner.slot.failure().is_some() {
             // Its followers get no answers from it. So they are not late, and may be the last ones that have the records.
-            self.ticks.store(false, Ordering::Relaxed);
+            inner.ticks.are_requested = false;
             return false;
         }
-        if inner.lacks_files() && inner.replica.leadership().is_some() {
+        if inner.slot.lacks_files() && inner.replica.leadership().is_some() {
             // Its followers get no answers until the log is opened.
             return true;
         }
         let actions = inner.replica.tick(steady_ms, serving);
         self.perform(&mut inner, actions);
-        let wants = inner.wants_ticks();
-        self.ticks.store(wants, Ordering::Relaxed);
+        let wants = inner.ticks.are_needed(&inner.replica);
+        inner.ticks.are_requested = wants;
         wants
     }
 
@@ -254,7 +279,7 @@ impl Partition {
     pub fn told_bounds(&self) -> Option<(Offset, Offset)> {
         let mut inner = self.lock();
         let high_watermark = inner.replica.high_watermark();
-        inner.open_log().map(|log| (log.start_offset(), high_watermark))
+        inner.slot.log().map(|log| (log.start_offset(), high_watermark))
     }
 
     /// The high watermark, as far as it is known here.
@@ -268,7 +293,7 @@ impl Partition {
     #[must_use]
     pub fn lead_view(&self) -> Option<(Offset, Vec<(BrokerId, u64)>)> {
         let inner = self.lock();
-        inner.replica.leadership().filter(|_| inner.failure().is_none())?;
+        inner.replica.leadership().filter(|_| inner.slot.failure().is_none())?;
         Some((inner.replica.high_watermark(), inner.replica.follower_lags()))
     }
 
@@ -281,16 +306,12 @@ impl Partition {
     }
 
     /// See [`Replica::is_shared`].
-    ///
-    /// [`Replica::is_shared`]: ottla_cluster::replica::Replica::is_shared
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.lock().replica.is_shared()
     }
 
     /// See [`Replica::has_led_since`].
-    ///
-    /// [`Replica::has_led_since`]: ottla_cluster::replica::Replica::has_led_since
     #[must_use]
     pub fn has_led_since(&self, epoch: LeaderEpoch) -> bool {
         self.lock().replica.has_led_since(epoch)
@@ -322,7 +343,7 @@ impl Partition {
         let mut inner = self.lock();
         let leads = Self::check_leader(&inner, epoch).is_ok();
         let is_same =
-            inner.open_log().is_some_and(|log| log.start_offset() == start && log.end_offset() <= from);
+            inner.slot.log().is_some_and(|log| log.start_offset() == start && log.end_offset() <= from);
         if !leads || !is_same {
             ready_list.put(number);
         } else {
@@ -340,7 +361,7 @@ impl Partition {
     ) {
         let mut inner = self.lock();
         let leads = Self::check_leader(&inner, fetch.leader_epoch).is_ok();
-        let is_same = inner.open_log().is_some_and(|log| log.start_offset() == start);
+        let is_same = inner.slot.log().is_some_and(|log| log.start_offset() == start);
         if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
             // No log gets there, so this ends only when all followers are released.
             inner.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);
@@ -350,9 +371,9 @@ impl Partition {
     }
 
     /// Asks the owner for ticks, once, when a time limit applies to a follower.
-    pub(crate) fn want_ticks(self: &Arc<Self>, inner: &Inner) {
-        if !self.ticks.load(Ordering::Relaxed) && inner.wants_ticks() {
-            self.ticks.store(true, Ordering::Relaxed);
+    pub(crate) fn want_ticks(self: &Arc<Self>, inner: &mut Inner) {
+        if !inner.ticks.are_requested && inner.ticks.are_needed(&inner.replica) {
+            inner.ticks.are_requested = true;
             self.observer.wants_ticks(self);
         }
     }
@@ -370,7 +391,7 @@ impl Partition {
         for action in actions {
             match action {
                 Action::Committed(_) => inner.release(),
-                Action::Propose(proposal) if inner.failure().is_none() => {
+                Action::Propose(proposal) if inner.slot.failure().is_none() => {
                     self.observer.propose(self, proposal)
                 }
                 Action::Propose(_) => {}
@@ -394,17 +415,6 @@ impl Inner {
         } else {
             Traffic::Counted
         }
-    }
-
-    /// Whether a follower lacks something, or has not fetched yet.
-    fn wants_ticks(&self) -> bool {
-        // This is checked with each append: a partition without followers is done here.
-        if self.replica.leadership().is_none_or(|leadership| leadership.replicas.len() < 2) {
-            return false;
-        }
-        let is_behind = self.replica.high_watermark() < self.replica.local().end;
-        let is_awaited = self.replica.next_deadline_ms().is_some() || self.replica.is_being_joined();
-        self.awaits_first_tick || is_behind || is_awaited
     }
 }
 

@@ -116,7 +116,7 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         let mut inner = self.lock();
         let leader_epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
-        inner.check_open(leader_epoch)?;
+        inner.copy.check_open(leader_epoch)?;
         let log = self.log(&mut inner, now_ms)?;
         if let Some(known) = log.producers().get(producer.id).filter(|_| !log.is_below_mark()) {
             check_epoch(&known, producer.epoch)?;
@@ -226,7 +226,7 @@ impl Partition {
                 return Err(PartitionError::InvalidProducerEpoch(why));
             }
         }
-        inner.check_online()?;
+        inner.slot.check_online()?;
         let appended =
             self.write_batch(&mut inner, &header, &batch[HEADER_BYTES..], epoch, Acks::All, now_ms)?;
         let offset = appended.base_offset;
@@ -279,7 +279,7 @@ impl Partition {
         let mut inner = self.lock();
         inner.replica.leadership()?;
         let high_watermark = inner.replica.high_watermark();
-        let log = inner.open_log().filter(|log| !log.is_below_mark())?;
+        let log = inner.slot.log().filter(|log| !log.is_below_mark())?;
         let oldest_ms = now_ms.saturating_sub(log.producers().first_open_ms()?).max(0);
         let unstable_records = (high_watermark.0 - log.last_stable_offset(high_watermark).0).max(0);
         Some(OpenTransactions { unstable_records, oldest_ms })

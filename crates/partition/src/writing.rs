@@ -17,12 +17,16 @@ pub(crate) struct Writes {
     /// Whether the owner checks them.
     are_watched: AtomicBool,
     /// That of the log directory, once the log was opened.
-    pub(crate) pace: OnceLock<Arc<WritePace>>,
+    pace: OnceLock<Arc<WritePace>>,
     /// Takes its place from the log's first move on, so that other partitions need no lock for it. A leaf.
     later_pace: OnceLock<Mutex<Arc<WritePace>>>,
 }
 
 impl Writes {
+    pub(crate) fn set_first_pace(&self, pace: &Arc<WritePace>) {
+        self.pace.get_or_init(|| Arc::clone(pace));
+    }
+
     pub(crate) fn replace_pace(&self, pace: Arc<WritePace>) {
         *self.later_pace.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner) = pace;
     }
