@@ -248,6 +248,9 @@ impl Journal {
     /// Counts the tail's segment as one with entries, unless the offer is withdrawn. A log withdraws before it calls
     /// [`Journal::void`], so that either no entry is written, or the void entry follows it.
     fn accept(&self, tail: &Tail) -> bool {
+        assert!(!tail.bytes.is_empty(), "an entry has bytes");
+        let is_first = tail.base_offset == Offset(0) && tail.bytes.start == 0;
+        assert!(is_first || !tail.is_new, "replay makes a new log from its first byte on");
         let mut live = lock(&self.live);
         let is_offered = tail.offer.strong_count() > 0;
         if is_offered {
@@ -263,6 +266,8 @@ impl Journal {
             |error| if is_passing(&error) { error } else { self.fail("cannot write the journal", &error) };
         let file = self.current_file(writer).map_err(unless_passing)?;
         let position = self.current_bytes.load(Ordering::Relaxed);
+        assert!(writer.is_named, "a file's name is on disk before its first frame");
+        assert!(position <= writer.filled_to, "frames follow each other without a hole");
         let mut bytes = frame.finish(self.salt, Place { position, previous_end: writer.previous_end });
         let end = position + bytes.len() as u64;
         if end > writer.filled_to {
@@ -313,6 +318,7 @@ impl Journal {
     /// Makes the current file the older one, unless there is one.
     fn turn(&self, writer: &mut Writer) {
         let mut live = lock(&self.live);
+        self.assert_files(writer, &live);
         if live.older.is_some() || (writer.file.is_none() && live.current.is_empty()) {
             return;
         }
@@ -320,6 +326,22 @@ impl Journal {
         let previous_end = self.current_bytes.swap(0, Ordering::Relaxed);
         self.older_bytes.store(previous_end, Ordering::Relaxed);
         *writer = Writer { number: writer.number + 1, previous_end, ..Writer::default() };
+    }
+
+    fn assert_files(&self, writer: &Writer, live: &Live) {
+        let has_frames = self.current_bytes.load(Ordering::Relaxed) > 0;
+        assert!(
+            !has_frames || (writer.file.is_some() && writer.is_named),
+            "frames are in a file whose name is on disk"
+        );
+        let older_bytes = self.older_bytes.load(Ordering::Relaxed);
+        if let Some((_, number)) = &live.older {
+            assert_eq!(number + 1, writer.number, "the current file follows the older one");
+            // 0 at the end of its retirement.
+            assert!([0, writer.previous_end].contains(&older_bytes), "nothing is added to the older file");
+        } else {
+            assert_eq!(older_bytes, 0, "a retired file has no entries");
+        }
     }
 
     /// Syncs the segments that have entries in the oldest file, and removes that; blocks. Entries are taken meanwhile.
@@ -338,7 +360,8 @@ impl Journal {
         // Until then its entries may come back, and have to be cancelled.
         self.sync_dir()?;
         self.older_bytes.store(0, Ordering::Relaxed);
-        lock(&self.live).older = None;
+        let retired = lock(&self.live).older.take().map(|(_, number)| number);
+        assert_eq!(retired, Some(number), "the older file stays the same while it is retired");
         Ok(())
     }
 

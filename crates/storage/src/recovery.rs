@@ -117,6 +117,7 @@ pub(crate) fn recover(
         log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
     log.durability.reset(log.start_offset(), log.end_offset());
+    log.assert_invariants();
     Ok((log, report))
 }
 

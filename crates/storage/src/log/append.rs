@@ -205,10 +205,12 @@ impl Log {
                 aborts.note(ended);
             }
         }
+        self.assert_ends();
     }
 
     /// Writes at the end of the active segment. The last of `parts` is empty: filler may take its place.
     fn write(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
+        assert!(self.fenced.is_none(), "a fenced log is not written to");
         let file = self.unsynced_file()?;
         let position = self.segments.back().map_or(0, |active| active.size_bytes);
         if position == 0 {
@@ -434,6 +436,7 @@ impl Log {
         let indexes = closed.indexes.clone();
         self.durability.note_rolled(|data| Rolled::new(base_offset, data, indexes, mark, aborts, snapshot));
         self.epochs.make_due();
+        self.assert_ends();
         Ok(())
     }
 
@@ -527,6 +530,8 @@ impl Log {
             return Err(LogError::io("cannot write leader epochs", error));
         }
         self.sync_cut()?;
+        assert!(!self.is_dirty(), "a clean log has nothing left to sync");
+        self.assert_invariants();
         self.fenced = Some("it is closed".into());
         Ok(())
     }

@@ -335,6 +335,7 @@ impl Log {
         self.gaps_below = self.gaps_below.max(plan.end);
         self.is_changed = true;
         self.durability.note_names();
+        self.assert_invariants();
         Ok(Swapped::Done)
     }
 

@@ -105,6 +105,27 @@ impl Durability {
         (rolled.is_empty() && are_names_covered && !self.is_cut_unsynced).then_some((file, from, is_new))
     }
 
+    pub(super) fn assert_active(&self, active: Option<&Segment>) {
+        let Some((_, slot)) = &self.unsynced.data else { return };
+        let active = active.filter(|active| Arc::ptr_eq(&active.log, slot));
+        let active = active.expect("unsynced data is in the active segment, or in a rolled one");
+        assert!(slot.is_pinned(), "a file with unsynced data stays open");
+        assert!(
+            self.unsynced.tail_from <= Some(active.size_bytes),
+            "the unsynced tail begins in its segment"
+        );
+    }
+
+    pub(super) fn assert_rolled(&self) {
+        let mut files = self
+            .in_flight
+            .rolled
+            .iter()
+            .chain(&self.unsynced.rolled)
+            .filter_map(|rolled| rolled.data.as_ref());
+        assert!(files.all(|(_, slot)| slot.is_pinned()), "a file with unsynced data stays open");
+    }
+
     /// Sets both offsets after recovery or a truncation, which may lower them.
     pub(crate) fn reset(&mut self, start: Offset, end: Offset) {
         (self.start, self.end) = (start, end);
@@ -135,6 +156,10 @@ impl Durability {
 
     /// The log continues in a copy whose files are synced.
     pub(super) fn note_moved(&mut self) {
+        assert!(
+            !self.has_unsynced_data() && !self.has_unsynced_segments(),
+            "no sync of the old files is left"
+        );
         (self.is_cut_unsynced, self.has_lazy_names) = (false, false);
     }
 

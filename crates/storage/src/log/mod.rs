@@ -14,6 +14,7 @@ mod copy_mark;
 mod deleted;
 mod durability;
 mod epoch_file;
+mod invariants;
 mod journaled;
 mod moving;
 mod read;

@@ -72,6 +72,7 @@ impl Log {
         check_online(target)?;
         self.mark_moved(target)?;
         self.continue_in(copy, target);
+        self.assert_invariants();
         Ok(())
     }
 

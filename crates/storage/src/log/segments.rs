@@ -113,15 +113,25 @@ impl Segments {
 
     /// Adds a new, empty segment as the active one.
     pub(super) fn begin(&mut self, segment: Segment) {
+        assert!(
+            segment.size_bytes == 0 && segment.base_offset >= self.end,
+            "a segment begins empty, behind all records"
+        );
+        assert!(
+            self.back().is_none_or(|closed| closed.filled_to <= closed.size_bytes),
+            "filler is cut off before a roll"
+        );
         self.begun_ms = None;
         self.list.push_back(segment);
     }
 
     /// Takes a batch that was written at the end of the active segment.
     pub(super) fn note(&mut self, header: &BatchHeader, index_interval_bytes: u64, now_ms: i64) {
-        if let Some(active) = self.list.back_mut() {
-            active.note(header, index_interval_bytes);
-        }
+        assert!(
+            header.base_offset >= self.end && header.last_offset_delta >= 0,
+            "a batch follows the log's end"
+        );
+        self.list.back_mut().expect("the batch was written to a segment").note(header, index_interval_bytes);
         self.begun_ms.get_or_insert(now_ms);
         self.end = header.next_offset();
     }
@@ -138,17 +148,24 @@ impl Segments {
 
     /// The caller sets the start.
     pub(super) fn pop_first(&mut self) -> Option<Segment> {
+        assert!(self.len() > 1, "the active segment stays: its name tells where the log continues");
         self.list.pop_front()
     }
 
     /// Replaces closed segments by one that covers their offsets.
     pub(super) fn replace(&mut self, group: Range<usize>, cleaned: Segment) {
+        assert!(!group.is_empty() && group.end < self.len(), "only closed segments are replaced");
+        assert_eq!(
+            cleaned.base_offset, self[group.start].base_offset,
+            "a cleaned segment begins where its group did"
+        );
         self.list.drain(group.clone());
         self.list.insert(group.start, cleaned);
     }
 
     /// Makes a log without segments start and end at `offset`.
     pub(super) fn restart_at(&mut self, offset: Offset) {
+        assert!(self.is_empty(), "all segments were removed");
         (self.start, self.end) = (offset, offset);
     }
 

@@ -23,6 +23,10 @@ impl Snapshots {
         self.last_at == Some(end)
     }
 
+    pub(super) fn assert_not_above(&self, end: Offset) {
+        assert!(self.last_at <= Some(end), "no snapshot is of records that were cut off");
+    }
+
     pub(crate) fn set_last(&mut self, at: Option<Offset>) {
         self.last_at = at;
     }

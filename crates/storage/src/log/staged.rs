@@ -62,6 +62,7 @@ impl Log {
                 staged.0.push(written.map_err(|error| LogError::io("cannot write leader epochs", error))?);
             }
         }
+        self.assert_invariants();
         self.fenced = Some("it is closed".into());
         Ok(staged)
     }

@@ -151,6 +151,7 @@ impl SyncTicket {
 impl Log {
     /// Begins a sync of everything that is not on disk. There may be only one ticket: hand it back before the next.
     pub fn sync_begin(&mut self) -> SyncTicket {
+        self.assert_ends();
         let offer = Arc::new(());
         let tail = self.tail(&offer);
         let unsynced = self.durability.begin_ticket(offer);
@@ -195,6 +196,7 @@ impl Log {
         if !is_truncated {
             self.durability.advance(ticket.first, ticket.up_to);
         }
+        self.assert_ends();
         Ok(self.durability.end())
     }
 

@@ -119,6 +119,7 @@ impl Log {
             removed.push(RemovedSegment { base_offset: segment.base_offset, size_bytes: segment.size_bytes });
         }
         self.set_start(self.start_offset().max(self.segments.first_base()));
+        self.assert_invariants();
         Ok(removed)
     }
 
@@ -150,6 +151,7 @@ impl Log {
     }
 
     fn set_start(&mut self, start: Offset) {
+        assert!(start >= self.start_offset(), "deleted records do not come back");
         self.segments.set_start(start);
         if self.is_below_mark() {
             self.producers.end_transactions_below(start);
@@ -248,6 +250,8 @@ impl Log {
         self.producers = producers;
         self.snapshots.set_last(snapshot_at);
         self.unstable = unstable;
+        assert!(self.end_offset() <= offset, "nothing stays at or above the cut");
+        self.assert_invariants();
         Ok(())
     }
 
@@ -326,6 +330,7 @@ impl Log {
         self.producers.clear();
         self.unstable = Unstable::above(offset);
         self.snapshots.set_last(None);
+        self.assert_invariants();
         Ok(())
     }
 
