@@ -51,6 +51,11 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
+    pub(crate) fn assert_invariants(&self, published: &Published) {
+        assert_eq!(self.from.is_some(), published.has_damage(), "damage is published until it is cut");
+        assert!(self.from.is_some() || self.cut_in_epoch.is_none(), "only damage is cut");
+    }
+
     /// A new leadership begins: what followers were sent before says nothing about damage.
     pub(crate) fn forget_given(&mut self) {
         self.given.clear();

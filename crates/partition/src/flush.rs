@@ -75,6 +75,14 @@ impl Unsynced {
         std::mem::take(&mut self.bytes)
     }
 
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_waiting() && self.bytes == 0
+    }
+
     pub(crate) fn is_much(&self) -> bool {
         self.bytes >= UNSYNCED_BYTES_MAX
     }

@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 
+use crate::invariants::{ARE_CHECKED, Before};
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// Copies of facts that the lock guards, for those who must not wait for it. They change only while it is held.
@@ -42,6 +43,7 @@ impl Published {
 pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
     partition: &'a Partition,
+    before: Option<Before>,
     sync: S,
 }
 
@@ -74,8 +76,9 @@ impl Partition {
 
     fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
         let inner = self.lock_held_in_writes(&self.inner);
-        let inner = inner.expect("a panic under the partition's lock ends the process");
-        PartitionGuard { inner: Some(inner), partition: self, sync }
+        let mut inner = inner.expect("a panic under the partition's lock ends the process");
+        let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
+        PartitionGuard { inner: Some(inner), partition: self, before, sync }
     }
 }
 
@@ -110,6 +113,9 @@ impl<S> DerefMut for PartitionGuard<'_, S> {
 impl<S> Drop for PartitionGuard<'_, S> {
     fn drop(&mut self) {
         let Some(mut inner) = self.inner.take() else { return };
+        if ARE_CHECKED && !std::thread::panicking() {
+            self.partition.assert_invariants(&mut inner, self.before);
+        }
         self.partition.published.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
         let released = inner.waiters.take_released();
         drop(inner);

@@ -14,7 +14,12 @@ pub mod flush;
 pub mod follow;
 mod follower_reads;
 mod guard;
+mod invariants;
 mod moving;
+#[cfg(test)]
+#[path = "../tests/pair/node.rs"]
+#[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
+mod node;
 pub mod partition;
 pub mod read;
 mod refused_batches;

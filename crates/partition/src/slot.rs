@@ -99,10 +99,12 @@ impl Slot {
     }
 
     pub(crate) fn note_opened(&mut self, log: Log, directory: Arc<LogDirectory>) {
+        assert!(self.directory.is_none(), "a log is opened at most once");
         *self = Self { state: State::Open(Box::new(log)), directory: Some(directory) };
     }
 
     pub(crate) fn note_moved(&mut self, directory: Arc<LogDirectory>) {
+        assert!(self.log().is_some(), "only an open log is moved");
         self.directory = Some(directory);
     }
 

@@ -17,6 +17,7 @@ use ottla_storage::producers::{EndMarker, ProducerError};
 
 use crate::append::{Acks, Appended};
 use crate::error::PartitionError;
+use crate::invariants::ARE_CHECKED;
 use crate::partition::{Inner, Partition};
 
 /// Transactions that may be open in one partition. A fetch response may have to name all of them, with 16 bytes each.
@@ -63,6 +64,9 @@ struct RecentMarker {
 
 impl RecentMarkers {
     fn note(&mut self, marker: RecentMarker) {
+        if ARE_CHECKED && let Some(last) = self.markers.back() {
+            assert!(last.offset <= marker.offset, "markers are forgotten if the log may have been truncated");
+        }
         self.expire(marker.at_ms);
         self.markers.push_back(marker);
     }

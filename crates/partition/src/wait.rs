@@ -245,6 +245,17 @@ impl PartitionWaiters {
         self.starts.release_below(Offset(i64::MAX), &mut self.released);
     }
 
+    /// Whether [`Self::release_committed`] would release any.
+    pub(crate) fn awaits_commit_below(&self, high_watermark: Offset) -> bool {
+        self.commits.entries.iter().any(|(beyond, _)| *beyond < high_watermark)
+            || self.high_watermarks.entries.iter().any(|(beyond, ..)| *beyond < high_watermark)
+    }
+
+    /// Whether [`Self::release_ended`] would release any.
+    pub(crate) fn awaits_end_below(&self, end: Offset) -> bool {
+        self.ends.entries.iter().any(|(beyond, ..)| *beyond < end)
+    }
+
     /// Takes the released waiters, which the caller wakes.
     pub(crate) fn take_released(&mut self) -> Released {
         std::mem::take(&mut self.released)

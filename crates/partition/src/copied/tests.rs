@@ -1,7 +1,3 @@
-#[path = "../../tests/pair/node.rs"]
-#[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
-mod node;
-
 use ottla_cluster::transactions::{Marker, Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
@@ -9,8 +5,8 @@ use ottla_protocol::records::{Builder, Compression, HEADER_BYTES};
 use ottla_storage::files::faulty::FaultyFiles;
 
 use super::*;
+use crate::node::{LIMITS, NOW, Node, pair};
 use crate::read::ReadFrom;
-use node::{LIMITS, NOW, Node, pair};
 
 const EPOCH: i32 = 3;
 const CLOSED: CopyState = CopyState::Closed { epoch: EPOCH };
