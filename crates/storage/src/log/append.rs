@@ -179,13 +179,10 @@ impl Log {
             None => self.begin_first_segment(header.base_offset),
             Some(active) if self.is_roll_due(active, &Fill::of(active), header, now_ms)? => {
                 // If the segment began behind a gap, a crash could leave a log that ends there without a batch. As the leader's, its
-                // end would never be committed.
+                // end would never be committed. And after a failed write, the next batch may be one from within the gap.
                 let does_fit = header.last_offset().0 - self.end_offset().0 <= RELATIVE_MAX;
-                self.roll_at(if does_fit && self.is_below_mark() {
-                    self.end_offset()
-                } else {
-                    header.base_offset
-                })
+                let is_gap_known = self.is_below_mark() || header.base_offset <= self.gaps_below;
+                self.roll_at(if does_fit && is_gap_known { self.end_offset() } else { header.base_offset })
             }
             Some(_) => Ok(()),
         }
@@ -539,7 +536,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::records::{Builder, Compression};
+    use ottla_protocol::records::{Batches, Builder, Compression};
 
     use super::*;
     use crate::descriptors::Descriptors;
@@ -595,6 +592,27 @@ mod tests {
         log.close().unwrap();
         assert_eq!(file_sizes(&files), [closed_bytes, log.size_bytes() - closed_bytes]);
         assert_eq!(open(&files, true).0.end_offset(), Offset(6));
+    }
+
+    #[test]
+    fn a_batch_behind_a_gap_that_finds_no_room_leaves_the_gap_to_others() {
+        let files = FaultyFiles::new();
+        let (mut log, _) = open(&files, false);
+        append(&mut log);
+        let mut builder = Builder::new(Compression::None).base_offset(Offset(20));
+        builder.append(0, None, Some(&vec![1; 1 << 20]), &[]).unwrap();
+        let bytes = builder.finish().unwrap();
+        let batches: Vec<_> = Batches::new(&bytes).map(Result::unwrap).collect();
+        let (operation, path_suffix) = (Operation::Write, ".log".to_owned());
+        let error = io::ErrorKind::StorageFull;
+        files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 0 });
+        assert!(matches!(log.append_fetched(&batches, Offset(0), 0), Err(LogError::NoSpace)));
+        files.heal();
+        append(&mut log);
+        log.append_fetched(&batches, Offset(0), 0).unwrap();
+        log.sync().unwrap();
+        drop(log);
+        assert_eq!(open(&files, false).0.end_offset(), Offset(21));
     }
 
     /// The producer got an error for it.

@@ -2,7 +2,7 @@
 //! Checked in tests and in the simulation; the parts assert the conditions of their own changes in every build.
 //!
 //! Some things that seem obvious do not hold. Checksums do not cover offsets, so a damaged segment may claim any. A failed append
-//! may leave an empty active segment behind a gap: the log ends at 100, and that segment begins at 120. And a removal that fails
+//! may leave an empty active segment behind a gap of more than 2³¹ offsets, which begins above the log's end. And a removal that fails
 //! midway leaves the start below the first segment.
 
 use ottla_protocol::ids::Offset;
