@@ -13,7 +13,7 @@ use super::chunk::{Chunk, checksum};
 use crate::model::{Cut, Partition, Position, Topic};
 use crate::report::Note;
 
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 /// Enough for the chunks of some 50 TiB.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 1 << 30;
 

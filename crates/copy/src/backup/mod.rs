@@ -5,6 +5,7 @@
 mod address;
 mod chunk;
 mod directory;
+pub mod fuzzing;
 mod history;
 mod manifest;
 mod place;

@@ -174,7 +174,10 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, Option<Redo<'a>>)> {
         }),
         _ => return None,
     };
-    Some((log, redo))
+    let is_in_range = |redo: &Redo<'_>| {
+        redo.base_offset >= Offset(0) && redo.position.checked_add(redo.bytes.len() as u64).is_some()
+    };
+    redo.iter().all(is_in_range).then_some((log, redo))
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {

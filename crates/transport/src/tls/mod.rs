@@ -6,6 +6,8 @@
 mod client;
 mod directory;
 mod explain;
+#[doc(hidden)]
+pub mod fuzzing;
 #[cfg(feature = "server")]
 mod java_pattern;
 mod jks;
