@@ -62,7 +62,7 @@ tour: setup ## write and read a text with every codec, with a kill -9 in between
 check: setup ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "format" 1 cargo fmt --all --check
 	$(TIMED) "lints" 12 cargo clippy --workspace --all-targets --quiet -- -D warnings
-	$(TIMED) "lints of planted bugs" 1 cargo clippy -p ottla-storage -p ottla-cluster -p ottla-sim --features ottla-sim/planted-bugs --quiet -- -D warnings
+	$(TIMED) "lints of planted bugs" 1 cargo clippy -p ottla-storage -p ottla-cluster -p ottla-partition -p ottla-sim --features ottla-sim/planted-bugs --quiet -- -D warnings
 	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
 	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
