@@ -372,7 +372,7 @@ pub fn programs() -> PathBuf {
     own.ancestors().nth(2).expect("target/PROFILE/deps/NAME").to_owned()
 }
 
-/// The directory of the last release's servers.
+/// The directory of the last release's programs.
 pub fn released() -> PathBuf {
     let path = programs().with_file_name("released");
     assert!(path.exists(), "{} is missing: scripts/released build", path.display());

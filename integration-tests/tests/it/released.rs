@@ -1,24 +1,17 @@
-//! A cluster of the last release becomes one of this version. `scripts/released` builds that release and runs these tests.
+//! A cluster of the last release becomes one of this version, and what that release has stored opens. `scripts/released` builds it and runs
+//! these tests.
 
-use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Cluster, Node, broker, wait_until};
-use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::consumer_group_heartbeat::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+use std::path::Path;
+use std::process::Command;
+
+use ottla_integration_tests::{
+    Broker, BrokerOptions, Cluster, broker, reference_data, verdict, work_directory,
 };
 
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
-use crate::rd::TIMEOUT;
-use crate::upgrade::{assert_serves_transactions, finalize, set_quota, transactional_producer};
-
-/// Asks with a heartbeat that is invalid in any case.
-fn serves_consumer_groups(broker: &Node) -> bool {
-    let request = ConsumerGroupHeartbeatRequest { group_id: "probe".into(), ..Default::default() };
-    let reply: ConsumerGroupHeartbeatResponse = Connection::open(broker.socket_address()).ask(&request, 1);
-    reply.error_code != ErrorCode::UnsupportedVersion.code()
-}
+use crate::upgrade::{assert_serves_transactions, set_quota, transactional_producer};
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
@@ -48,36 +41,77 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     };
     (0..5).for_each(|index| replace(&mut cluster, index, &present));
     let upgraded = cluster.brokers[0].address();
-    assert!(transactional_producer(&upgraded).is_err(), "a replica would not know transactions");
-    assert!(!serves_consumer_groups(&cluster.brokers[0]), "a replica would not know their records");
-    assert!(set_quota(&upgraded).is_err(), "a node could not apply the record");
-    // Until the level is finalized there is a way back.
+    history::create_topic(&bootstrap, "orders");
+    assert_serves_transactions(&upgraded, "orders");
+    set_quota(&upgraded).expect("a quota");
+    // There is a way back.
     replace(&mut cluster, 4, &released);
+    transactional_producer(&upgraded).expect("its id is known to both versions");
     replace(&mut cluster, 5, &present);
-    let refusal = finalize(&upgraded).expect_err("a broker is not upgraded");
-    assert!(refusal.contains("Broker 2 only supports versions 1-3"), "{refusal}");
     replace(&mut cluster, 4, &present);
 
-    finalize(&upgraded).expect("all nodes are upgraded");
-    history::create_topic(&bootstrap, "orders");
-    assert_serves_transactions(&bootstrap, "orders");
-    wait_until(TIMEOUT, "all brokers to know the level", || {
-        cluster.brokers.iter().all(serves_consumer_groups).then_some(())
-    });
-    set_quota(&upgraded).expect("a quota");
     let mut member = Member::resume(&bootstrap, TOPIC, committed);
     member.read_and_commit(PARTITIONS);
-
-    let node = &mut cluster.brokers[2];
-    node.stop();
-    node.use_programs(&released);
-    node.start();
-    assert!(node.wait_refused().contains("too old"), "{}", node.log_text());
-    node.use_programs(&present);
-    node.start();
-    node.wait_in_sync();
     history.wait_for_progress();
     member.check();
     history.end();
     readers.end();
+}
+
+/// Runs the `ottla` in `programs` in the directory `place`, and returns its output. The words are separated by blanks.
+fn ottla(programs: &Path, broker: &Broker, place: &Path, words: &str) -> String {
+    let mut command = Command::new(programs.join("ottla"));
+    command.args(["--bootstrap", &broker.bootstrap()]).args(words.split(' '));
+    let output = command.env("OTTLA_CONFIG", "/dev/null").current_dir(place).output().expect("it starts");
+    assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn its_data_and_backups_open_and_it_opens_what_is_added() {
+    let (released, present) = (broker::released(), broker::programs());
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let place = work.path();
+    let start = |programs: &Path, data: &str| {
+        let one_partition = ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"];
+        let options = BrokerOptions::default().programs(programs).directory(&place.join(data));
+        let options =
+            options.set("group.initial.rebalance.delay.ms", 0).set("group.share.heartbeat.interval.ms", 500);
+        let options = options.set("group.share.min.heartbeat.interval.ms", 500);
+        one_partition
+            .iter()
+            .fold(options, |options, topic| options.set(&format!("{topic}.num.partitions"), 1))
+            .start()
+    };
+    verdict::remembered(|| {
+        // Each version in turn finds what the others have left at a kill, and adds a record.
+        for (turn, programs) in [&released, &present, &released, &present].into_iter().enumerate() {
+            let mut broker = start(programs, "data");
+            let run = |words: &str| ottla(programs, &broker, place, words);
+            if turn == 0 {
+                reference_data::write(broker.address());
+                run("topic create orders");
+                run("quota set alice --produce 3MiB");
+                run("config set group workers share.auto.offset.reset=earliest");
+            }
+            reference_data::check(broker.address(), true, turn as i32);
+            assert!(run("quota list alice").contains("3MiB/s"));
+
+            let record = format!("{turn}\n");
+            std::fs::write(place.join("input"), &record).expect("a file");
+            run("produce orders --transaction --transactional-id billing input");
+            let epoch = serde_json::from_str::<serde_json::Value>(&run("transaction list -o json"))
+                .expect("one id")["producer_epoch"]
+                .as_u64();
+            assert!(epoch >= Some(turn as u64), "the id has kept its epoch: {epoch:?}");
+            for group in ["--group shipping --group-protocol consumer", "--share workers"] {
+                assert_eq!(run(&format!("consume orders --count 1 {group}")), record, "{group}");
+            }
+            run("backup backups --topic orders");
+            broker.kill();
+        }
+        let target = start(&present, "restored");
+        ottla(&present, &target, place, "restore backups");
+        assert_eq!(ottla(&present, &target, place, "consume orders"), "0\n1\n2\n3\n");
+    });
 }

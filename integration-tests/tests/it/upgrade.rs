@@ -34,7 +34,7 @@ fn ottla(bootstrap: &str, arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-pub fn finalize(bootstrap: &str) -> Result<String, String> {
+fn finalize(bootstrap: &str) -> Result<String, String> {
     ottla(bootstrap, &["cluster", "upgrade", "--yes"])
 }
 
