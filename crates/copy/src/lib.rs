@@ -28,9 +28,9 @@ mod transactions;
 
 use ottla_client_sdk::Client;
 
-use crate::backup::{BackupSink, BackupSource};
 #[doc(hidden)]
 pub use crate::backup::fuzzing;
+use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
 pub use crate::bucket::BucketError;
 use crate::cluster::{ClusterSink, ClusterSource};
