@@ -11,7 +11,7 @@ export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test optimized check fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test test-static test-simulation test-packages check fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -22,11 +22,21 @@ run: tools ## build the broker and run it on 127.0.0.1:9092, data in ./ottla-dat
 
 test: setup ## every test: unit, crash images, recorded sessions, real clients, simulation, clusters of containers
 	$(TIMED) "build" 15 scripts/test-runner build $(ARGS)
-	scripts/beside optimized $(TIMED) "tests" 20 scripts/test-runner run $(ARGS)
-	$(TIMED) "doc tests" 5 cargo test --workspace --doc --quiet
+	scripts/beside test-static $(TIMED) "tests" 25 scripts/test-runner run $(ARGS)
+	scripts/beside test-simulation $(MAKE) --no-print-directory test-packages
+	$(TIMED) "upgrade" 2 scripts/released test
+
+# Parts of `make test`. These two keep the processors busy while tests wait.
+test-static:
+	$(TIMED) "static programs" 35 scripts/static
+
+test-simulation:
+	$(TIMED) "last release" 15 scripts/released build
+	$(TIMED) "build of the simulation" 10 cargo build $(SIMULATION)
+	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
 	$(TIMED) "planted bugs" 10 $(MAKE) --no-print-directory sim-bugs
-	$(TIMED) "upgrade" 10 scripts/released test
-	$(TIMED) "quick start" 8 scripts/quick-start
+
+test-packages:
 	$(TIMED) "tour" 5 integration-tests/tour.sh
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "packages" 2 scripts/dist
@@ -34,16 +44,11 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	$(TIMED) "another distribution" 1 integration-tests/foreign-root.sh
 	$(TIMED) "wheel" 1 scripts/test-wheel
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
-	$(TIMED) "packaged crates" 8 scripts/examples rust
 	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
 	$(TIMED) "examples with the image" 3 scripts/examples junit compose
-
-# What `make test` does while its tests wait.
-optimized:
-	$(TIMED) "static programs" 20 scripts/static
-	$(TIMED) "last release" 20 scripts/released build
-	$(TIMED) "build of the simulation" 10 cargo build $(SIMULATION)
-	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
+	$(TIMED) "doc tests" 5 cargo test --workspace --doc --quiet
+	$(TIMED) "quick start" 8 scripts/quick-start
+	$(TIMED) "packaged crates" 8 scripts/examples rust
 
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
 	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
