@@ -14,11 +14,11 @@ run() { env --ignore-environment "$(command -v chroot)" root "/bin/$1" "${@:2}";
 
 # Runs in new namespaces, with which all these mounts and processes end.
 inside() {
-    local status=0
+    local status=0 device
     trap '(($? == 0)) || tail -n 20 broker.log' EXIT
     mount -t proc proc root/proc
-    touch root/dev/urandom broker.log
-    mount --bind /dev/urandom root/dev/urandom
+    touch root/dev/{null,random,urandom} broker.log
+    for device in null random urandom; do mount --bind "/dev/$device" "root/dev/$device"; done
     ip link set lo up
     # The broker looks up its own name for a listener without a host.
     hostname in-dns.test
