@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
+use ottla_test_support::TimedOut;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -281,7 +282,7 @@ pub fn wait_for_end(mut child: Child, limit: Duration, name: &str, log: &Path) -
         if Instant::now() > deadline {
             child.kill().expect("own child");
             child.wait().expect("own child");
-            panic!("waited {limit:?} in vain for the end of {name}:\n{}", read_tail(log));
+            TimedOut::raise(format!("the end of {name}:\n{}", read_tail(log)));
         }
         crate::wait::let_pass(Duration::from_millis(2));
     }

@@ -14,6 +14,7 @@ use ottla_protocol::generated::sync_group::{
     SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
 };
 use ottla_protocol::wire::Str;
+use ottla_test_support::InTime as _;
 use ottla_transport::client::{Client, ClientOptions};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -114,7 +115,7 @@ impl GroupMembers {
         let members = std::mem::take(&mut self.members);
         self.runtime.block_on(async {
             for member in members {
-                tokio::time::timeout(STEP_MAX, member).await.expect("it leaves in time").expect("it leaves");
+                tokio::time::timeout(STEP_MAX, member).await.in_time("it leaves in time").expect("it leaves");
             }
         });
     }

@@ -2,17 +2,17 @@
 //! client.
 
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use ottla_protocol::generated::ErrorCode;
+use ottla_test_support::TimedOut;
 
 use crate::batch::Batch;
 use crate::requests::{self, Topic};
-use crate::verdict::{is_in_vain, remembered};
 use crate::wait::wait_until;
 use crate::wire::Connection;
 
@@ -36,8 +36,6 @@ struct Progress {
     stop: AtomicBool,
     rounds: AtomicU64,
     longest_ms: AtomicU64,
-    /// Whether it ended because something took too long.
-    was_late: AtomicBool,
 }
 
 impl HealthyClient {
@@ -51,17 +49,7 @@ impl HealthyClient {
         let progress = Arc::new(Progress::default());
         let topic = connection.create_topic("healthy", 1, &[]);
         let shared = Arc::clone(&progress);
-        // Remembered failures are found by the name of the test, which is that of its thread.
-        let name = std::thread::current().name().expect("the test's thread has its name").to_owned();
-        let thread = std::thread::Builder::new().name(name);
-        let thread = thread.spawn(move || {
-            let worked = catch_unwind(AssertUnwindSafe(|| work(&mut connection, &topic, &shared)));
-            worked.unwrap_or_else(|wrong| {
-                shared.was_late.store(is_in_vain(wrong.as_ref()), Ordering::Relaxed);
-                resume_unwind(wrong)
-            });
-        });
-        let thread = thread.expect("a thread");
+        let thread = std::thread::spawn(move || work(&mut connection, &topic, &shared));
         HealthyClient { progress, round_max: ROUND_MAX, thread: Some(thread) }
     }
 
@@ -73,12 +61,11 @@ impl HealthyClient {
 
     fn check(&self) {
         let has_failed = self.thread.as_ref().is_some_and(JoinHandle::is_finished);
-        let was_late = self.progress.was_late.load(Ordering::Relaxed);
-        assert!(!was_late, "waited in vain for the healthy client");
-        // The broker is running, so any other problem of the client is the broker's fault.
-        remembered(|| assert!(!has_failed, "the healthy client has failed"));
+        assert!(!has_failed, "the healthy client has failed");
         let longest = Duration::from_millis(self.progress.longest_ms.load(Ordering::Relaxed));
-        assert!(longest <= self.round_max, "waited {longest:?} for a round of the healthy client");
+        if longest > self.round_max {
+            TimedOut::raise(format!("a round of the healthy client took {longest:?}"));
+        }
     }
 
     /// Waits for another round, which proves that the test has not stopped the client.
@@ -103,7 +90,7 @@ impl HealthyClient {
     pub fn finish(mut self) -> u64 {
         self.progress.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().expect("finished once");
-        remembered(|| thread.join().unwrap_or_else(|noticed| resume_unwind(noticed)));
+        thread.join().unwrap_or_else(|noticed| resume_unwind(noticed));
         self.check();
         self.progress.rounds.load(Ordering::Relaxed)
     }
@@ -115,8 +102,7 @@ impl Drop for HealthyClient {
     }
 }
 
-/// Runs rounds until it is stopped. After a wrong answer, the test's next try fails, too. A late answer may be caused
-/// by a busy machine, and a missing one by a test that has failed and stopped its broker.
+/// Runs rounds until it is stopped.
 fn work(connection: &mut Connection, topic: &Topic, progress: &Progress) {
     for round in 0_i64.. {
         if progress.stop.load(Ordering::Relaxed) {
@@ -125,16 +111,12 @@ fn work(connection: &mut Connection, topic: &Topic, progress: &Progress) {
         let began = Instant::now();
         let batch = Batch::of(&[round.to_string().as_bytes()], 1_700_000_000_000).encode();
         let produced = connection.produce(topic, &batch, 9);
-        remembered(|| {
-            check_code(produced.error_code, "produce");
-            assert_eq!(produced.base_offset, round, "the healthy client's produce");
-        });
+        check_code(produced.error_code, "produce");
+        assert_eq!(produced.base_offset, round, "the healthy client's produce");
         let fetched = connection.fetch(topic, round, 12);
         let records = requests::records(&fetched);
-        remembered(|| {
-            check_code(fetched.error_code, "fetch");
-            assert_eq!(records.get(..8), Some(&round.to_be_bytes()[..]), "the healthy client's fetch");
-        });
+        check_code(fetched.error_code, "fetch");
+        assert_eq!(records.get(..8), Some(&round.to_be_bytes()[..]), "the healthy client's fetch");
         let took_ms = u64::try_from(began.elapsed().as_millis()).expect("a short time");
         progress.longest_ms.fetch_max(took_ms, Ordering::Relaxed);
         progress.rounds.fetch_add(1, Ordering::Relaxed);
@@ -142,7 +124,8 @@ fn work(connection: &mut Connection, topic: &Topic, progress: &Progress) {
 }
 
 fn check_code(code: i16, what: &str) {
-    let is_late = LATE.iter().any(|late| late.code() == code);
-    assert!(!is_late, "waited in vain for the healthy client's {what}: error {code}");
+    if LATE.iter().any(|late| late.code() == code) {
+        TimedOut::raise(format!("the healthy client's {what}: error {code}"));
+    }
     assert_eq!(code, 0, "the healthy client's {what}");
 }

@@ -20,7 +20,6 @@ pub mod reference_data;
 pub mod requests;
 pub mod s3;
 pub mod unauthenticated;
-pub mod verdict;
 pub mod wait;
 pub mod wire;
 

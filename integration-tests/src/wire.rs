@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::wire::{Message, Reader};
+use ottla_test_support::TimedOut;
 use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 use rustls::ClientConnection;
 
@@ -173,7 +174,10 @@ fn closed(error: &io::Error) -> Reply {
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe => Reply::Closed,
-        kind => panic!("waited {REPLY_MAX:?} in vain for a reply or the end of the connection: {kind}"),
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            TimedOut::raise("a reply or the end of the connection")
+        }
+        _ => panic!("neither a reply nor the end of the connection: {error}"),
     }
 }
 

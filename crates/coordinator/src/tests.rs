@@ -16,6 +16,7 @@ use ottla_protocol::generated::records::FeatureLevelRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::names::METADATA_DIR;
+use ottla_test_support::InTime as _;
 
 use super::*;
 
@@ -26,8 +27,6 @@ mod simulation;
 mod snapshots;
 mod sockets;
 mod support;
-#[path = "../../../integration-tests/src/verdict.rs"]
-mod verdict;
 
 /// Longer than anything here takes.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -138,7 +137,7 @@ async fn what_was_decided_is_there_after_a_restart() {
     assert_eq!(handle.create_topics(creation("d", 1)).await, Err(RequestError::Stopped));
 
     let (coordinator, handle) = start(&files);
-    verdict::remembered(|| assert_eq!(handle.image(), image));
+    assert_eq!(handle.image(), image);
     create(&handle, "b").await;
     coordinator.stop().unwrap();
 }
@@ -280,7 +279,7 @@ async fn a_coordinator_that_stands_still_is_noticed() {
 
 async fn follow(feed: &mut MetadataFeed, replica: &mut ImageReplica, to: i64) {
     while replica.next_index() <= to {
-        let entries = tokio::time::timeout(DEADLINE, feed.next()).await.unwrap().unwrap();
+        let entries = tokio::time::timeout(DEADLINE, feed.next()).await.in_time("an answer").unwrap();
         assert_eq!(entries[0].index, replica.next_index(), "without gaps");
         replica.apply(&entries).unwrap();
     }
@@ -309,7 +308,8 @@ async fn a_feed_gives_everything_in_order_from_memory_or_from_the_log() {
         (replica.apply(&entries).unwrap(), feed)
     });
     let index = create(&handle, "last").await;
-    let ((after, delta), mut feed) = tokio::time::timeout(DEADLINE, waiting).await.unwrap().unwrap();
+    let ((after, delta), mut feed) =
+        tokio::time::timeout(DEADLINE, waiting).await.in_time("an answer").unwrap();
     assert_eq!((after.index(), &after), (index, &handle.image()));
     let id = after.topic_by_name("last").unwrap().id;
     let expected = MetadataDelta {
@@ -320,7 +320,7 @@ async fn a_feed_gives_everything_in_order_from_memory_or_from_the_log() {
     assert_eq!(delta, expected);
 
     coordinator.stop().unwrap();
-    let ended = tokio::time::timeout(DEADLINE, feed.next()).await.unwrap();
+    let ended = tokio::time::timeout(DEADLINE, feed.next()).await.in_time("an answer");
     assert_eq!(ended, Err(FeedError::Stopped));
 }
 
@@ -360,7 +360,8 @@ async fn a_failed_sync_is_not_tried_again_and_ends_the_coordinator() {
     assert_eq!(error.error_code(), ErrorCode::KafkaStorageError);
     files.heal();
     let operations = files.operation_count();
-    let ended = tokio::time::timeout(DEADLINE, handle.feed(before.index() + 1).next()).await.unwrap();
+    let ended =
+        tokio::time::timeout(DEADLINE, handle.feed(before.index() + 1).next()).await.in_time("an answer");
     assert!(matches!(ended, Err(FeedError::Failed(_))), "{ended:?}");
     assert_eq!(handle.create_topics(creation("c", 1)).await, Err(RequestError::Stopped));
     assert_eq!(files.operation_count(), operations, "nothing is written after the failure");
@@ -368,7 +369,7 @@ async fn a_failed_sync_is_not_tried_again_and_ends_the_coordinator() {
     assert!(coordinator.stop().is_err());
 
     let (_coordinator, handle) = start(&files);
-    verdict::remembered(|| assert!(handle.image().topic_by_name("a").is_some()));
+    assert!(handle.image().topic_by_name("a").is_some());
     assert!(handle.image().topic_by_name("c").is_none());
 }
 
@@ -398,7 +399,7 @@ async fn a_full_disk_refuses_until_there_is_room() {
     let image = handle.image();
     coordinator.stop().unwrap();
     let (_coordinator, handle) = start(&files);
-    verdict::remembered(|| assert_eq!(handle.image(), image));
+    assert_eq!(handle.image(), image);
 }
 
 /// Heartbeats arrive all the time, and the reserve is for deletions.

@@ -19,6 +19,7 @@ use std::time::Duration;
 use ottla_client_sdk::Client;
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
+use ottla_test_support::{InTime as _, TimedOut};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -76,7 +77,7 @@ pub fn run_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -
         Ok(output) => output.expect("it ran"),
         Err(_late) => {
             interrupt(pid);
-            panic!("waited {TIMEOUT:?} in vain for the end of ottla {arguments:?}")
+            TimedOut::raise(format!("the end of ottla {arguments:?}"))
         }
     }
 }
@@ -262,12 +263,12 @@ fn following_ends_in_order_when_it_is_interrupted() {
     said_with(&broker, &["produce", "t"], b"before\n");
     let mut child = spawn(&broker, &["consume", "t", "--follow"]);
     let lines = lines_of(child.stdout.take());
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("before"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "before");
     said_with(&broker, &["produce", "t"], b"after\n");
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("after"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "after");
     said(&broker, &["topic", "alter", "t", "--partitions", "2"]);
     said_with(&broker, &["produce", "t", "-p", "1"], b"in a partition that came since\n");
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("in a partition that came since"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "in a partition that came since");
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(0));
 }
@@ -279,11 +280,11 @@ fn a_topic_that_is_created_again_is_followed_from_its_first_record() {
     said_with(&broker, &["produce", "t"], b"1\n2\n3\n");
     let mut child = spawn(&broker, &["consume", "t", "--from", "2", "--follow"]);
     let lines = lines_of(child.stdout.take());
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("3"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "3");
     said(&broker, &["topic", "delete", "t"]);
     said(&broker, &["topic", "create", "t", "--partitions", "2"]);
     said_with(&broker, &["produce", "t", "-p", "0"], b"another\n");
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("another"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "another");
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(0));
     let errors = errors_of(&mut child);
@@ -298,7 +299,7 @@ fn what_is_interrupted_before_its_end_does_not_succeed() {
     let mut input = child.stdin.take().expect("piped");
     input.write_all(b"first\n").expect("it reads");
     let lines = lines_of(child.stdout.take());
-    assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("t-0 offset 0"));
+    assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "t-0 offset 0");
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(130));
     let errors = errors_of(&mut child);
@@ -330,7 +331,7 @@ fn who_waits_for_more_until_a_signal_succeeds_unless_there_is_another_end() {
     ] {
         let mut child = spawn(&broker, &[&["consume", "t"][..], arguments].concat());
         let lines = lines_of(child.stdout.take());
-        assert_eq!(lines.recv_timeout(TIMEOUT).as_deref(), Ok("1"), "{arguments:?}");
+        assert_eq!(lines.recv_timeout(TIMEOUT).in_time("a line"), "1", "{arguments:?}");
         interrupt(child.id());
         assert_eq!(end_of(&mut child), Some(code), "{arguments:?}");
     }

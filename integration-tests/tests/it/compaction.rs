@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, BrokerOptions, clients, verdict, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, clients, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// The minimum that is allowed.
@@ -67,14 +67,14 @@ fn the_offsets_topic_shrinks_and_the_last_offsets_outlive_a_kill() {
         broker.start();
         connection = Connection::open(broker.address());
         let kept = ["busy", "quiet"].map(|group| committed(&mut connection, group));
-        verdict::remembered(|| assert_eq!(kept, [round * COMMITS + COMMITS, round]));
+        assert_eq!(kept, [round * COMMITS + COMMITS, round]);
     }
 }
 
 #[test]
 fn clients_read_on_while_a_topic_is_cleaned() {
     let broker = cleaning().start();
-    let text = verdict::remembered(|| clients::python("compacted.py", &[&broker.bootstrap()]));
+    let text = clients::python("compacted.py", &[&broker.bootstrap()]);
     assert!(text.ends_with("all checks hold\n"), "{text}");
     assert!(log_bytes(&broker, "compacted-0") < CLEAN_BYTES_MAX);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_integration_tests::broker::{built, free_port};
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::{Broker, BrokerOptions, clients};
+use ottla_test_support::InTime as _;
 
 /// For the address of a console, and for each step of the script.
 const LINE_MAX: Duration = Duration::from_secs(180);
@@ -24,7 +25,7 @@ fn serve(broker: &Broker, options: &[&str]) -> (Program, String) {
     let mut command = Command::new(built("ottla"));
     command.args(["--bootstrap", &broker.bootstrap(), "console", "--listen", "127.0.0.1:0"]).args(options);
     let program = Program::start(command.env("OTTLA_CONFIG", "/dev/null"));
-    let address = program.lines.recv_timeout(LINE_MAX).expect("the address of the console");
+    let address = program.lines.recv_timeout(LINE_MAX).in_time("the address of the console");
     (program, address)
 }
 

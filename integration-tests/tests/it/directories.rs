@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::requests::{self, Topic};
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, BrokerOptions, verdict, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 use ottla_protocol::generated::ErrorCode;
 
 use crate::rd;
@@ -36,18 +36,16 @@ fn segment(broker: &Broker, ending: &str) -> PathBuf {
 
 /// Starts the broker again, and checks that all batches are there and the next one is appended to them.
 fn all_is_there(broker: &mut Broker, topic: &Topic) {
-    verdict::remembered(|| {
-        broker.start();
-        let mut connection = Connection::open(broker.address());
-        for i in 0..BATCHES {
-            let data = connection.fetch(topic, i, 12);
-            assert_eq!((data.error_code, data.high_watermark), (0, BATCHES));
-            let records = requests::records(&data);
-            assert_eq!(records[..8], i.to_be_bytes());
-        }
-        let next = connection.produce(topic, &Batch::of(&[b"next"], T0).encode(), 9);
-        assert_eq!((next.error_code, next.base_offset), (0, BATCHES));
-    });
+    broker.start();
+    let mut connection = Connection::open(broker.address());
+    for i in 0..BATCHES {
+        let data = connection.fetch(topic, i, 12);
+        assert_eq!((data.error_code, data.high_watermark), (0, BATCHES));
+        let records = requests::records(&data);
+        assert_eq!(records[..8], i.to_be_bytes());
+    }
+    let next = connection.produce(topic, &Batch::of(&[b"next"], T0).encode(), 9);
+    assert_eq!((next.error_code, next.base_offset), (0, BATCHES));
 }
 
 #[test]
@@ -103,15 +101,13 @@ fn is_fenced(damage: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(&path).expect("the log");
     damage(&mut bytes);
     fs::write(&path, &bytes).expect("damage");
-    verdict::remembered(|| {
-        broker.start();
-        let mut connection = Connection::open(broker.address());
-        let produced = connection.produce(&topic, &Batch::of(&[b"next"], T0).encode(), 9);
-        assert_eq!(produced.error_code, ErrorCode::KafkaStorageError.code(), "{:?}", produced.error_message);
-        assert_eq!(fs::read(&path).expect("the log"), bytes, "nothing was cut");
-        let other = connection.create_topic("other", 1, &[]);
-        assert_eq!(connection.produce(&other, &Batch::of(&[b"fine"], T0).encode(), 9).error_code, 0);
-    });
+    broker.start();
+    let mut connection = Connection::open(broker.address());
+    let produced = connection.produce(&topic, &Batch::of(&[b"next"], T0).encode(), 9);
+    assert_eq!(produced.error_code, ErrorCode::KafkaStorageError.code(), "{:?}", produced.error_message);
+    assert_eq!(fs::read(&path).expect("the log"), bytes, "nothing was cut");
+    let other = connection.create_topic("other", 1, &[]);
+    assert_eq!(connection.produce(&other, &Batch::of(&[b"fine"], T0).encode(), 9).error_code, 0);
 }
 
 fn find(bytes: &[u8], part: &[u8]) -> usize {
@@ -214,13 +210,11 @@ fn a_full_disk() {
     assert_eq!(error, ErrorCode::KafkaStorageError.code(), "after {written} batches");
     assert!(written > 20, "the disk was full after {written} batches");
 
-    verdict::remembered(|| {
-        let data = connection.fetch(&kept, 0, 12);
-        assert_eq!(data.error_code, 0, "reads go on");
-        assert!(!requests::records(&data).is_empty(), "reads go on");
-        let last = connection.fetch(&filler, written - 1, 12);
-        assert_eq!(last.error_code, 0, "reads of what was acknowledged go on");
-    });
+    let data = connection.fetch(&kept, 0, 12);
+    assert_eq!(data.error_code, 0, "reads go on");
+    assert!(!requests::records(&data).is_empty(), "reads go on");
+    let last = connection.fetch(&filler, written - 1, 12);
+    assert_eq!(last.error_code, 0, "reads of what was acknowledged go on");
 
     rd::block(rd::admin(&broker).delete_topics(&["filler"], &rd::options())).expect("deletes go on");
     wait_until(Duration::from_secs(60), "writes to resume", || {

@@ -8,6 +8,7 @@ use ottla_integration_tests::wire::{Connection, Reply};
 use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient, process, wait_until};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_test_support::TimedOut;
 
 const MIB: u64 = 1 << 20;
 
@@ -217,10 +218,7 @@ fn a_client_that_never_reads() {
         let many = request.repeat(1000);
         let deadline = Instant::now() + Duration::from_secs(20);
         while connection.stream().write_all(&many).is_ok() {
-            assert!(
-                Instant::now() < deadline,
-                "the broker takes requests whose replies nobody reads, without end"
-            );
+            TimedOut::check(deadline, "the broker takes requests whose replies nobody reads, without end");
         }
         let grown = process::rss_bytes(broker.pid()).saturating_sub(before);
         assert!(grown < 64 * MIB, "replies that nobody reads cost {grown} bytes");

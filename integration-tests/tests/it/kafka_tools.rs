@@ -21,6 +21,7 @@ use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use ottla_test_support::InTime as _;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::rd::config_at;
@@ -40,7 +41,7 @@ impl Tools {
         let (mut said, deadline) = (String::new(), Instant::now() + WAIT_MAX);
         loop {
             let line = self.0.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            let line = line.unwrap_or_else(|error| panic!("no {end:?} ({error}) in:\n{said}"));
+            let line = line.in_time(format_args!("{end:?} in:\n{said}"));
             said.extend([&line, "\n"]);
             if line.contains(end) {
                 return said;

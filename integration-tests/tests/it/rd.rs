@@ -6,7 +6,8 @@ use std::future::Future;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::{Broker, verdict};
+use ottla_integration_tests::Broker;
+use ottla_test_support::TimedOut;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::{ClientContext, DefaultClientContext};
 use rdkafka::config::ClientConfig;
@@ -98,7 +99,7 @@ impl TrackedProducer {
             match self.producer.send(next) {
                 Ok(()) => break,
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {
-                    assert!(Instant::now() < deadline, "the queue stays full");
+                    TimedOut::check(deadline, "the queue stays full");
                     self.producer.poll(Duration::from_millis(10));
                 }
                 Err((error, _)) => panic!("{error}"),
@@ -117,7 +118,9 @@ impl TrackedProducer {
 
     /// Waits until the result of each record is known, and returns them in the order of sending.
     pub fn finish(self) -> Vec<SendResult> {
-        self.producer.flush(TIMEOUT * 4).expect("every record meets its fate");
+        self.producer
+            .flush(TIMEOUT * 4)
+            .unwrap_or_else(|error| TimedOut::raise(format!("the fate of every record: {error}")));
         let mut results =
             std::mem::take(&mut *self.producer.context().0.lock().expect("no panic while held"));
         results.sort_by_key(|(index, _)| *index);
@@ -156,7 +159,9 @@ pub fn read(broker: &Broker, topic: &str, partition: i32, offset: i64, count: us
     let deadline = Instant::now() + TIMEOUT;
     let mut records = Vec::with_capacity(count);
     while records.len() < count {
-        assert!(Instant::now() < deadline, "{topic}-{partition}: {} records of {count}", records.len());
+        if Instant::now() >= deadline {
+            TimedOut::raise(format_args!("{topic}-{partition}: {} records of {count}", records.len()));
+        }
         match consumer.poll(Duration::from_millis(200)) {
             Some(Ok(message)) => records.push((message.offset(), own(&message))),
             // librdkafka itself retries on a broker that has just come back.
@@ -193,17 +198,15 @@ pub fn watermarks(broker: &Broker, topic: &str, partition: i32) -> (i64, i64) {
 /// Records that take longer than [`TIMEOUT`] to read count as lost.
 pub fn assert_holds(broker: &Broker, topic: &str, records: &[Record]) {
     let partitions: BTreeSet<i32> = records.iter().map(|record| record.partition).collect();
-    verdict::remembered(|| {
-        for partition in partitions {
-            let wanted: Vec<_> = records.iter().filter(|record| record.partition == partition).collect();
-            let got = read(broker, topic, partition, 0, wanted.len());
-            for (at, ((offset, record), wanted)) in (0..).zip(got.iter().zip(wanted)) {
-                assert_eq!((*offset, record), (at, wanted), "{topic}-{partition}");
-            }
-            let count = i64::try_from(got.len()).expect("small");
-            assert_eq!(watermarks(broker, topic, partition), (0, count), "{topic}-{partition}");
+    for partition in partitions {
+        let wanted: Vec<_> = records.iter().filter(|record| record.partition == partition).collect();
+        let got = read(broker, topic, partition, 0, wanted.len());
+        for (at, ((offset, record), wanted)) in (0..).zip(got.iter().zip(wanted)) {
+            assert_eq!((*offset, record), (at, wanted), "{topic}-{partition}");
         }
-    });
+        let count = i64::try_from(got.len()).expect("small");
+        assert_eq!(watermarks(broker, topic, partition), (0, count), "{topic}-{partition}");
+    }
 }
 
 pub fn admin(broker: &Broker) -> AdminClient<DefaultClientContext> {

@@ -4,9 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use ottla_integration_tests::{
-    Broker, BrokerOptions, Cluster, broker, reference_data, verdict, work_directory,
-};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, broker, reference_data, work_directory};
 
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
@@ -83,35 +81,33 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
             .fold(options, |options, topic| options.set(&format!("{topic}.num.partitions"), 1))
             .start()
     };
-    verdict::remembered(|| {
-        // Each version in turn finds what the others have left at a kill, and adds a record.
-        for (turn, programs) in [&released, &present, &released, &present].into_iter().enumerate() {
-            let mut broker = start(programs, "data");
-            let run = |words: &str| ottla(programs, &broker, place, words);
-            if turn == 0 {
-                reference_data::write(broker.address());
-                run("topic create orders");
-                run("quota set alice --produce 3MiB");
-                run("config set group workers share.auto.offset.reset=earliest");
-            }
-            reference_data::check(broker.address(), true, turn as i32);
-            assert!(run("quota list alice").contains("3MiB/s"));
-
-            let record = format!("{turn}\n");
-            std::fs::write(place.join("input"), &record).expect("a file");
-            run("produce orders --transaction --transactional-id billing input");
-            let epoch = serde_json::from_str::<serde_json::Value>(&run("transaction list -o json"))
-                .expect("one id")["producer_epoch"]
-                .as_u64();
-            assert!(epoch >= Some(turn as u64), "the id has kept its epoch: {epoch:?}");
-            for group in ["--group shipping --group-protocol consumer", "--share workers"] {
-                assert_eq!(run(&format!("consume orders --count 1 {group}")), record, "{group}");
-            }
-            run("backup backups --topic orders");
-            broker.kill();
+    // Each version in turn finds what the others have left at a kill, and adds a record.
+    for (turn, programs) in [&released, &present, &released, &present].into_iter().enumerate() {
+        let mut broker = start(programs, "data");
+        let run = |words: &str| ottla(programs, &broker, place, words);
+        if turn == 0 {
+            reference_data::write(broker.address());
+            run("topic create orders");
+            run("quota set alice --produce 3MiB");
+            run("config set group workers share.auto.offset.reset=earliest");
         }
-        let target = start(&present, "restored");
-        ottla(&present, &target, place, "restore backups");
-        assert_eq!(ottla(&present, &target, place, "consume orders"), "0\n1\n2\n3\n");
-    });
+        reference_data::check(broker.address(), true, turn as i32);
+        assert!(run("quota list alice").contains("3MiB/s"));
+
+        let record = format!("{turn}\n");
+        std::fs::write(place.join("input"), &record).expect("a file");
+        run("produce orders --transaction --transactional-id billing input");
+        let epoch = serde_json::from_str::<serde_json::Value>(&run("transaction list -o json"))
+            .expect("one id")["producer_epoch"]
+            .as_u64();
+        assert!(epoch >= Some(turn as u64), "the id has kept its epoch: {epoch:?}");
+        for group in ["--group shipping --group-protocol consumer", "--share workers"] {
+            assert_eq!(run(&format!("consume orders --count 1 {group}")), record, "{group}");
+        }
+        run("backup backups --topic orders");
+        broker.kill();
+    }
+    let target = start(&present, "restored");
+    ottla(&present, &target, place, "restore backups");
+    assert_eq!(ottla(&present, &target, place, "consume orders"), "0\n1\n2\n3\n");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::requests;
 use ottla_integration_tests::wire::{self, Connection};
-use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient, process, verdict, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient, process, wait_until};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
@@ -44,7 +44,7 @@ fn kill_9_under_load() {
             broker.start();
             let (_, end) = rd::watermarks(&broker, "load", 0);
             let kept = end >= i64::try_from(acknowledged).expect("small");
-            verdict::remembered(|| assert!(kept, "{acknowledged} acknowledged, {end} there"));
+            assert!(kept, "{acknowledged} acknowledged, {end} there");
         }
     }
     let results = producer.finish();
@@ -67,17 +67,15 @@ fn acknowledged_is_on_disk() {
     broker.kill();
     broker.start();
     let mut connection = Connection::open(broker.address());
-    verdict::remembered(|| {
-        for topic in &topics {
-            let data = connection.fetch(topic, 0, 13);
-            assert_eq!((data.error_code, data.high_watermark), (0, 5), "{}", topic.name);
-            let bytes = requests::records(&data);
-            for round in 0..5 {
-                let value = format!("{} {round}", topic.name).into_bytes();
-                assert!(bytes.windows(value.len()).any(|part| part == value), "{} {round}", topic.name);
-            }
+    for topic in &topics {
+        let data = connection.fetch(topic, 0, 13);
+        assert_eq!((data.error_code, data.high_watermark), (0, 5), "{}", topic.name);
+        let bytes = requests::records(&data);
+        for round in 0..5 {
+            let value = format!("{} {round}", topic.name).into_bytes();
+            assert!(bytes.windows(value.len()).any(|part| part == value), "{} {round}", topic.name);
         }
-    });
+    }
 }
 
 #[test]
@@ -98,29 +96,27 @@ fn a_clean_restart_keeps_everything() {
     }
     let cluster = connection.metadata("kept").cluster_id;
 
-    verdict::remembered(|| {
-        broker.restart();
-        let mut connection = Connection::open(broker.address());
-        let metadata = connection.metadata("kept");
-        assert_eq!(metadata.cluster_id, cluster);
-        assert_eq!((metadata.topics[0].error_code, metadata.topics[0].topic_id), (0, topic.id));
-        assert_ne!(connection.metadata("gone").topics[0].error_code, 0, "a deleted topic stays deleted");
-        let again = connection.produce(&topic, &sequenced(2), 9);
-        assert_eq!((again.error_code, again.base_offset), (0, 2), "a duplicate is known across the restart");
-        let next = connection.produce(&topic, &sequenced(3), 9);
-        assert_eq!((next.error_code, next.base_offset), (0, 3));
-        let other: InitProducerIdResponse = connection.ask(&init, 4);
-        assert_ne!(other.producer_id, producer.producer_id, "a producer id is given once");
+    broker.restart();
+    let mut connection = Connection::open(broker.address());
+    let metadata = connection.metadata("kept");
+    assert_eq!(metadata.cluster_id, cluster);
+    assert_eq!((metadata.topics[0].error_code, metadata.topics[0].topic_id), (0, topic.id));
+    assert_ne!(connection.metadata("gone").topics[0].error_code, 0, "a deleted topic stays deleted");
+    let again = connection.produce(&topic, &sequenced(2), 9);
+    assert_eq!((again.error_code, again.base_offset), (0, 2), "a duplicate is known across the restart");
+    let next = connection.produce(&topic, &sequenced(3), 9);
+    assert_eq!((next.error_code, next.base_offset), (0, 3));
+    let other: InitProducerIdResponse = connection.ask(&init, 4);
+    assert_ne!(other.producer_id, producer.producer_id, "a producer id is given once");
 
-        broker.kill();
-        broker.start();
-        let mut connection = Connection::open(broker.address());
-        let again = connection.produce(&topic, &sequenced(3), 9);
-        assert_eq!((again.error_code, again.base_offset), (0, 3), "a duplicate is known after a kill, too");
-        let third: InitProducerIdResponse = connection.ask(&init, 4);
-        let ids = BTreeSet::from([producer.producer_id, other.producer_id, third.producer_id]);
-        assert_eq!(ids.len(), 3, "a producer id is given once");
-    });
+    broker.kill();
+    broker.start();
+    let mut connection = Connection::open(broker.address());
+    let again = connection.produce(&topic, &sequenced(3), 9);
+    assert_eq!((again.error_code, again.base_offset), (0, 3), "a duplicate is known after a kill, too");
+    let third: InitProducerIdResponse = connection.ask(&init, 4);
+    let ids = BTreeSet::from([producer.producer_id, other.producer_id, third.producer_id]);
+    assert_eq!(ids.len(), 3, "a producer id is given once");
 }
 
 #[test]
@@ -226,16 +222,13 @@ fn ten_thousand_partitions() {
         .count();
     assert_eq!(led, 10_000, "partitions with a leader");
     let topic = requests::Topic { name: "wide-3".to_owned(), id: ottla_protocol::ids::Uuid::default() };
-    verdict::remembered(|| {
-        for partition in 0..1_000 {
-            let request = requests::fetch_request(&topic, partition, 0, 12);
-            let fetched: FetchResponse = connection.ask(&request, 12);
-            let bytes = requests::records(&fetched.responses[0].partitions[0]);
-            let batches =
-                Batches::new(&bytes).map(|batch| batch.expect("whole batches").header().records_count);
-            assert_eq!(batches.sum::<i32>(), 2, "records of partition {partition}");
-        }
-    });
+    for partition in 0..1_000 {
+        let request = requests::fetch_request(&topic, partition, 0, 12);
+        let fetched: FetchResponse = connection.ask(&request, 12);
+        let bytes = requests::records(&fetched.responses[0].partitions[0]);
+        let batches = Batches::new(&bytes).map(|batch| batch.expect("whole batches").header().records_count);
+        assert_eq!(batches.sum::<i32>(), 2, "records of partition {partition}");
+    }
     assert!((process::descriptors(broker.pid()) as u64) < OPEN_FILES_MAX, "descriptors");
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, Cluster, Node, clients, groups, verdict, wait_until};
+use ottla_integration_tests::{Broker, Cluster, Node, clients, groups, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use serde_json::Value;
 
@@ -155,10 +155,8 @@ fn whichever_broker_is_killed_no_acknowledged_record_comes_again_and_none_is_los
         let lost = workers.first_unaccepted(&ends);
         (lost.is_none() || Instant::now() > reported).then_some(lost)
     });
-    verdict::remembered(|| {
-        assert_eq!(lost, None, "lost, after {:?}", lost.and_then(|record| workers.deliveries.get(&record)));
-        workers.assert_none_came_again();
-    });
+    assert_eq!(lost, None, "lost, after {:?}", lost.and_then(|record| workers.deliveries.get(&record)));
+    workers.assert_none_came_again();
     println!("{written} records, {} deliveries", workers.deliveries.values().map(Vec::len).sum::<usize>());
 }
 

@@ -7,6 +7,7 @@ use ottla_client_sdk::{Client, Error, OAuthLogin, Position, Record};
 use ottla_integration_tests::broker::{built, free_port};
 use ottla_integration_tests::identity_provider::{CLIENT_ID, ISSUER, IdentityProvider, SECRET};
 use ottla_integration_tests::{Broker, BrokerOptions, clients};
+use ottla_test_support::{InTime as _, TimedOut};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -169,8 +170,11 @@ async fn the_client_crate_outlives_its_tokens_the_providers_keys_and_an_outage()
         if offset == 0 {
             consumer.assign_topic("kept", Position::Beginning).await.unwrap();
         }
-        assert_eq!(timeout(DEADLINE, consumer.recv()).await.expect("none is lost").unwrap().offset(), offset);
-        assert!(began.elapsed() < DEADLINE, "the token is not renewed");
+        assert_eq!(
+            timeout(DEADLINE, consumer.recv()).await.in_time("none is lost").unwrap().offset(),
+            offset
+        );
+        TimedOut::check(began + DEADLINE, "the token is not renewed");
         offset += 1;
     }
     producer.close().await.unwrap();
@@ -194,7 +198,7 @@ async fn the_client_crate_outlives_its_tokens_the_providers_keys_and_an_outage()
     while failures() == before {
         let options = Client::options(&secured.address).oauth(old.clone());
         assert!(options.call_max(Duration::from_secs(1)).connect().await.unwrap_err().is_retriable());
-        assert!(began.elapsed() < DEADLINE, "the provider is not asked");
+        TimedOut::check(began + DEADLINE, "the provider is not asked");
     }
     secured.connect(new).await.unwrap();
     secured.logs_no_token(&provider);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, BrokerOptions, reference_data, verdict, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, reference_data, wait_until};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
@@ -132,37 +132,34 @@ fn opens(end: &str) {
         let mut tar = Command::new("tar");
         tar.arg("xzf").arg(archive.join(format!("{day}-{end}.tar.gz"))).arg("-C").arg(place.path());
         assert!(tar.status().expect("tar is there").success());
-        verdict::remembered(|| {
-            let mut broker = BrokerOptions::default().directory(&place.path().join(end)).start();
-            reference_data::check(broker.address(), has_groups, 0);
+        let mut broker = BrokerOptions::default().directory(&place.path().join(end)).start();
+        reference_data::check(broker.address(), has_groups, 0);
+        broker.restart();
+        reference_data::check(broker.address(), has_groups, 1);
+        assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
+        let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
+        assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
+        assert_eq!(claim(&broker, Uuid::ZERO), Err(ErrorCode::UnsupportedVersion));
+        finalize(&broker.bootstrap()).expect("finalized");
+        set_quota(&broker.bootstrap()).expect("a quota");
+        assert_serves_transactions(&broker.bootstrap(), "orders");
+        broker.kill();
+        broker.start();
+        reference_data::check(broker.address(), has_groups, 2);
+        assert_shows_the_committed(&broker.bootstrap(), "orders");
+        assert_has_quota(&broker.bootstrap());
+        let copied = create_topic(&broker, "copied");
+        assert_eq!(claim(&broker, copied), Ok(1));
+        if (day, end) == (RELEASED, "killed") {
+            let snapshot = cause_snapshot(&broker, &place.path().join(end).join("__cluster_metadata-0"));
+            let dumped = ottla(&broker.bootstrap(), &["dump", "file", snapshot.to_str().expect("a path")]);
+            let dumped = dumped.expect("a snapshot");
+            assert!(dumped.contains("ClientQuotaRecord") && dumped.contains("alice"));
+            assert!(dumped.contains("TopicCopyRecord") && dumped.contains("elsewhere"));
             broker.restart();
-            reference_data::check(broker.address(), has_groups, 1);
-            assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
-            let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
-            assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
-            assert_eq!(claim(&broker, Uuid::ZERO), Err(ErrorCode::UnsupportedVersion));
-            finalize(&broker.bootstrap()).expect("finalized");
-            set_quota(&broker.bootstrap()).expect("a quota");
-            assert_serves_transactions(&broker.bootstrap(), "orders");
-            broker.kill();
-            broker.start();
-            reference_data::check(broker.address(), has_groups, 2);
-            assert_shows_the_committed(&broker.bootstrap(), "orders");
+            assert_eq!(claim(&broker, copied), Ok(2));
             assert_has_quota(&broker.bootstrap());
-            let copied = create_topic(&broker, "copied");
-            assert_eq!(claim(&broker, copied), Ok(1));
-            if (day, end) == (RELEASED, "killed") {
-                let snapshot = cause_snapshot(&broker, &place.path().join(end).join("__cluster_metadata-0"));
-                let dumped =
-                    ottla(&broker.bootstrap(), &["dump", "file", snapshot.to_str().expect("a path")]);
-                let dumped = dumped.expect("a snapshot");
-                assert!(dumped.contains("ClientQuotaRecord") && dumped.contains("alice"));
-                assert!(dumped.contains("TopicCopyRecord") && dumped.contains("elsewhere"));
-                broker.restart();
-                assert_eq!(claim(&broker, copied), Ok(2));
-                assert_has_quota(&broker.bootstrap());
-            }
-        });
+        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! Whole brokers in this process, with real sockets and files in memory.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
-#![allow(unreachable_pub, reason = "verdict.rs is shared with a crate that exports it")]
 
 mod authorization;
 mod copies;
@@ -9,5 +8,3 @@ mod replicas;
 mod share;
 pub mod signer;
 mod transactions;
-#[path = "../../../../integration-tests/src/verdict.rs"]
-mod verdict;

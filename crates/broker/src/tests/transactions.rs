@@ -18,10 +18,10 @@ use ottla_protocol::generated::txn_offset_commit::{
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{Batches, Builder, Compression, DecompressLimit};
 use ottla_protocol::wire::{Records, Str};
+use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
 
 use crate::tests::replicas::support::{DEADLINE, pause};
-use crate::tests::verdict;
 
 #[derive(Clone, Debug)]
 pub struct TestProducer {
@@ -131,8 +131,8 @@ pub async fn until_ok<T, F: Future<Output = Result<T, ErrorCode>>>(mut ask: impl
         match ask().await {
             Ok(answer) => return answer,
             Err(code) => {
-                verdict::remembered(|| assert!(code.is_retriable(), "{code:?}"));
-                assert!(Instant::now() < deadline, "waited {DEADLINE:?} in vain: {code:?}");
+                assert!(code.is_retriable(), "{code:?}");
+                TimedOut::check(deadline, format_args!("{code:?}"));
             }
         }
         pause().await;
@@ -155,9 +155,9 @@ pub async fn assert_log(leader: &Client, topic: &str, expected: &[&str]) {
     loop {
         let log = log(leader, topic).await;
         if log.len() >= expected.len() {
-            return verdict::remembered(|| assert_eq!(log, expected));
+            return assert_eq!(log, expected);
         }
-        assert!(Instant::now() < deadline, "waited {DEADLINE:?} in vain for {expected:?}: {log:?}");
+        TimedOut::check(deadline, format_args!("{expected:?}: {log:?}"));
         pause().await;
     }
 }

@@ -43,6 +43,6 @@ async fn a_directory_from_before_raft_opens_and_goes_on() {
         coordinator.stop().unwrap();
 
         let (_coordinator, handle) = start(&files);
-        verdict::remembered(|| assert_eq!(handle.image(), image, "{name}"));
+        assert_eq!(handle.image(), image, "{name}");
     }
 }

@@ -242,11 +242,12 @@ impl Cluster {
             let found: BTreeSet<_> = names(&images[0]).into_iter().collect();
             let is_settled = images.iter().all(|image| image.index() == images[0].index());
             if is_settled && found == expected {
-                return verdict::remembered(|| assert!(images.iter().all(|image| image == &images[0])));
+                assert!(images.iter().all(|image| image == &images[0]));
+                return;
             }
             // The nodes agree after all this time, but not on what was answered.
             let is_wrong = is_settled && began.elapsed() >= DEADLINE;
-            verdict::remembered(|| assert!(!is_wrong, "{found:?} instead of {expected:?}"));
+            assert!(!is_wrong, "{found:?} instead of {expected:?}");
             moment(began, "the nodes do not agree").await;
         }
     }

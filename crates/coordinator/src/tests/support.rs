@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ottla_storage::files::Open;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use ottla_test_support::TimedOut;
 
 use super::{DEADLINE, METADATA_DIR, make_data_dir};
 use crate::hard_state::HardState;
@@ -17,7 +18,9 @@ pub(super) async fn a_moment_passes() {
 
 /// [`a_moment_passes`], but panics after the deadline.
 pub(super) async fn moment(began: Instant, what: &str) {
-    assert!(began.elapsed() < DEADLINE, "{what}");
+    if began.elapsed() >= DEADLINE {
+        TimedOut::raise(what);
+    }
     a_moment_passes().await;
 }
 

@@ -1,6 +1,7 @@
 //! A muted connection: its replies leave, its requests wait, and it ends with its client or the server.
 
 use crate::support::{TestServer, serve, until};
+use ottla_test_support::InTime as _;
 use ottla_transport::client::RawConnection;
 use ottla_transport::server::{Reply, ServerOptions};
 use std::time::{Duration, Instant};
@@ -36,7 +37,7 @@ async fn pipeline(server: &TestServer, requests: &[&str]) -> RawConnection {
 }
 
 async fn next(connection: &mut RawConnection) -> Option<String> {
-    let frame = timeout(DEADLINE, connection.receive()).await.unwrap().unwrap();
+    let frame = timeout(DEADLINE, connection.receive()).await.in_time("an answer").unwrap();
     frame.map(|frame| String::from_utf8(frame.into()).unwrap())
 }
 
@@ -64,7 +65,7 @@ async fn a_muted_connection_is_not_idle_and_ends_with_its_client_or_the_server()
     until("the end is noticed", || server.stats.connections_now() == 1).await;
     server.shutdown.cancel();
     assert_eq!(next(&mut staying).await, None);
-    timeout(DEADLINE, server.server.join()).await.unwrap();
+    timeout(DEADLINE, server.server.join()).await.in_time("an answer");
     assert_eq!(server.stats.requests_total(), 3);
 }
 

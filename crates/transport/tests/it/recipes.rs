@@ -3,6 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
+use ottla_test_support::InTime as _;
 use ottla_transport::tls::{ClientTls, ServerTls, TlsOptions};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -210,8 +211,10 @@ async fn version_1_is_of_no_use_without_its_key() {
         let stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
         let read =
             async { connector.connect("localhost".try_into().unwrap(), stream).await?.read_u8().await };
-        let error =
-            tokio::time::timeout(std::time::Duration::from_secs(20), read).await.unwrap().unwrap_err();
+        let error = tokio::time::timeout(std::time::Duration::from_secs(20), read)
+            .await
+            .in_time("an answer")
+            .unwrap_err();
         assert!(error.to_string().contains("DecryptError"), "{version:?}: {error}");
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::support::{echo, serve, until};
 use bytes::Bytes;
+use ottla_test_support::InTime as _;
 use ottla_transport::client::RawConnection;
 use ottla_transport::network::Established;
 use ottla_transport::server::{
@@ -62,7 +63,7 @@ async fn a_stop_does_not_wait_for_news() {
     connection.send_frame(b"x").await.unwrap();
     until("it is handled", || server.stats.requests_total() == 1).await;
     server.shutdown.cancel();
-    tokio::time::timeout(Duration::from_secs(30), server.server.join()).await.expect("the stop ends");
+    tokio::time::timeout(Duration::from_secs(30), server.server.join()).await.in_time("the stop ends");
     assert_eq!(connection.receive().await.unwrap(), None);
 }
 
@@ -74,7 +75,7 @@ async fn a_stop_does_not_wait_for_ever() {
     connection.send_frame(b"x").await.unwrap();
     until("it is handled", || server.stats.requests_total() == 1).await;
     server.shutdown.cancel();
-    tokio::time::timeout(Duration::from_secs(10), server.server.join()).await.expect("the stop ends");
+    tokio::time::timeout(Duration::from_secs(10), server.server.join()).await.in_time("the stop ends");
     assert_eq!(connection.receive().await.unwrap(), None);
 }
 
@@ -86,7 +87,7 @@ async fn a_stop_ends_a_client_that_does_not_read() {
     connection.send_frame(b"x").await.unwrap();
     until("the reply has begun", || server.stats.bytes_out() > 0).await;
     server.shutdown.cancel();
-    tokio::time::timeout(Duration::from_secs(10), server.server.join()).await.expect("the stop ends");
+    tokio::time::timeout(Duration::from_secs(10), server.server.join()).await.in_time("the stop ends");
     drop(connection);
 }
 
@@ -134,7 +135,7 @@ async fn a_stop_ends_a_client_that_takes_no_last_word() {
     give.send(Established { stream: Box::new(Deaf), peer: here, local: here }).await.unwrap();
     until("it is there", || stats.connections_now() == 1).await;
     shutdown.cancel();
-    tokio::time::timeout(Duration::from_secs(10), server.join()).await.expect("the stop ends");
+    tokio::time::timeout(Duration::from_secs(10), server.join()).await.in_time("the stop ends");
     assert_eq!(stats.connections_now(), 0);
 }
 

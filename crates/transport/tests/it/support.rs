@@ -1,6 +1,7 @@
 //! A server around a closure, and waiting for conditions.
 
 use bytes::Bytes;
+use ottla_test_support::TimedOut;
 use ottla_transport::client::RawConnection;
 use ottla_transport::server::{
     ConnectionInfo, Listener, ListenerOptions, Reply, Server, ServerOptions, ServerStats, Service,
@@ -104,7 +105,7 @@ impl TestServer {
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !condition() {
-        assert!(Instant::now() < deadline, "did not come about: {what}");
+        TimedOut::check(deadline, format_args!("did not come about: {what}"));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -4,6 +4,7 @@ use crate::certificates::{Authority, Issued};
 use crate::support::{TestServer, serve_by, serve_with, until};
 use bytes::Bytes;
 use ottla_protocol::generated::ApiKey;
+use ottla_test_support::TimedOut;
 use ottla_transport::client::{Client, ClientError, ClientOptions};
 use ottla_transport::limits::TLS_UNREAD_BYTES_MAX;
 use ottla_transport::server::{Body, ConnectionInfo, Reply, ReplyFrame, ServerOptions, Service, Splice};
@@ -379,7 +380,7 @@ async fn certificates_that_change_on_disk_are_used_for_new_connections() {
     std::fs::write(&path, new.host(&["localhost"]).store()).unwrap();
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while connect(&server, "localhost", &of_new).await.is_err() {
-        assert!(std::time::Instant::now() < deadline, "the new certificate is not used");
+        TimedOut::check(deadline, "the new certificate is not used");
     }
     assert!(connect(&server, "localhost", &of_old).await.is_err());
     assert_eq!(&ask(&kept, b"still here").await.unwrap()[..], b"still here");
@@ -406,7 +407,7 @@ async fn authorities_that_change_on_disk_are_used_for_new_connections() {
     std::fs::write(&path, &new.pem).unwrap();
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while !is_let_in(&of_new).await {
-        assert!(std::time::Instant::now() < deadline, "the new authority is not trusted");
+        TimedOut::check(deadline, "the new authority is not trusted");
     }
     assert!(!is_let_in(&of_old).await);
 }

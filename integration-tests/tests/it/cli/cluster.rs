@@ -4,7 +4,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use ottla_client_sdk::{Client, StartAt};
-use ottla_integration_tests::{Broker, Cluster, verdict, wait_until};
+use ottla_integration_tests::{Broker, Cluster, wait_until};
+use ottla_test_support::InTime as _;
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, end_of, interrupt, lines_of, quick_groups, rows, run, said, said_with, spawn, text};
@@ -23,8 +24,8 @@ fn a_leader_that_dies_is_told_and_costs_no_record() {
     let mut stdin = writer.stdin.take().expect("piped");
     let expect = |range: std::ops::Range<u32>| {
         for number in range {
-            let found = read.recv_timeout(TIMEOUT).expect("the next record");
-            verdict::remembered(|| assert_eq!(found, number.to_string()));
+            let found = read.recv_timeout(TIMEOUT).in_time("the next record");
+            assert_eq!(found, number.to_string());
         }
     };
     stdin.write_all(numbers(0..500).as_bytes()).expect("it reads");
@@ -82,7 +83,7 @@ fn replicas_move_to_other_brokers_and_a_broker_is_given_up() {
         let led = |id| leaders.iter().filter(|leader| **leader == Some(id)).count();
         ([2, 3].map(led) == [2, 2]).then_some(())
     });
-    verdict::remembered(|| assert_eq!(said(&cluster, &["consume", "t"]).lines().count(), 400));
+    assert_eq!(said(&cluster, &["consume", "t"]).lines().count(), 400);
 
     let unregister = ["cluster", "unregister", "1"];
     assert_eq!(run(&cluster, &unregister).status.code(), Some(2), "it lives");
@@ -154,7 +155,7 @@ fn a_second_signal_ends_what_waits_for_the_cluster() {
     broker.kill();
     write();
     interrupt(writer.id());
-    while !remarks.recv_timeout(TIMEOUT).expect("it says that it waits").contains("Ctrl-C again") {}
+    while !remarks.recv_timeout(TIMEOUT).in_time("it says that it waits").contains("Ctrl-C again") {}
     interrupt(writer.id());
     assert_eq!(end_of(&mut writer), Some(130));
     drop(acknowledged);
@@ -173,7 +174,7 @@ fn a_signal_ends_the_wait_for_acknowledgements() {
     broker.kill();
     stdin.write_all(b"second\nthird\n").expect("it reads");
     drop(stdin);
-    while !remarks.recv_timeout(TIMEOUT).expect("it says that it waits").contains("Ctrl-C ends") {}
+    while !remarks.recv_timeout(TIMEOUT).in_time("it says that it waits").contains("Ctrl-C ends") {}
     interrupt(writer.id());
     assert_eq!(end_of(&mut writer), Some(130));
     let told: Vec<String> = remarks.iter().collect();

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout};
 
 use ottla_integration_tests::{Broker, wait_until};
+use ottla_test_support::InTime as _;
 
 use super::{TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn};
 
@@ -35,7 +36,7 @@ fn a_second_interrupt_ends_it_in_the_middle_of_a_record_for_which_no_pipe_has_ro
     let (mut child, _output) = stuck(&broker, &["--format", &"{value}".repeat(2000)]);
     interrupt(child.id());
     let errors = lines_of(child.stderr.take());
-    let word = errors.recv_timeout(TIMEOUT).expect("a word");
+    let word = errors.recv_timeout(TIMEOUT).in_time("a word");
     assert!(word.contains("Ctrl-C again ends immediately"), "{word}");
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(130));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Child;
 
-use ottla_integration_tests::{BrokerOptions, Cluster, verdict, wait_until};
+use ottla_integration_tests::{BrokerOptions, Cluster, wait_until};
 use serde_json::{Value, json};
 
 use super::{
@@ -187,7 +187,7 @@ fn a_plan_is_throttled_and_leaves_the_operators_throttles_however_it_ends() {
         let places: Vec<_> = described.iter().map(|row| json!([row["leader"], row["replicas"]])).collect();
         (places == [json!([2, [2, 1]]), json!([2, [2]])]).then_some(())
     });
-    verdict::remembered(|| assert!(said(&cluster, &["consume", "t"]) == records, "the records differ"));
+    assert!(said(&cluster, &["consume", "t"]) == records, "the records differ");
 }
 
 #[test]
@@ -221,5 +221,5 @@ fn replicas_move_between_log_directories() {
         json!({"partitions": [entry]}).to_string().as_bytes(),
     );
     assert!(holds(first));
-    verdict::remembered(|| assert!(said(&broker, &["consume", "t"]) == records, "the records differ"));
+    assert!(said(&broker, &["consume", "t"]) == records, "the records differ");
 }

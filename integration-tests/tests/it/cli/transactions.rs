@@ -5,6 +5,7 @@ use std::process::{Child, Output};
 
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
+use ottla_test_support::InTime as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -30,7 +31,7 @@ fn open_transaction(broker: &impl ClusterAddress, id: &str, more: &[&str]) -> Ch
     let arguments = ["produce", "t", "-p", "0", "--verbose", "--transaction", "--transactional-id", id];
     let mut child = spawn(broker, &[&arguments, more].concat());
     child.stdin.as_mut().expect("piped").write_all(b"open\n").expect("it reads");
-    lines_of(child.stdout.take()).recv_timeout(TIMEOUT).expect("where the record went");
+    lines_of(child.stdout.take()).recv_timeout(TIMEOUT).in_time("where the record went");
     child
 }
 

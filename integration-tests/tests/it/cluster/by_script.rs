@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ottla_integration_tests::broker::built;
-use ottla_integration_tests::{clients, verdict, wait_until, work_directory};
+use ottla_integration_tests::{clients, wait_until, work_directory};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -153,6 +153,6 @@ fn it_serves_and_goes_on_with_its_data() {
         })
     };
     let kept: i64 = (0..PARTITIONS).map(end).sum();
-    verdict::remembered(|| assert_eq!(usize::try_from(kept), Ok(count)));
+    assert_eq!(usize::try_from(kept), Ok(count));
     assert!(script.run("stop"));
 }

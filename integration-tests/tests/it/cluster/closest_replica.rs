@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client_sdk::{Client, NewTopic, Record};
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::program::Program;
-use ottla_integration_tests::{Cluster, clients, verdict, wait_until};
+use ottla_integration_tests::{Cluster, clients, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::Message as _;
 use rdkafka::{Offset, TopicPartitionList};
@@ -55,12 +55,12 @@ impl Consumers {
                 let line = wait_until(TIMEOUT, &format!("{number} from program {index}"), || {
                     program.lines.try_recv().ok()
                 });
-                verdict::remembered(|| assert_eq!(line, number.to_string(), "program {index}"));
+                assert_eq!(line, number.to_string(), "program {index}");
             }
             // It reports a lost connection, and goes on.
             let next = || Some(self.librdkafka.poll(Duration::ZERO)?.ok()?.offset());
             let offset = wait_until(TIMEOUT, &format!("{number} from librdkafka"), next);
-            verdict::remembered(|| assert_eq!(offset, number));
+            assert_eq!(offset, number);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_client_sdk::partition_of_key;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Cluster, Node, clients, groups, verdict, wait_until};
+use ottla_integration_tests::{Cluster, Node, clients, groups, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -69,15 +69,13 @@ impl Reader {
 
     /// Waits for several more transactions in every partition.
     fn wait_for_progress(&mut self) {
-        verdict::remembered(|| {
-            self.read();
-            for (place, before) in self.next.clone() {
-                wait_until(WAIT_MAX, &format!("records in {place:?}"), || {
-                    self.read();
-                    (self.next[&place] >= before + 50).then_some(())
-                });
-            }
-        });
+        self.read();
+        for (place, before) in self.next.clone() {
+            wait_until(WAIT_MAX, &format!("records in {place:?}"), || {
+                self.read();
+                (self.next[&place] >= before + 50).then_some(())
+            });
+        }
     }
 }
 

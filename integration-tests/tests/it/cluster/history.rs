@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::{Cluster, verdict, wait_until};
+use ottla_integration_tests::{Cluster, wait_until};
+use ottla_test_support::TimedOut;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::{ClientContext, DefaultClientContext};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -136,7 +137,7 @@ impl History {
     pub fn wait_for_progress(&self) {
         let before = self.counts();
         wait_until(WAIT, "an acknowledgement in every partition", || {
-            verdict::remembered(|| self.assert_none_refused());
+            self.assert_none_refused();
             self.counts().iter().zip(&before).all(|(now, before)| now > before).then_some(())
         });
     }
@@ -149,10 +150,8 @@ impl History {
 
     /// Stops the load, and checks all records. Returns how many were acknowledged.
     pub fn end(self) -> usize {
-        verdict::remembered(|| {
-            self.stop();
-            self.judge()
-        })
+        self.stop();
+        self.judge()
     }
 
     /// Stops the load, and checks that no record was refused.
@@ -253,7 +252,7 @@ fn produce(producer: &BaseProducer<Deliveries>, topic: &str, pause: Duration, st
         producer.poll(pause);
     }
     let flushed = producer.flush(WAIT * 3);
-    assert!(flushed.is_ok(), "waited {:?} in vain for the fate of every record: {flushed:?}", WAIT * 3);
+    flushed.unwrap_or_else(|error| TimedOut::raise(format!("the fate of every record: {error}")));
 }
 
 /// All records of a partition, as (number, offset).
@@ -268,10 +267,7 @@ fn read_all(bootstrap: &str, topic: &str, partition: i32) -> Vec<(u64, i64)> {
     let mut read = Vec::new();
     loop {
         let found = read.len();
-        assert!(
-            Instant::now() < deadline,
-            "waited {WAIT:?} in vain for the end of {partition}: {found} records"
-        );
+        TimedOut::check(deadline, format_args!("the end of {partition}: {found} records"));
         match consumer.poll(Duration::from_millis(200)) {
             Some(Ok(message)) => {
                 let number = std::str::from_utf8(message.payload().expect("a value")).expect("text");

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::{verdict, wait_until};
+use ottla_integration_tests::wait_until;
+use ottla_test_support::TimedOut;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
@@ -39,7 +40,7 @@ impl Member {
             }
             (first.len() == committed.len()).then_some(())
         });
-        verdict::remembered(|| assert_eq!(first, committed));
+        assert_eq!(first, committed);
         Member { committed, ..member }
     }
 
@@ -63,13 +64,11 @@ impl Member {
         let mut next = BTreeMap::new();
         let before = self.committed.clone();
         loop {
-            assert!(Instant::now() < deadline, "no commit was taken; read up to {next:?}");
+            TimedOut::check(deadline, format_args!("no commit was taken; read up to {next:?}"));
             if let Some(Ok(message)) = self.consumer.poll(Duration::from_millis(100)) {
                 let (partition, offset) = (message.partition(), message.offset());
                 let from = before.get(&partition).copied().unwrap_or(0);
-                verdict::remembered(|| {
-                    assert!(offset >= from, "{partition}: {offset} again, {from} is committed");
-                });
+                assert!(offset >= from, "{partition}: {offset} again, {from} is committed");
                 next.insert(partition, offset + 1);
             }
             if next.len() == usize::try_from(partitions).expect("few") && self.commit(&next) {
@@ -99,7 +98,7 @@ impl Member {
             element.error().expect("an answer for each partition");
             let (partition, offset) = (element.partition(), element.offset());
             let committed = Offset::Offset(self.committed[&partition]);
-            verdict::remembered(|| assert_eq!(offset, committed, "partition {partition}"));
+            assert_eq!(offset, committed, "partition {partition}");
         }
     }
 }

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use ottla_test_support::TimedOut;
+
 /// Whether there is an engine with the images of both servers.
 pub fn is_there() -> bool {
     has(&["ottla-broker", "ottla-coordinator"])
@@ -40,10 +42,10 @@ pub fn try_docker(arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-/// Runs `docker`, and returns its output. A failure counts as a time-out, since it means that the engine was too busy.
+/// Runs `docker`, and returns its output. A failure counts as a time-out: it is the engine's, and no answer of a broker.
 pub fn docker(arguments: &[&str]) -> String {
     try_docker(arguments)
-        .unwrap_or_else(|error| panic!("waited in vain for docker {}: {error}", arguments.join(" ")))
+        .unwrap_or_else(|error| TimedOut::raise(format!("docker {}: {error}", arguments.join(" "))))
 }
 
 /// Runs a shell script in a container with these options. The programs of this machine are mounted, since our images

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::verdict;
-
 use super::cluster::Cluster;
 use super::machine::{Machine, ask_until};
 use super::readers::Readers;
@@ -174,7 +172,7 @@ impl<'a> FaultRun<'a> {
 
     /// Causes a fault, checks that the others continue, ends it, and waits until everything is as before.
     pub fn inject(&mut self, fault: Fault, target: FaultTarget) -> FaultCost {
-        verdict::remembered(|| self.inject_and_recover(fault, target))
+        self.inject_and_recover(fault, target)
     }
 
     fn inject_and_recover(&mut self, fault: Fault, target: FaultTarget) -> FaultCost {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_integration_tests::{verdict, wait::let_pass, wait_until};
+use ottla_integration_tests::{wait::let_pass, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
 
@@ -66,7 +66,7 @@ impl WatchedGroup {
     }
 
     fn committed(&self) -> Vec<i64> {
-        verdict::remembered(|| assert!(!self.watch.is_finished(), "a committed offset went back"));
+        assert!(!self.watch.is_finished(), "a committed offset went back");
         self.group.assert_none_failed();
         self.committed.lock().expect("no panic while held").clone()
     }
@@ -134,9 +134,8 @@ impl Readers {
         self.groups.iter().for_each(|watched| watched.group.have_all(&ends));
         self.stop.store(true, Ordering::Relaxed);
         for WatchedGroup { mut group, watch, .. } in self.groups {
-            verdict::remembered(|| watch.join().expect("committed offsets only grow"));
+            watch.join().expect("committed offsets only grow");
             group.close_all();
-            // Not remembered as a failure: on a busy machine, members may record late what they have given up in time.
             group.assert_owners_in_turn();
             group.assert_not_forgotten();
         }

@@ -3,8 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use ottla_integration_tests::verdict;
-
 use super::cluster::{Cluster, environment};
 use super::engine::{self, docker, try_docker};
 use super::machine::ask_until;
@@ -27,7 +25,7 @@ impl FailingContainer {
 
     /// Waits until it has exited, and checks that its last line contains all of these parts.
     pub fn assert_says(&self, parts: &[&str]) {
-        verdict::remembered(|| self.judge(parts));
+        self.judge(parts);
     }
 
     fn judge(&self, parts: &[&str]) {

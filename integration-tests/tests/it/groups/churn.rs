@@ -1,7 +1,7 @@
 //! Groups under stress: members join and are killed, and the broker is killed, all under load.
 
+use ottla_integration_tests::BrokerOptions;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{BrokerOptions, verdict};
 
 use super::group::Group;
 use super::load::{self, Load, OffsetMonitor};
@@ -81,9 +81,7 @@ fn broker_killed_under_consuming_groups() {
         for (group, before) in groups.iter().zip(before) {
             let after = settled_commits(&mut connection, group);
             let kept = before.iter().zip(&after).all(|(before, after)| after >= before);
-            verdict::remembered(|| {
-                assert!(kept, "{}: {before:?} was committed, {after:?} is there after the kill", group.name);
-            });
+            assert!(kept, "{}: {before:?} was committed, {after:?} is there after the kill", group.name);
             group.wait_until_stable(&broker, &[3, 3]);
         }
     }
@@ -102,9 +100,7 @@ fn broker_killed_under_consuming_groups() {
         next.close_all();
         let wanted: Vec<_> =
             (0..PARTITIONS).zip(&ends).map(|(partition, end)| (partition, *end, *end)).collect();
-        verdict::remembered(|| {
-            assert_eq!(next.got(), wanted, "{}: one new record of each partition and no old one", group.name);
-        });
+        assert_eq!(next.got(), wanted, "{}: one new record of each partition and no old one", group.name);
     }
 }
 

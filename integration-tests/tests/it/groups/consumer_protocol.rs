@@ -1,7 +1,7 @@
 //! Groups of the consumer protocol (KIP-848) with third-party clients, and live groups that change their protocol.
 
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, groups, verdict, wait_until};
+use ottla_integration_tests::{Broker, groups, wait_until};
 
 use super::cooperative::revoked;
 use super::group::Group;
@@ -95,7 +95,7 @@ fn static_members_keep_their_ranges_over_restarts_of_members_and_broker() {
     });
     group.wait_until_stable(&broker, &[2, 2, 2]);
     group.consume(&broker, &load.finish(&broker));
-    verdict::remembered(|| assert_eq!((owned(&group), epoch(&broker)), before));
+    assert_eq!((owned(&group), epoch(&broker)), before);
     group.close_all();
     group.assert_owners_in_turn();
 }

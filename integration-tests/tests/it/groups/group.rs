@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, wait_until};
 
-use super::member::{Client, EventKind, Member, Settings};
+use super::member::{Client, EventKind, Member, Revocations, Settings};
 
 /// Time limit for a rebalance. A killed member is only removed after its session timeout.
 const SETTLED_MAX: Duration = Duration::from_secs(60);
@@ -172,20 +172,24 @@ impl Group {
                 panic!("{:?} of {} lost {partitions:?}", member.settings.client, self.name);
             }
         }
-        // Not remembered as a failure: on a busy machine, a member may record late what it has given up in time.
-        self.assert_owners_in_turn();
+        self.assert_in_turn(Revocations::InTime);
     }
 
     /// The same check for tests in which members may be disconnected long enough to lose their partitions.
     pub fn assert_owners_in_turn(&self) {
+        self.assert_in_turn(Revocations::MaybeLate);
+    }
+
+    fn assert_in_turn(&self, revocations: Revocations) {
         let mut spans: BTreeMap<i32, Vec<(f64, f64)>> = BTreeMap::new();
         for member in self.everybody() {
-            for (partition, begin, end) in member.ownerships() {
+            for (partition, begin, end) in member.ownerships(revocations) {
                 spans.entry(partition).or_default().push((begin, end));
             }
         }
         assert!(spans.keys().copied().eq(0..self.partitions), "every partition had an owner");
         for (partition, mut owners) in spans {
+            owners.retain(|(begin, end)| begin < end);
             owners.sort_by(|a, b| a.0.total_cmp(&b.0));
             for pair in owners.windows(2) {
                 assert!(pair[0].1 <= pair[1].0, "{}-{partition} had two owners: {owners:?}", self.name);

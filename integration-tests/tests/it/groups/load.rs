@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_integration_tests::Broker;
 use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, verdict};
 
 use crate::rd::{self, Record, TrackedProducer};
 
@@ -47,14 +47,12 @@ impl Load {
     /// Stops the load. Returns the number of records in each partition, which must be the number of acknowledged ones.
     pub fn finish(mut self, broker: &Broker) -> Vec<i64> {
         self.stop.store(true, Ordering::Relaxed);
-        verdict::remembered(|| {
-            let counts = self.thread.take().expect("finished once").join().expect("the load ends");
-            for (partition, count) in (0..).zip(&counts) {
-                let found = rd::watermarks(broker, &self.topic, partition);
-                assert_eq!(found, (0, *count), "{}-{partition}", self.topic);
-            }
-            counts
-        })
+        let counts = self.thread.take().expect("finished once").join().expect("the load ends");
+        for (partition, count) in (0..).zip(&counts) {
+            let found = rd::watermarks(broker, &self.topic, partition);
+            assert_eq!(found, (0, *count), "{}-{partition}", self.topic);
+        }
+        counts
     }
 }
 
@@ -117,7 +115,7 @@ impl OffsetMonitor {
     pub fn finish(mut self) {
         self.stop.store(true, Ordering::Relaxed);
         let watched = self.thread.take().expect("finished once").join().expect("it was answered");
-        let changes = verdict::remembered(|| watched.expect("committed offsets only grow"));
+        let changes = watched.expect("committed offsets only grow");
         assert!(changes > 1, "the offsets moved {changes} times");
     }
 }

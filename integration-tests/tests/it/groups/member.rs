@@ -124,6 +124,14 @@ pub enum EventKind {
     Ended,
 }
 
+/// Whether a member still has the partitions that it reports as revoked.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Revocations {
+    InTime,
+    /// It may have been cut off: some clients report a loss as a revocation.
+    MaybeLate,
+}
+
 #[derive(Clone, Debug)]
 pub struct Event {
     pub at_s: f64,
@@ -204,14 +212,14 @@ impl Member {
     }
 
     /// The times during which the member had partitions: partition, begin and end in seconds. There is no end for those
-    /// that it still has. Partitions that it lost were taken away some time before it noticed, but not before the last
-    /// records whose commit was accepted.
-    pub fn ownerships(&self) -> Vec<(i32, f64, f64)> {
+    /// that it still has. A loss, or the member's end, is noted some time after the partitions were taken away. It is only
+    /// certain that it had them until it got the last records whose commit was accepted.
+    pub fn ownerships(&self, revocations: Revocations) -> Vec<(i32, f64, f64)> {
         let mut since = BTreeMap::new();
         let mut spans = Vec::new();
         let (mut got_s, mut sure_s) = (0.0, 0.0);
         for Event { at_s, kind } in self.event_log.read() {
-            let is_lost = matches!(kind, EventKind::Lost(_));
+            let is_in_time = revocations == Revocations::InTime && matches!(kind, EventKind::Revoked(_));
             let given_back = match kind {
                 EventKind::Assigned(partitions) => {
                     partitions.into_iter().for_each(|partition| {
@@ -233,7 +241,7 @@ impl Member {
             };
             for partition in given_back {
                 if let Some(begin) = since.remove(&partition) {
-                    spans.push((partition, begin, if is_lost { sure_s.max(begin) } else { at_s }));
+                    spans.push((partition, begin, if is_in_time { at_s } else { sure_s }));
                 }
             }
         }

@@ -7,7 +7,7 @@ use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, clients, verdict, wait_until, work_directory};
+use ottla_integration_tests::{Broker, clients, wait_until, work_directory};
 use rdkafka::producer::{BaseProducer, BaseRecord};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -72,16 +72,13 @@ impl Output {
     }
 
     fn await_count(&mut self, count: u64) {
-        verdict::remembered(|| {
-            wait_until(WAIT_MAX, &format!("{count} records of each key"), || {
-                for record in self.consumer.lines.try_iter().map(parse) {
-                    let next =
-                        self.next.get_mut(record["key"].as_str().expect("a key")).expect("a known key");
-                    assert_eq!(record["value"], next.to_string(), "{record}");
-                    *next += 1;
-                }
-                self.next.values().all(|next| *next >= count).then_some(())
-            });
+        wait_until(WAIT_MAX, &format!("{count} records of each key"), || {
+            for record in self.consumer.lines.try_iter().map(parse) {
+                let next = self.next.get_mut(record["key"].as_str().expect("a key")).expect("a known key");
+                assert_eq!(record["value"], next.to_string(), "{record}");
+                *next += 1;
+            }
+            self.next.values().all(|next| *next >= count).then_some(())
         });
     }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use ottla_integration_tests::random::Rng;
 use ottla_integration_tests::wait::let_pass;
-use ottla_integration_tests::{Cluster, Node, verdict};
+use ottla_integration_tests::{Cluster, Node};
 
 use super::logs::{assert_same, committed};
 use super::writers::{Transactions, Writer, await_markers};
@@ -51,7 +51,7 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
     for _ in 0..KILLS_WHILE_FOLLOWING {
         pause(&mut rng, 1000);
         let status = follower.0.status();
-        verdict::remembered(|| assert!(status.is_none_or(|it| it.code() == Some(UNREACHED)), "{status:?}"));
+        assert!(status.is_none_or(|it| it.code() == Some(UNREACHED)), "{status:?}");
         if rng.below(2) == 0 || status.is_some() {
             eprintln!("killing the command");
             drop(follower);
@@ -76,9 +76,9 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
         }
     }
     target.brokers.iter().for_each(Node::wait_in_sync);
-    verdict::remembered(|| Running::start(&source, &target, "--finish").await_success());
+    Running::start(&source, &target, "--finish").await_success();
     TOPICS.iter().for_each(|topic| assert_same(&source, &target, topic));
-    verdict::remembered(|| assert_eq!(positions(&source, "readers"), positions(&target, "readers")));
+    assert_eq!(positions(&source, "readers"), positions(&target, "readers"));
 
     // Followers have it all, too. The new producer has the id of one whose batches were copied, and begins anew.
     target.brokers[0].stop();
@@ -89,8 +89,6 @@ fn whatever_is_killed_both_sides_end_with_the_same_records() {
     producer.commit();
     await_markers(&target);
     let (before, mut after) = (committed(&source, "left"), committed(&target, "left"));
-    verdict::remembered(|| {
-        assert_eq!(after.pop().expect("records")["value"], "later");
-        assert!(before == after, "the committed records differ");
-    });
+    assert_eq!(after.pop().expect("records")["value"], "later");
+    assert!(before == after, "the committed records differ");
 }

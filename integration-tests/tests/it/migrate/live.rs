@@ -1,6 +1,6 @@
 //! A plain run copies a source that is written meanwhile, and keeps the outcome of each transaction that crosses its end.
 
-use ottla_integration_tests::{Broker, verdict, wait_until};
+use ottla_integration_tests::{Broker, wait_until};
 use serde_json::Value;
 
 use super::logs::{assert_same, committed, logs};
@@ -54,10 +54,8 @@ fn transactions_over_several_partitions_come_out_whole() {
                 assert_eq!(numbers, &expected, "of {key} in {place:?}");
             }
         };
-        verdict::remembered(|| {
-            assert_is_part_of(&source, target);
-            assert_whole("sdk");
-        });
+        assert_is_part_of(&source, target);
+        assert_whole("sdk");
         // It may have a second try: its markers are matched by their times, which fails if the source stalls between two of them.
         assert_whole("librdkafka");
     }
@@ -87,13 +85,11 @@ fn transactions_that_are_open_at_the_end_keep_their_outcomes() {
     running.await_success();
     await_markers(&source);
 
-    verdict::remembered(|| {
-        assert_is_part_of(&source, &target);
-        let mut left = column(&committed(&target, "left"), "value");
-        left.retain(|value| value != "after the end");
-        assert_eq!(left, ["begun", "behind", "continued"]);
-        assert_eq!(column(&committed(&target, "right"), "value"), ["elsewhere"]);
-    });
+    assert_is_part_of(&source, &target);
+    let mut left = column(&committed(&target, "left"), "value");
+    left.retain(|value| value != "after the end");
+    assert_eq!(left, ["begun", "behind", "continued"]);
+    assert_eq!(column(&committed(&target, "right"), "value"), ["elsewhere"]);
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
 
 use ottla_integration_tests::requests::{self, Topic};
+use ottla_integration_tests::wait_until;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{verdict, wait_until};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -135,20 +135,18 @@ pub fn committed(at: &impl ClusterAddress, topic: &str) -> Vec<Value> {
 
 /// Checks that both have the same bounds, batches and aborted transactions, and no open one.
 pub fn assert_same(source: &impl ClusterAddress, target: &impl ClusterAddress, topic: &str) {
-    verdict::remembered(|| {
-        let (originals, copies) = (logs(source, topic), logs(target, topic));
-        assert_eq!(originals.len(), copies.len(), "partitions of {topic}");
-        for (index, (original, copy)) in originals.iter().zip(&copies).enumerate() {
-            let bounds = |log: &Log| (log.start, log.stable, log.end);
-            assert_eq!(bounds(original), bounds(copy), "start, stable offset and end of {topic}-{index}");
-            assert_eq!(copy.stable, copy.end, "{topic}-{index} has an open transaction");
-            let other = original.batches.iter().zip(&copy.batches).find(|(one, other)| one != other);
-            let offsets = other.map(|(one, other)| (one.base_offset(), other.base_offset()));
-            assert_eq!(offsets, None, "the first batches that differ in {topic}-{index}");
-            assert_eq!(original.batches.len(), copy.batches.len(), "batches of {topic}-{index}");
-            assert_eq!(original.aborted, copy.aborted, "aborted transactions of {topic}-{index}");
-        }
-    });
+    let (originals, copies) = (logs(source, topic), logs(target, topic));
+    assert_eq!(originals.len(), copies.len(), "partitions of {topic}");
+    for (index, (original, copy)) in originals.iter().zip(&copies).enumerate() {
+        let bounds = |log: &Log| (log.start, log.stable, log.end);
+        assert_eq!(bounds(original), bounds(copy), "start, stable offset and end of {topic}-{index}");
+        assert_eq!(copy.stable, copy.end, "{topic}-{index} has an open transaction");
+        let other = original.batches.iter().zip(&copy.batches).find(|(one, other)| one != other);
+        let offsets = other.map(|(one, other)| (one.base_offset(), other.base_offset()));
+        assert_eq!(offsets, None, "the first batches that differ in {topic}-{index}");
+        assert_eq!(original.batches.len(), copy.batches.len(), "batches of {topic}-{index}");
+        assert_eq!(original.aborted, copy.aborted, "aborted transactions of {topic}-{index}");
+    }
 }
 
 /// Waits until the target's logs end where the source's do.

@@ -9,7 +9,8 @@ use ottla_client_sdk::{
     Client, Consumer, ConsumerRecord, Election, ErrorCode, NewTopic, Position, Producer, Record, StartAt,
     TopicPartition,
 };
-use ottla_integration_tests::{Cluster, verdict, wait_until};
+use ottla_integration_tests::{Cluster, wait_until};
+use ottla_test_support::InTime as _;
 use rustix::process::Signal;
 
 use super::client;
@@ -20,7 +21,7 @@ const PARTITIONS: i32 = 3;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, work).await.expect("in time")
+    tokio::time::timeout(TIMEOUT, work).await.in_time("the work")
 }
 
 fn value_of(record: &ConsumerRecord) -> i64 {
@@ -112,22 +113,20 @@ fn leaders_are_killed_and_every_record_is_there_once_and_in_order() {
     }
     stop.store(true, Ordering::Relaxed);
     let offsets = runtime.block_on(producing).expect("it ends");
-    verdict::remembered(|| {
-        for (number, offset) in offsets.iter().enumerate() {
-            // The offset is unknown if the broker was killed between its write and its reply.
-            let expected = i64::try_from(number).expect("small") / i64::from(PARTITIONS);
-            assert!(offset.is_none_or(|offset| offset == expected), "{number} is at {offset:?}");
-        }
-    });
+    for (number, offset) in offsets.iter().enumerate() {
+        // The offset is unknown if the broker was killed between its write and its reply.
+        let expected = i64::try_from(number).expect("small") / i64::from(PARTITIONS);
+        assert!(offset.is_none_or(|offset| offset == expected), "{number} is at {offset:?}");
+    }
     end.store(i64::try_from(offsets.len()).expect("small"), Ordering::Relaxed);
-    let read = runtime.block_on(async { tokio::time::timeout(TIMEOUT, reading).await }).expect("in time");
-    let again = verdict::remembered(|| read.expect("all was read"));
+    let read = runtime.block_on(async { tokio::time::timeout(TIMEOUT, reading).await }).in_time("the work");
+    let again = read.expect("all was read");
     println!("{} records, {again} came again", offsets.len());
     let ends: Vec<_> =
         (0..PARTITIONS).map(|index| (TopicPartition::new(TOPIC, index), Position::End)).collect();
     let found = runtime.block_on(client.admin().find_offsets(&ends, ottla_client_sdk::Isolation::Committed));
     let written: i64 = found.expect("the ends").values().map(|found| found.offset).sum();
-    verdict::remembered(|| assert_eq!(usize::try_from(written), Ok(offsets.len()), "nothing is there twice"));
+    assert_eq!(usize::try_from(written), Ok(offsets.len()), "nothing is there twice");
 }
 
 /// A broker that hangs keeps its connections open, but sends nothing on them. The client's request timeout is longer

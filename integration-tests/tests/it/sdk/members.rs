@@ -10,6 +10,7 @@ use ottla_client_sdk::{
     Assignor, Client, ErrorCode, GroupConsumer, GroupHandle, Position, Record, StartAt, TopicPartition,
 };
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
+use ottla_test_support::InTime as _;
 use tokio::sync::Notify;
 
 use crate::groups::member::{Client as ClientKind, Member, Settings};
@@ -22,7 +23,7 @@ const WORK_MAX: Duration = Duration::from_millis(300);
 fn run(work: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.expect("a runtime");
-    runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await.expect("in time") });
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await.in_time("the work") });
 }
 
 async fn client_with_records(broker: &Broker, topic: &str) -> Client {

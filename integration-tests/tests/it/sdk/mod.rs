@@ -19,7 +19,8 @@ use ottla_client_sdk::{
     Acks, Assignor, Client, Compression, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Position,
     Producer, Record, Spread, TopicPartition, partition_of_key,
 };
-use ottla_integration_tests::{Broker, BrokerOptions, clients, verdict, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, clients, wait_until};
+use ottla_test_support::InTime as _;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 
 use crate::rd;
@@ -33,7 +34,7 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 fn run<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.expect("a runtime");
-    runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await.expect("in time") })
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await.in_time("the work") })
 }
 
 async fn client(bootstrap: &str) -> Client {
@@ -407,7 +408,7 @@ fn every_record_once_and_in_order_over_kills() {
             *expected += 3;
         }
     };
-    verdict::remembered(|| run(read));
+    run(read);
 }
 
 #[test]
@@ -426,7 +427,7 @@ fn a_consumer_goes_on_after_its_broker_came_back() {
     broker.start();
     rd::send_all(&broker, &[], "back", &rd::numbered(10..20, 10));
     let read = runtime.block_on(async { tokio::time::timeout(TIMEOUT, take(&mut consumer, 10)).await });
-    verdict::remembered(|| assert!(read.expect("in time").iter().map(ConsumerRecord::offset).eq(10..20)));
+    assert!(read.in_time("the records").iter().map(ConsumerRecord::offset).eq(10..20));
 }
 
 #[test]

@@ -8,7 +8,8 @@ use ottla_client_sdk::{
     Assignor, Client, Consumer, ConsumerRecord, Error, ErrorCode, Isolation, NewTopic, Position, Record,
     StartAt, TopicPartition, Transaction, TransactionalProducer,
 };
-use ottla_integration_tests::{Broker, Cluster, verdict, wait_until};
+use ottla_integration_tests::{Broker, Cluster, wait_until};
+use ottla_test_support::InTime as _;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -318,13 +319,11 @@ fn copies_exactly_once(
         while next.iter().any(|next| *next < end) {
             let record = consumer.recv().await.expect("a record");
             let next = &mut next[usize::try_from(record.partition()).expect("an index")];
-            verdict::remembered(|| {
-                assert_eq!(text(&record), next.to_string(), "in out-{}", record.partition())
-            });
+            assert_eq!(text(&record), next.to_string(), "in out-{}", record.partition());
             *next += 1;
         }
     };
-    runtime.block_on(async { tokio::time::timeout(TIMEOUT, check).await }).expect("in time");
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, check).await }).in_time("the work");
     copier.stop(&runtime);
 }
 

@@ -20,7 +20,7 @@ use ottla_transport::client::Client;
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::support::{
-    DEADLINE, NONE, TestBroker, batch, batch_of, code, list_offsets, numbered, remembered, until,
+    DEADLINE, NONE, TestBroker, batch, batch_of, code, list_offsets, numbered, until,
 };
 
 /// First offset of the first batch in a fetch.
@@ -41,7 +41,7 @@ async fn a_log_that_starts_inside_a_batch() {
     assert_eq!(broker.delete_records("t", 4).await, (NONE, 4));
     assert_eq!(broker.delete_records("t", 2).await, (NONE, 4), "it never goes back");
     for round in 0..2 {
-        remembered(async { assert_eq!(broker.bounds("t").await, (4, 20), "{round}") }).await;
+        assert_eq!(broker.bounds("t").await, (4, 20), "{round}");
         // Batches come whole: the client drops what is below its offset.
         for offset in [4, 9, 10, 15] {
             let fetched = broker.fetch("t", offset).await;
@@ -96,11 +96,8 @@ async fn a_start_above_what_was_on_disk_survives_a_power_loss() {
     broker.stop().await;
     let broker = TestBroker::start(&lost).await;
     let (start, end) = broker.bounds("t").await;
-    remembered(async {
-        assert!(start == 25 && end >= 25, "{start}..{end}: offsets that were deleted are not given again");
-        assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, end));
-    })
-    .await;
+    assert!(start == 25 && end >= 25, "{start}..{end}: offsets that were deleted are not given again");
+    assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, end));
     broker.stop().await;
 }
 

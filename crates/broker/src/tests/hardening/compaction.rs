@@ -10,8 +10,7 @@ use ottla_storage::checkpoint::OffsetCheckpoint;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::files::{Files as _, Open};
 
-use crate::tests::hardening::support::{NONE, TestBroker, code, remembered, until};
-use crate::tests::verdict;
+use crate::tests::hardening::support::{NONE, TestBroker, code, until};
 
 /// Quick to look again, however little is dirty, and no wait for deleted files.
 const QUICK: [&str; 5] = [
@@ -105,7 +104,7 @@ async fn offsets(broker: &TestBroker, topic: &str) -> Vec<i64> {
 async fn until_left(broker: &TestBroker, topic: &str, left: &[i64]) {
     until(&format!("{topic} has {left:?} alone"), async || {
         let found = offsets(broker, topic).await;
-        verdict::remembered(|| assert!(left.iter().all(|offset| found.contains(offset)), "{found:?}"));
+        assert!(left.iter().all(|offset| found.contains(offset)), "{found:?}");
         found == left
     })
     .await;
@@ -155,7 +154,7 @@ async fn a_consumer_gets_the_last_value_of_every_key_also_after_a_restart() {
     // Under another policy: the gaps are no damage.
     let broker = TestBroker::start_with(&files, &QUICK).await;
     broker.configure("t", "cleanup.policy", "delete").await;
-    remembered(async { assert_eq!(offsets(&broker, "t").await, expected) }).await;
+    assert_eq!(offsets(&broker, "t").await, expected);
     broker.stop().await;
 }
 

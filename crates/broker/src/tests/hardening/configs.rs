@@ -17,7 +17,7 @@ use ottla_transport::client::Client;
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::support::{
-    NONE, TestBroker, batch, batch_of, code, numbered, numbered_of, remembered, until,
+    NONE, TestBroker, batch, batch_of, code, numbered, numbered_of, until,
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -68,7 +68,7 @@ async fn retention_and_the_delay_of_deletion() {
     for _ in 0..2 {
         assert_eq!(broker.produce("t", dated(now_ms() - 3 * DAY_MS), -1).await.0, NONE);
     }
-    remembered(async { assert_eq!(broker.bounds("t").await, (0, 2), "a week is kept") }).await;
+    assert_eq!(broker.bounds("t").await, (0, 2), "a week is kept");
     broker.configure("t", "retention.ms", &DAY_MS.to_string()).await;
     until("the old records go", || async { broker.bounds("t").await == (2, 2) }).await;
     assert_eq!(files_of(&broker.files, ".log.deleted"), 1, "the files stay for an hour");
@@ -124,7 +124,7 @@ async fn retention_by_size() {
         let batch = batch_of(&[(now_ms(), &large)], Compression::None);
         assert_eq!(broker.produce("t", batch, -1).await.0, NONE);
     }
-    remembered(async { assert_eq!((broker.bounds("t").await, segments(&broker.files)), ((0, 4), 4)) }).await;
+    assert_eq!((broker.bounds("t").await, segments(&broker.files)), ((0, 4), 4));
     broker.configure("t", "retention.bytes", "2000000").await;
     until("the oldest go", || async { broker.bounds("t").await == (1, 4) }).await;
     broker.stop().await;

@@ -22,6 +22,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use ottla_protocol::records::{BatchHeader, Batches, emptied};
 use ottla_protocol::wire::Records;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
+use ottla_test_support::InTime as _;
 
 use crate::metrics::exposition;
 use crate::partitions::replication::connection::{decoded, encoded};
@@ -239,7 +240,7 @@ async fn a_copied_marker_wakes_consumers_that_wait_for_it() {
     // On the same connection, so that the fetch waits when the marker comes.
     let commit = encoded(&copy.request(4, &[marker(4, 7, false)]), 0).unwrap();
     let _appended = client.send(ApiKey::AppendBatches, 0, &commit).await.unwrap();
-    let frame = tokio::time::timeout(DEADLINE, waiting).await.unwrap().unwrap();
+    let frame = tokio::time::timeout(DEADLINE, waiting).await.in_time("an answer").unwrap();
     let response: FetchResponse = decoded(frame, ApiKey::Fetch, 11).unwrap();
     let data = &response.responses[0].partitions[0];
     assert_eq!((data.last_stable_offset, offsets_of(data)[0], aborts_of(data)), (5, 0, vec![(8, 1)]));

@@ -8,7 +8,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_storage::files::{Files as _, Open};
 
-use crate::tests::hardening::support::{NONE, TestBroker, batch, code, remembered, until};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
 
 /// Names in the log directory that end so.
 fn names(files: &FaultyFiles, suffix: &str) -> Vec<String> {
@@ -65,7 +65,7 @@ async fn deleted_and_made_again_under_load() {
     }
     assert_eq!(broker.health(), "ready", "no disk is blamed for a deletion");
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
-    remembered(async { assert_eq!(broker.bounds("t").await, (0, 0), "nothing of before comes back") }).await;
+    assert_eq!(broker.bounds("t").await, (0, 0), "nothing of before comes back");
     assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, 0));
     until("deleted directories are removed", || async { names(&files, "-delete").is_empty() }).await;
     Arc::into_inner(broker).unwrap().stop().await;
@@ -110,7 +110,7 @@ async fn killed_at_any_moment_of_a_deletion() {
             let image = files.crash_image(at, survival, 0);
             if images.insert(image.content_hash()) {
                 eprintln!("a crash before operation {at}, {survival:?}");
-                remembered(assert_goes_on(&image)).await;
+                assert_goes_on(&image).await;
             }
         }
     }
@@ -119,8 +119,7 @@ async fn killed_at_any_moment_of_a_deletion() {
     let end = files.crash_image(to, Survival::SyncedOnly, 0);
     broker.stop().await;
     let broker = TestBroker::start(&end).await;
-    remembered(async { assert_eq!(broker.bounds("t").await, (0, 1), "what was acknowledged is there") })
-        .await;
+    assert_eq!(broker.bounds("t").await, (0, 1), "what was acknowledged is there");
     broker.stop().await;
 }
 

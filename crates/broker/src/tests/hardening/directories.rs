@@ -9,7 +9,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::meta::MetaProperties;
 
-use crate::tests::hardening::support::{NONE, TestBroker, batch, remembered};
+use crate::tests::hardening::support::{NONE, TestBroker, batch};
 
 /// The metadata log has a directory of its own.
 const BESIDE: &str = "metadata.log.dir=/meta";
@@ -27,7 +27,7 @@ async fn used(settings: &[&str]) -> FaultyFiles {
 /// A broker starts, and the records are there.
 async fn serves(files: &FaultyFiles, settings: &[&str]) {
     let broker = TestBroker::start_with(files, settings).await;
-    remembered(async { assert_eq!(broker.bounds("t").await, (0, 3)) }).await;
+    assert_eq!(broker.bounds("t").await, (0, 3));
     broker.stop().await;
 }
 
@@ -128,11 +128,8 @@ async fn a_first_start_does_without_a_log_directory_that_cannot_be_made() {
 /// Produces to the partition that is not in `/data`: it gets `expected` as its offset.
 async fn goes_on(files: &FaultyFiles, log_dirs: &str, partition: i32, expected: i64) {
     let broker = TestBroker::start_with(files, &[log_dirs, BESIDE]).await;
-    remembered(async {
-        let answer = broker.try_produce(("t", partition), batch(1), -1).await.unwrap();
-        assert_eq!((answer.error_code, answer.base_offset), (NONE, expected));
-    })
-    .await;
+    let answer = broker.try_produce(("t", partition), batch(1), -1).await.unwrap();
+    assert_eq!((answer.error_code, answer.base_offset), (NONE, expected));
     broker.stop().await;
 }
 

@@ -13,7 +13,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use ottla_transport::client::Client;
 
-use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, remembered, until};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until};
 
 const SETTINGS: [&str; 2] = ["log.dirs=/a,/b,/c", "metadata.log.dir=/meta"];
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -88,18 +88,15 @@ async fn producers_and_consumers_notice_no_move_and_the_old_directory_is_not_nee
         }
         sequence
     };
-    let ((), count) = remembered(async { tokio::join!(moves, load) }).await;
+    let ((), count) = tokio::join!(moves, load);
     let crashed = files.crash_image(files.operation_count(), Survival::SyncedOnly, 0);
     broker.stop().await;
 
     let broker = TestBroker::start_with(&crashed, &["log.dirs=/c", SETTINGS[1]]).await;
     until("it leads", || async { broker.partition_metadata("t", 0).await.leader_id == 1 }).await;
     let (last, end) = (numbered(count - 1), RECORDS + i64::from(count));
-    remembered(async {
-        assert_eq!(broker.produce("t", last, -1).await, (NONE, end - 1), "a repeated batch");
-        assert_eq!(broker.bounds("t").await, (0, end));
-    })
-    .await;
+    assert_eq!(broker.produce("t", last, -1).await, (NONE, end - 1), "a repeated batch");
+    assert_eq!(broker.bounds("t").await, (0, end));
     broker.stop().await;
 }
 

@@ -18,7 +18,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
-use crate::tests::hardening::support::{NONE, TestBroker, batch, code, remembered, until};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
 
 const TWO_DIRS_PATHS: [&str; 2] = ["/data", "/more"];
 const TWO_DIRS: [&str; 2] = ["log.dirs=/data,/more", "metadata.log.dir=/meta"];
@@ -102,7 +102,7 @@ async fn the_broker_stops_when_its_only_directory_fails() {
     assert!(!exists(&files, &format!("/data/{CLEAN_SHUTDOWN_FILE}")));
     files.heal();
     let broker = TestBroker::start(&files).await;
-    remembered(async { assert!(broker.bounds("t").await.1 >= 3, "what was acknowledged is there") }).await;
+    assert!(broker.bounds("t").await.1 >= 3, "what was acknowledged is there");
     broker.stop().await;
 }
 
@@ -247,7 +247,7 @@ async fn a_full_disk_refuses_writes_reads_and_deletes_and_takes_writes_again() {
     until("writes are taken again", || async { broker.produce("t", batch(1), -1).await == (NONE, 10) }).await;
     assert!(exists(&files, &format!("/data/{RESERVE_FILE}")), "the reserve is taken again");
     until("health says so", || async { broker.health() == "ready" }).await;
-    remembered(async { assert_eq!(broker.bounds("t").await, (4, 11)) }).await;
+    assert_eq!(broker.bounds("t").await, (4, 11));
     broker.stop().await;
     assert!(exists(&files, &format!("/data/{CLEAN_SHUTDOWN_FILE}")), "a full disk is no damage");
 }
@@ -272,8 +272,7 @@ async fn a_disk_without_room_for_checkpoints_gives_up_deleted_topics_and_takes_n
     let crashed = files.crash_image(files.operation_count(), Survival::SyncedOnly, 0);
     broker.stop().await;
     let broker = TestBroker::start(&crashed).await;
-    remembered(async { assert_eq!(broker.bounds("t").await, (0, 1), "what was acknowledged is there") })
-        .await;
+    assert_eq!(broker.bounds("t").await, (0, 1), "what was acknowledged is there");
     broker.stop().await;
 }
 
@@ -355,7 +354,7 @@ async fn a_partition_that_was_moved_to_another_log_directory_is_not_lost() {
     files.rename(&Path::new(from).join("t-0"), &Path::new(to).join("t-0")).unwrap();
     let broker = TestBroker::start_with(&files, &TWO_DIRS).await;
     until("it serves", || async { broker.produce("t", batch(1), -1).await.0 == NONE }).await;
-    remembered(async { assert_eq!((broker.bounds("t").await, place(&files, "t-0")), ((0, 4), to)) }).await;
+    assert_eq!((broker.bounds("t").await, place(&files, "t-0")), ((0, 4), to));
     broker.stop().await;
 }
 
@@ -465,11 +464,8 @@ async fn a_directory_that_cannot_be_opened_is_offline_and_the_others_serve() {
     files.heal();
     let broker = TestBroker::start_with(&files, &TWO_DIRS).await;
     for index in 0..4 {
-        remembered(async {
-            let answer = broker.try_produce(("t", index), batch(1), -1).await.unwrap();
-            assert_eq!((answer.error_code, answer.base_offset), (NONE, if is_there(index) { 2 } else { 1 }));
-        })
-        .await;
+        let answer = broker.try_produce(("t", index), batch(1), -1).await.unwrap();
+        assert_eq!((answer.error_code, answer.base_offset), (NONE, if is_there(index) { 2 } else { 1 }));
     }
     assert_eq!(broker.health(), "ready");
     broker.stop().await;

@@ -25,11 +25,12 @@ use ottla_protocol::generated::offset_fetch::{
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::wire::Str;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
+use ottla_test_support::{InTime as _, TimedOut};
 use ottla_transport::client::Client;
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::group_requests::{join, new_member};
-use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, remembered, until};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, until};
 
 const TOPIC: &str = "__consumer_offsets";
 /// The log of the partition in which group `g` lives, of the 50.
@@ -86,12 +87,9 @@ async fn commits_are_answered_when_they_are_on_disk() {
         let broker = TestBroker::start(&files.crash_image(at, survival, 1)).await;
         for group in ["a", "b", "g"] {
             until("the groups are loaded", || async { broker.fetch_group(group, "t").await.0 == NONE }).await;
-            remembered(async {
-                let partition = broker.fetch_group(group, "t").await.1.unwrap();
-                let kept = (partition.committed_offset, partition.metadata.as_deref());
-                assert_eq!(kept, (7, Some("a word")), "{survival:?} {group}");
-            })
-            .await;
+            let partition = broker.fetch_group(group, "t").await.1.unwrap();
+            let kept = (partition.committed_offset, partition.metadata.as_deref());
+            assert_eq!(kept, (7, Some("a word")), "{survival:?} {group}");
         }
         broker.stop().await;
     }
@@ -138,7 +136,7 @@ async fn a_commit_that_cannot_be_synced_is_not_acknowledged() {
     files.heal();
     let broker = TestBroker::start(&files).await;
     until("the groups are loaded", || async { broker.fetch_group("g", "t").await.0 == NONE }).await;
-    remembered(async { assert!([1, 2].contains(&broker.committed("g", "t").await)) }).await;
+    assert!([1, 2].contains(&broker.committed("g", "t").await));
     broker.stop().await;
 }
 
@@ -163,7 +161,7 @@ async fn nothing_is_told_before_all_is_loaded() {
     assert_eq!(broker.commit("h", "t", 6).await, NONE);
     gated.open();
     until("the groups are loaded", || async { broker.fetch_group("g", "t").await.0 == NONE }).await;
-    remembered(async { assert_eq!(broker.committed("g", "t").await, 5) }).await;
+    assert_eq!(broker.committed("g", "t").await, 5);
     broker.stop().await;
 }
 
@@ -186,7 +184,7 @@ async fn a_damaged_log_takes_its_groups_away_and_no_others() {
     assert_eq!(fetched, code(CoordinatorLoadInProgress), "every consumer asks again");
     assert_eq!(broker.find_coordinator("g", 0).await.error_code, code(CoordinatorNotAvailable));
     until("the others are loaded", || async { broker.fetch_group("h", "t").await.0 == NONE }).await;
-    remembered(async { assert_eq!(broker.committed("h", "t").await, 2) }).await;
+    assert_eq!(broker.committed("h", "t").await, 2);
     let listed = async || {
         let request = ListGroupsRequest::default();
         let response: ListGroupsResponse = broker.client.call(&request, 5).await.unwrap();
@@ -278,7 +276,7 @@ async fn deleted_topics_take_their_offsets_along() {
     let broker = TestBroker::start(&files).await;
     until("the groups are loaded", || async { broker.fetch_group("g", "t").await.0 == NONE }).await;
     assert_eq!(broker.committed("g", "t").await, -1);
-    remembered(async { assert_eq!(broker.committed("g", "u").await, 4) }).await;
+    assert_eq!(broker.committed("g", "u").await, 4);
     broker.stop().await;
 }
 
@@ -385,8 +383,8 @@ async fn a_stop_sends_away_who_waits_and_finishes_what_is_written() {
     until("the member has joined", joined).await;
     let started = Instant::now();
     broker.stop().await;
-    assert!(started.elapsed() < Duration::from_secs(4), "nobody is waited for");
-    let reply = tokio::time::timeout(DEADLINE, waits).await.unwrap().unwrap().unwrap();
+    TimedOut::check(started + Duration::from_secs(4), "a stop that waits for nobody");
+    let reply = tokio::time::timeout(DEADLINE, waits).await.in_time("an answer").unwrap().unwrap();
     assert_eq!(reply.error_code, code(NotCoordinator));
 }
 

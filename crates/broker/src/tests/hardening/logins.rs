@@ -20,6 +20,7 @@ use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader};
 use ottla_protocol::sasl::{PlainCredentials, SaslLogin, SaslMechanism, ScramClient, ScramMechanism};
 use ottla_protocol::wire::Writer;
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_test_support::InTime as _;
 use ottla_transport::client::{Client, ClientError, ClientOptions, RawConnection};
 
 use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, code, until};
@@ -416,7 +417,7 @@ async fn a_login_that_ends_has_to_be_made_anew_by_the_same_user() {
     while begun.elapsed() < LIFETIME + LIFETIME / 10 {
         assert!(is_served(&client).await, "after {:?}", begun.elapsed());
     }
-    tokio::time::timeout(DEADLINE, async { while is_served(&client).await {} }).await.expect("it ends");
+    tokio::time::timeout(DEADLINE, async { while is_served(&client).await {} }).await.in_time("it ends");
     assert!(begun.elapsed() > LIFETIME + Duration::from_secs(1), "{:?}", begun.elapsed());
     let client = Client::connect(address).await.unwrap();
     assert_eq!(log_in_again(&client, "bob", "builder").await, Ok(1500));

@@ -1,7 +1,5 @@
 //! A broker on a file system in memory, and the requests that the tests send.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -41,10 +39,9 @@ use ottla_protocol::records::{Builder, Compression};
 use ottla_protocol::wire::Records;
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_test_support::TimedOut;
 use ottla_transport::client::{Client, ClientError};
 use tokio::runtime::Runtime;
-
-use crate::tests::verdict;
 
 /// Whoever waits longer has waited for nothing.
 pub const DEADLINE: Duration = Duration::from_secs(20);
@@ -334,17 +331,11 @@ pub async fn list_offsets(client: &Client, topic: &str, timestamp: i64) -> ListO
     response.topics.remove(0).partitions.remove(0)
 }
 
-/// [`verdict::remembered`] for what has to be awaited, by the test itself and not by a task.
-pub async fn remembered<T>(part: impl Future<Output = T>) -> T {
-    let mut part = pin!(part);
-    poll_fn(|context| verdict::remembered(|| part.as_mut().poll(context))).await
-}
-
 /// Asks until the answer is yes.
 pub async fn until<F: Future<Output = bool>>(what: &str, mut ask: impl FnMut() -> F) {
     let end = Instant::now() + DEADLINE;
     while !ask().await {
-        assert!(Instant::now() < end, "waited {DEADLINE:?} in vain: {what}");
+        TimedOut::check(end, what);
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -33,7 +33,7 @@ use crate::limits::SUMMARIES_AT_ONCE_MAX;
 use crate::metrics::exposition;
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, log_in};
-use crate::tests::hardening::support::{NONE, TestBroker, code, remembered, until};
+use crate::tests::hardening::support::{NONE, TestBroker, code, until};
 use crate::tests::transactions::{TestProducer, known};
 
 const OK: ErrorCode = ErrorCode::None;
@@ -305,7 +305,7 @@ async fn an_acknowledged_commit_is_completed_after_a_power_cut() {
     broker.stop().await;
     let broker = TestBroker::start(&files.crash_image(at, Survival::SyncedOnly, 1)).await;
     until("the marker", || async { broker.bounds("t").await == (0, 1) }).await;
-    remembered(until_state(&broker.client, "x", "CompleteCommit")).await;
+    until_state(&broker.client, "x", "CompleteCommit").await;
     assert_eq!(commit(&broker.client, producer, 4).await.0, OK, "the client may repeat it");
     broker.stop().await;
 }

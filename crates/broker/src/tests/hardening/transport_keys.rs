@@ -12,6 +12,7 @@ use ottla_protocol::generated::describe_configs::{
 };
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_test_support::InTime as _;
 use ottla_transport::client::Client;
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
@@ -73,7 +74,7 @@ async fn requests_hold_no_more_memory_than_they_may() {
         let answered = tokio::time::timeout(if is_answered { DEADLINE } else { UNANSWERED }, ask()).await;
         assert_eq!(answered.is_ok(), is_answered);
         drop(parts);
-        tokio::time::timeout(DEADLINE, ask()).await.expect("room again").unwrap();
+        tokio::time::timeout(DEADLINE, ask()).await.in_time("room again").unwrap();
         broker.stop().await;
     }
 }

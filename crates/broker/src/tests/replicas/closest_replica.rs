@@ -10,6 +10,7 @@ use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
 use ottla_protocol::records::Batches;
+use ottla_test_support::{InTime as _, TimedOut};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -63,7 +64,7 @@ fn patient(request: FetchRequest) -> FetchRequest {
 
 async fn respond(cluster: &Cluster, id: i32, request: &FetchRequest, version: i16) -> FetchResponse {
     let client = cluster.nodes[&id].client().await;
-    timeout(DEADLINE, client.call(request, version)).await.expect("an answer").unwrap()
+    timeout(DEADLINE, client.call(request, version)).await.in_time("an answer").unwrap()
 }
 
 async fn ask(cluster: &Cluster, id: i32, request: &FetchRequest) -> Got {
@@ -77,7 +78,7 @@ async fn until_got(cluster: &Cluster, id: i32, request: &FetchRequest, expected:
         if got == expected {
             return;
         }
-        assert!(Instant::now() < deadline, "waited {DEADLINE:?} in vain for {expected:?} from {id}: {got:?}");
+        TimedOut::check(deadline.into_std(), format_args!("{expected:?} from {id}: {got:?}"));
         pause().await;
     }
 }
@@ -89,7 +90,7 @@ async fn waiting(cluster: &Cluster, id: i32, offset: i64) -> JoinHandle<Got> {
     let wait = tokio::spawn(async move {
         let request = FetchRequest { session_epoch: 0, ..request };
         let response: FetchResponse =
-            timeout(DEADLINE, client.call(&request, 11)).await.expect("an answer").unwrap();
+            timeout(DEADLINE, client.call(&request, 11)).await.in_time("an answer").unwrap();
         got(&response.responses[0].partitions[0])
     });
     until("the request's arrival", || node.state.sessions.count() > before).await;

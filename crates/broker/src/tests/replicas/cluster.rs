@@ -44,6 +44,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
+use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
 use ottla_transport::server::{Listener, ListenerOptions, Server, ServerOptions};
 use tokio::sync::{mpsc, watch};
@@ -349,12 +350,13 @@ impl Cluster {
     pub async fn until_in_sync(&self, topic: &str, count: usize) {
         let deadline = Instant::now() + DEADLINE;
         while self.metadata.isr(topic).len() < count {
-            assert!(
-                Instant::now() < deadline,
-                "{:#?}\n{}",
-                self.metadata.partition(topic),
-                self.describe(topic)
-            );
+            if Instant::now() >= deadline {
+                TimedOut::raise(format_args!(
+                    "{:#?}\n{}",
+                    self.metadata.partition(topic),
+                    self.describe(topic)
+                ));
+            }
             pause().await;
         }
     }

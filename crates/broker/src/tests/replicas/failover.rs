@@ -14,7 +14,6 @@ use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{
     assert_holds, batch_of, latest, offset_at, produce, produce_until_acknowledged, until,
 };
-use crate::tests::verdict;
 
 const PRODUCER: ProducerId = ProducerId(7);
 
@@ -60,7 +59,7 @@ async fn an_idempotent_producer_goes_on_through_dead_leaders() {
         })
     });
     let logs: Vec<_> = logs.collect();
-    verdict::remembered(|| assert!(logs.iter().all(|log| *log == logs[0]), "replicas are equal"));
+    assert!(logs.iter().all(|log| *log == logs[0]), "replicas are equal");
     cluster.stop().await;
 }
 

@@ -17,13 +17,13 @@ use ottla_protocol::generated::offset_fetch::{
 };
 use ottla_protocol::generated::txn_offset_commit::TxnOffsetCommitResponse;
 use ottla_protocol::ids::{BrokerId, ProducerId};
+use ottla_test_support::{InTime as _, TimedOut};
 use ottla_transport::client::Client;
 
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{DEADLINE, pause, until};
 use crate::tests::replicas::transactions::{fence_the_dead, init, started};
 use crate::tests::transactions::{TestProducer, known, retried};
-use crate::tests::verdict;
 
 const OFFSETS: &str = "__consumer_offsets";
 
@@ -43,7 +43,7 @@ async fn commit_of(client: &Client, group: &str, offset: i64) -> ErrorCode {
 async fn commit_in_time(client: &Client, offset: i64) {
     let deadline = Instant::now() + DEADLINE;
     while commit(client, offset).await != ErrorCode::None {
-        assert!(Instant::now() < deadline, "{offset}");
+        TimedOut::check(deadline, format_args!("{offset}"));
         pause().await;
     }
 }
@@ -69,8 +69,8 @@ async fn assert_committed(client: &Client, expected: i64) {
     let deadline = Instant::now() + DEADLINE;
     loop {
         match fetched(client, true).await {
-            (ErrorCode::None, offset) => return verdict::remembered(|| assert_eq!(offset, expected)),
-            (code, _) => assert!(Instant::now() < deadline, "{code:?}"),
+            (ErrorCode::None, offset) => return assert_eq!(offset, expected),
+            (code, _) => TimedOut::check(deadline, format_args!("{code:?}")),
         }
         pause().await;
     }
@@ -196,7 +196,7 @@ async fn a_commit_that_is_stuck_holds_up_neither_others_nor_a_stop() {
     let client = cluster.nodes[&last].client().await;
     let refused = tokio::time::timeout(DEADLINE, commit(&client, 42)).await;
     assert_eq!(refused.unwrap(), ErrorCode::CoordinatorNotAvailable);
-    tokio::time::timeout(DEADLINE, cluster.stop()).await.unwrap();
+    tokio::time::timeout(DEADLINE, cluster.stop()).await.in_time("an answer");
     assert_eq!(stuck.await.unwrap(), ErrorCode::NotCoordinator);
 }
 
@@ -282,7 +282,7 @@ async fn groups_that_cannot_be_loaded_hold_up_no_others() {
     for (index, _) in &led {
         let deadline = Instant::now() + DEADLINE;
         while commit_of(&client, &named(*index), 1).await != ErrorCode::None {
-            assert!(Instant::now() < deadline, "nothing is committed in {index}");
+            TimedOut::check(deadline, format_args!("nothing is committed in {index}"));
             pause().await;
         }
     }

@@ -12,6 +12,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::files::faulty::FaultyFiles;
+use ottla_test_support::InTime as _;
 use ottla_transport::server::{Listener, ListenerOptions};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -120,7 +121,7 @@ impl TestCoordinator {
         let (lifecycle, image) = (Lifecycle::new(BrokerId(id), epoch), self.images());
         let context = context(handle, registration, image.clone(), NEVER);
         let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
-        tokio::time::timeout(DEADLINE, lifecycle.serve(image)).await.unwrap();
+        tokio::time::timeout(DEADLINE, lifecycle.serve(image)).await.in_time("an answer");
         (lifecycle, heartbeats)
     }
 
@@ -177,7 +178,7 @@ async fn others_hear_at_once_where_a_broker_listens_now() {
     let context = context(coordinator.handle.clone(), request, images.clone(), NEVER);
     let context = HeartbeatContext { registration: wanted.subscribe(), ..context };
     let heartbeats = lifecycle.clone().start_heartbeats(context, &Handle::current());
-    tokio::time::timeout(DEADLINE, lifecycle.serve(images)).await.unwrap();
+    tokio::time::timeout(DEADLINE, lifecycle.serve(images)).await.in_time("an answer");
     wanted.send_modify(|request| request.listeners[0].port = 9094);
     let own = || coordinator.handle.image().broker(BrokerId(1)).unwrap().clone();
     until("the new port", || own().endpoints[0].port == 9094).await;

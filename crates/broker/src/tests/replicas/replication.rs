@@ -10,7 +10,6 @@ use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{
     assert_holds, batch, batch_of, delete_records, latest, produce, produce_to, produce_within, until,
 };
-use crate::tests::verdict;
 
 fn values(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|i| format!("v{i}")).collect()
@@ -141,7 +140,7 @@ async fn a_new_disk_is_filled_from_the_leader() {
     cluster.start_node(follower, ottla_storage::files::faulty::FaultyFiles::new()).await;
     cluster.until_in_sync("t", 2).await;
     let ends = |id| cluster.partition(id, "t").unwrap().with_open_log(|log| log.durable_offset().0);
-    verdict::remembered(|| assert_eq!((ends(leader), ends(follower)), (Some(200), Some(200))));
+    assert_eq!((ends(leader), ends(follower)), (Some(200), Some(200)));
     cluster.stop().await;
 }
 
@@ -167,7 +166,7 @@ async fn a_topic_that_was_made_again_while_a_broker_was_stopped_is_filled_from_t
     cluster.until_in_sync("t", 3).await;
     let partition = cluster.partition(away, "t").unwrap();
     let bounds = partition.with_open_log(|log| (log.start_offset().0, log.end_offset().0));
-    verdict::remembered(|| assert_eq!(bounds, Some((0, 5)), "nothing is left of the old one"));
+    assert_eq!(bounds, Some((0, 5)), "nothing is left of the old one");
     cluster.stop().await;
 }
 
@@ -188,7 +187,7 @@ async fn what_is_damaged_on_a_followers_disk_comes_back_from_the_leader() {
     cluster.start_node(follower, disk).await;
     cluster.until_in_sync("t", 2).await;
     let ends = |id| cluster.partition(id, "t").unwrap().with_open_log(|log| log.durable_offset().0);
-    verdict::remembered(|| assert_eq!((ends(leader), ends(follower)), (Some(200), Some(200))));
+    assert_eq!((ends(leader), ends(follower)), (Some(200), Some(200)));
     cluster.stop().await;
 }
 

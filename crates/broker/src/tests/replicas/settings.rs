@@ -2,6 +2,7 @@
 
 use crate::metrics::exposition;
 use ottla_protocol::generated::ErrorCode;
+use ottla_test_support::InTime as _;
 use tokio::net::TcpListener;
 
 use crate::tests::replicas::cluster::{Cluster, Node};
@@ -68,7 +69,7 @@ async fn until_tried(settings: &'static [&'static str], hangs_up: bool, count: u
             silent.extend((!hangs_up).then_some(connection));
         }
     };
-    tokio::time::timeout(DEADLINE, tries).await.expect("it tries as often as is set");
+    tokio::time::timeout(DEADLINE, tries).await.in_time("it tries as often as is set");
     cluster.stop().await;
 }
 

@@ -16,10 +16,10 @@ use ottla_protocol::generated::produce::{
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{Batches, Builder, Compression, DecompressLimit};
 use ottla_protocol::wire::Records;
+use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
 
 use crate::tests::replicas::cluster::Cluster;
-use crate::tests::verdict;
 
 /// Whoever waits longer has waited for nothing.
 pub const DEADLINE: Duration = Duration::from_secs(20);
@@ -33,7 +33,7 @@ pub async fn pause() {
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited {DEADLINE:?} in vain: {what}");
+        TimedOut::check(deadline, what);
         pause().await;
     }
 }
@@ -90,9 +90,9 @@ pub async fn produce_until_acknowledged(cluster: &Cluster, topic: &str, batch: V
         let client = cluster.leader(topic).client().await;
         let (code, offset) = produce(&client, topic, batch.clone(), -1).await;
         if code == ErrorCode::None {
-            return verdict::remembered(|| assert_eq!(offset, expected));
+            return assert_eq!(offset, expected);
         }
-        assert!(Instant::now() < deadline, "waited {DEADLINE:?} in vain for an acknowledgement: {code:?}");
+        TimedOut::check(deadline, format_args!("an acknowledgement: {code:?}"));
         pause().await;
     }
 }
@@ -100,7 +100,7 @@ pub async fn produce_until_acknowledged(cluster: &Cluster, topic: &str, batch: V
 /// A consumer reads this from partition 0, from its start, and nothing else.
 pub async fn assert_holds(client: &Client, topic: &str, expected: &[String]) {
     let read = read_all(client, topic).await;
-    verdict::remembered(|| assert_eq!(read, expected));
+    assert_eq!(read, expected);
 }
 
 /// The values that a consumer reads from partition 0, from its start.

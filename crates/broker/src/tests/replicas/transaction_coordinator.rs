@@ -9,7 +9,6 @@ use ottla_protocol::ids::ProducerId;
 
 use crate::tests::replicas::cluster::{Cluster, Node};
 use crate::tests::replicas::support::until;
-use crate::tests::verdict;
 
 const PRODUCER: Producer = Producer { id: ProducerId(7), epoch: 0 };
 
@@ -96,6 +95,6 @@ async fn an_open_transaction_is_there_on_the_next_leader() {
     cluster.kill(dying).await;
     cluster.metadata.pass(20_000, &[&cluster.nodes[&next]]);
     let state = loaded(&cluster.nodes[&next]).await;
-    verdict::remembered(|| assert_eq!(state, Some(State::Ongoing)));
+    assert_eq!(state, Some(State::Ongoing));
     cluster.stop().await;
 }

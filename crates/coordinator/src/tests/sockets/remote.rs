@@ -7,6 +7,7 @@ use ottla_protocol::generated::alter_partition::{self, AlterPartitionRequest, Br
 use ottla_protocol::generated::create_topics::CreateTopicsResponse;
 use ottla_protocol::generated::fetch_metadata::{FetchMetadataRequest, FetchMetadataResponse};
 use ottla_protocol::wire::{Message, Reader, Writer};
+use ottla_test_support::{InTime as _, TimedOut};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -143,12 +144,14 @@ async fn a_broker_elsewhere_outlives_leaders() {
                 // This is the only error that leaves the outcome open.
                 Err(error) => assert_eq!(error, RequestError::LeadershipLost),
             }
-            assert!(began.elapsed() < DEADLINE);
+            if began.elapsed() >= DEADLINE {
+                TimedOut::raise("the entries");
+            }
         };
         println!("{:?} until a topic was there", began.elapsed());
         broker.read_to(index).await;
         expected.push(name);
-        verdict::remembered(|| assert_eq!(names(broker.replica.image()), expected));
+        assert_eq!(names(broker.replica.image()), expected);
         broker.live().await;
 
         let leader = cluster.leader().await;
@@ -381,7 +384,7 @@ async fn who_is_far_behind_gets_everything_in_pieces() {
     assert!(bytes > 2 * usize::try_from(limits::FEED_BYTES).unwrap(), "{bytes} are several pieces");
     let mut is_whole = false;
     while late.replica.next_index() <= image.index() {
-        let entries = tokio::time::timeout(DEADLINE, late.feed.next()).await.unwrap().unwrap();
+        let entries = tokio::time::timeout(DEADLINE, late.feed.next()).await.in_time("an answer").unwrap();
         is_whole |= entries.iter().any(|entry| entry.is_whole);
         late.replica.apply(&entries).unwrap();
         moment(began, "it does not get there").await;
@@ -480,7 +483,7 @@ async fn coordinators_of_another_cluster_are_refused() {
     assert!(matches!(handle.cluster_id().await, Err(RequestError::OtherCluster(_))));
     let asked = handle.create_topics(creation("a", 1)).await;
     assert!(matches!(asked, Err(RequestError::OtherCluster(_))));
-    let ended = tokio::time::timeout(DEADLINE, handle.feed(0).next()).await.unwrap();
+    let ended = tokio::time::timeout(DEADLINE, handle.feed(0).next()).await.in_time("an answer");
     assert!(matches!(ended, Err(FeedError::OtherCluster { .. })), "{ended:?}");
 }
 
