@@ -11,7 +11,7 @@ export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test test-static test-simulation test-packages check fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test test-fast test-programs test-crates test-packages check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -21,34 +21,37 @@ run: tools ## build the broker and run it on 127.0.0.1:9092, data in ./ottla-dat
 	exec "$$(scripts/target-directory)/quick/ottla-broker" $(ARGS)
 
 test: setup ## every test: unit, crash images, recorded sessions, real clients, simulation, clusters of containers
-	$(TIMED) "build" 15 scripts/test-runner build $(ARGS)
-	scripts/beside test-static $(TIMED) "tests" 25 scripts/test-runner run $(ARGS)
-	scripts/beside test-simulation $(MAKE) --no-print-directory test-packages
-	$(TIMED) "upgrade" 2 scripts/released test
+	$(TIMED) "build" 8 scripts/test-runner build
+	scripts/beside test-programs $(TIMED) "tests" 25 scripts/test-runner default $(ARGS)
+	scripts/beside test-crates $(MAKE) --no-print-directory test-packages
 
-# Parts of `make test`. These two keep the processors busy while tests wait.
-test-static:
-	$(TIMED) "static programs" 35 scripts/static
+test-fast: setup ## the tests that need no other process, in about five minutes once they are built
+	scripts/test-runner fast $(ARGS)
 
-test-simulation:
-	$(TIMED) "last release" 15 scripts/released build
-	$(TIMED) "build of the simulation" 10 cargo build $(SIMULATION)
+# Parts of `make test`. The first two keep the processors busy while tests wait.
+test-programs:
+	$(TIMED) "last release" 10 scripts/released build
+	$(TIMED) "static programs" 10 scripts/static
+	$(TIMED) "build of the simulation" 5 cargo build $(SIMULATION)
 	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
-	$(TIMED) "planted bugs" 10 $(MAKE) --no-print-directory sim-bugs
+	$(TIMED) "planted bugs" 2 $(MAKE) --no-print-directory sim-bugs
+
+test-crates:
+	$(TIMED) "doc tests" 2 cargo test --workspace --doc --quiet
+	$(TIMED) "quick start" 4 scripts/quick-start
+	$(TIMED) "packaged crates" 6 scripts/examples rust
 
 test-packages:
-	$(TIMED) "tour" 5 integration-tests/tour.sh
+	$(TIMED) "upgrade" 2 scripts/released test
+	$(TIMED) "tour" 2 integration-tests/tour.sh
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "packages" 2 scripts/dist
 	$(TIMED) "installation" 1 integration-tests/dist.sh
 	$(TIMED) "another distribution" 1 integration-tests/foreign-root.sh
 	$(TIMED) "wheel" 1 scripts/test-wheel
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
-	$(TIMED) "containers" 15 scripts/container-tests optional containers:: --skip containers::soak
-	$(TIMED) "examples with the image" 3 scripts/examples junit compose
-	$(TIMED) "doc tests" 5 cargo test --workspace --doc --quiet
-	$(TIMED) "quick start" 8 scripts/quick-start
-	$(TIMED) "packaged crates" 8 scripts/examples rust
+	$(TIMED) "containers" 10 scripts/container-tests optional containers:: --skip containers::soak
+	$(TIMED) "examples with the image" 2 scripts/examples junit compose
 
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
 	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
@@ -64,11 +67,8 @@ tour: setup ## write and read a text with every codec, with a kill -9 in between
 	cargo build -p ottla-broker
 	integration-tests/tour.sh
 
-check: setup ## formatting, lints, generated files, house rules, manifests
+check: setup lints ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "format" 1 cargo fmt --all --check
-	$(TIMED) "lints" 12 cargo clippy --workspace --all-targets --quiet -- -D warnings
-	$(TIMED) "lints of planted bugs" 1 cargo clippy -p ottla-storage -p ottla-cluster -p ottla-partition -p ottla-sim --features ottla-sim/planted-bugs --quiet -- -D warnings
-	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
 	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
 	$(TIMED) "Python" 1 scripts/check-python
@@ -77,6 +77,12 @@ check: setup ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "public API" 1 cargo xtask api --check
 	$(TIMED) "house rules" 1 cargo xtask tidy
 	$(TIMED) "manifests" 1 scripts/check-deploy
+
+# The part of `make check` that needs only Rust.
+lints: tools
+	$(TIMED) "lints" 12 cargo clippy --workspace --all-targets --quiet -- -D warnings
+	$(TIMED) "lints of planted bugs" 1 cargo clippy -p ottla-storage -p ottla-cluster -p ottla-partition -p ottla-sim --features ottla-sim/planted-bugs --quiet -- -D warnings
+	$(TIMED) "fuzz targets" 3 cargo check --locked --manifest-path fuzz/Cargo.toml --no-default-features --target-dir "$$(scripts/target-directory)" --quiet
 
 fix: setup ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
