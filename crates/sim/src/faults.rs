@@ -1,6 +1,8 @@
 //! Faults that are drawn from the seed, one after the other, each with its end. At the end of the run everything is
 //! healed.
 
+use std::path::Path;
+
 use ottla_cluster::image::PartitionImage;
 use ottla_cluster::replica::Durability;
 use ottla_protocol::generated::alter_partition_reassignments::{
@@ -8,10 +10,10 @@ use ottla_protocol::generated::alter_partition_reassignments::{
 };
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_storage::files::faulty::Survival;
+use ottla_storage::files::faulty::{DeviceFault, Survival};
 
 use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
-use crate::disk::{Disk, DiskFault};
+use crate::disk::Disk;
 use crate::env::Env;
 use crate::message::{Address, ControlRequest};
 use crate::quorum::COORDINATORS;
@@ -167,12 +169,12 @@ impl World {
                 self.faults.add(&mut self.env, 5_000_000, TemporaryFault::Lossy);
             }
             "full" | "broken" => {
-                let fault = if kind == "full" { DiskFault::Full } else { DiskFault::Broken };
-                if fault == DiskFault::Full || self.config.durability == Durability::Durable {
+                let fault = if kind == "full" { DeviceFault::Full } else { DeviceFault::Broken };
+                if fault == DeviceFault::Full || self.config.durability == Durability::Durable {
                     let known = &DIRECTORIES[..self.config.directories];
                     let below = *self.env.random.pick(known).expect("there is one");
-                    self.brokers[&victim].disk.set_fault(below, fault);
-                    self.history.may_lack_snapshots |= fault == DiskFault::Full;
+                    self.brokers[&victim].disk.files.set_device_fault(Path::new(below), Some(fault));
+                    self.history.may_lack_snapshots |= fault == DeviceFault::Full;
                     self.faults.add(&mut self.env, 5_000_000, TemporaryFault::Disk(victim, below));
                 }
             }
@@ -308,7 +310,7 @@ impl World {
         let new = self.env.random.id();
         let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
         broker.crash(&mut self.env, Survival::All);
-        (broker.disk, broker.next_directory, broker.damaged) = (Disk::default(), new, registered);
+        (broker.disk, broker.next_directory, broker.damaged) = (Disk::new(), new, registered);
         let after_us = self.env.random.between(50_000, 3_000_000);
         broker.start_after(&mut self.env, after_us);
         self.history.damage(victim, true);
@@ -342,7 +344,7 @@ impl World {
         let (victim_id, image) = (self.brokers[&victim].id, self.quorum.image());
         let known: Vec<_> = image.topics().map(|topic| (topic.name.clone(), topic.id)).collect();
         let history = &self.history;
-        let is_meant = |dir: &str, _: Offset, next: Offset| {
+        let is_meant = |dir: &str, next: Offset| {
             let Some((name, number)) = dir.rsplit_once('-') else { return false };
             let topic = known.iter().find(|(topic, _)| **topic == *name);
             let tp = topic.zip(number.parse().ok()).map(|((_, id), number)| (*id, number));
@@ -351,7 +353,8 @@ impl World {
                 (leads || !is_read_again) && next <= history.read_to(tp, name != crate::TOPIC)
             })
         };
-        if let Some((path, offset)) = self.brokers[&victim].disk.rot(&mut self.env.random, is_meant) {
+        let disk = &mut self.brokers.get_mut(&victim).expect("brokers do not go").disk;
+        if let Some((path, offset)) = disk.rot(&mut self.env.random, is_meant) {
             self.env.trace.count("rotten batches");
             self.env.trace.tell(|| format!("a bit flips in {} at {offset}", path.display()));
             if is_read_again {
@@ -454,7 +457,7 @@ impl World {
             TemporaryFault::Slow => self.env.net.delay_us_max = 0,
             TemporaryFault::Lossy => self.env.net.loss_odds = 0,
             TemporaryFault::Disk(broker, below) => {
-                self.brokers[&broker].disk.set_fault(below, DiskFault::None)
+                self.brokers[&broker].disk.files.set_device_fault(Path::new(below), None);
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
             TemporaryFault::Move(number, leader) => {

@@ -10,11 +10,9 @@ mod broker;
 #[cfg(feature = "planted-bugs")]
 mod bugs;
 mod client;
-mod directory_tree;
 mod disk;
 mod env;
 mod faults;
-mod file_contents;
 mod history;
 mod message;
 mod queue;

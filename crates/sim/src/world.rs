@@ -293,7 +293,7 @@ impl World {
             self.hear_decided();
         }
         // Damage that no node has read is not the cluster's fault.
-        self.brokers.values().for_each(|broker| broker.disk.restore());
+        self.brokers.values_mut().for_each(|broker| broker.disk.restore());
         // The extra time for this check does not count.
         self.env.now_us = END_US;
         let topics: Vec<_> = self.quorum.image().topics().cloned().collect();

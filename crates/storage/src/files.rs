@@ -1,6 +1,7 @@
 //! All files that storage uses are accessed through [`Files`] and [`File`]. There is a real implementation, and one in memory that
 //! tears writes, loses data, flips bits and returns errors, to test recovery.
 
+mod contents;
 mod crash;
 pub mod faulty;
 mod locks;

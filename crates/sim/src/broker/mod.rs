@@ -189,7 +189,7 @@ impl Broker {
         Self {
             id: BrokerId(i32::try_from(id).expect("few brokers")),
             config,
-            disk: Disk::default(),
+            disk: Disk::new(),
             next_directory: env.random.id(),
             lives: 0,
             process: None,
@@ -217,7 +217,7 @@ impl Broker {
             id[0] ^= number;
             let identity =
                 Identity { cluster_id: CLUSTER.to_owned(), node_id: self.id, new_directory_id: Uuid(id) };
-            let opened = LogDirectory::open(self.disk.shared(), PathBuf::from(path), &identity);
+            let opened = LogDirectory::open(self.disk.files.shared(), PathBuf::from(path), &identity);
             let (directory, found) = opened?;
             let dropped = found.warnings.iter().find(|warning| warning.contains("in the journal"));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
@@ -234,7 +234,7 @@ impl Broker {
         let directories = match opened {
             Ok(directories) => directories,
             Err(error) => {
-                assert!(self.disk.has_fault(), "broker {}: {error}", self.id);
+                assert!(self.disk.files.has_device_fault(), "broker {}: {error}", self.id);
                 env.trace.tell(|| format!("broker {} cannot start: {error}", self.id));
                 return self.start_after(env, 500_000);
             }
@@ -319,7 +319,7 @@ impl Broker {
             Some(process) => process.last_epoch(),
             None => self.closed,
         };
-        epoch == registered && !self.disk.has_fault() && !self.disk.is_rotten()
+        epoch == registered && !self.disk.files.has_device_fault() && !self.disk.is_rotten()
     }
 
     /// Handles a timer, unless its process has ended.

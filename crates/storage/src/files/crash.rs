@@ -1,9 +1,11 @@
 //! What a power loss leaves after a history of operations. Used by [`super::faulty`].
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use super::contents::Contents;
 use super::faulty::Operation;
 
 /// Data survives a power loss in units of this many bytes.
@@ -27,7 +29,8 @@ pub enum Survival {
 /// One operation of a history.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    Write { inode: usize, position: u64, data: Vec<u8> },
+    Write { inode: usize, position: u64, data: Cow<'static, [u8]> },
+    Rot { inode: usize, position: u64, mask: u8 },
     SetLen { inode: usize, size_bytes: u64 },
     Sync { inode: usize },
     Create { path: PathBuf, inode: usize },
@@ -36,12 +39,13 @@ pub(super) enum Change {
     Remove { path: PathBuf },
     SyncDir { path: PathBuf },
     SyncFileSystem,
+    SyncMountedNames { mount: PathBuf },
 }
 
 impl Change {
     pub(super) fn operation(&self) -> Operation {
         match self {
-            Self::Write { .. } => Operation::Write,
+            Self::Write { .. } | Self::Rot { .. } => Operation::Write,
             Self::SetLen { .. } => Operation::SetLen,
             Self::Sync { .. } => Operation::Sync,
             Self::Create { .. } => Operation::Create,
@@ -49,7 +53,7 @@ impl Change {
             Self::Rename { .. } => Operation::Rename,
             Self::Remove { .. } => Operation::Remove,
             Self::SyncDir { .. } => Operation::SyncDir,
-            Self::SyncFileSystem => Operation::SyncFileSystem,
+            Self::SyncFileSystem | Self::SyncMountedNames { .. } => Operation::SyncFileSystem,
         }
     }
 }
@@ -58,6 +62,7 @@ impl Change {
 fn durable(past: &[Change], inode_count: usize) -> Vec<bool> {
     let mut synced = vec![false; inode_count];
     let mut synced_dirs: Vec<&OsStr> = Vec::new();
+    let mut synced_mounts: Vec<&PathBuf> = Vec::new();
     let mut durable = vec![true; past.len()];
     for (change, is_durable) in past.iter().zip(&mut durable).rev() {
         let named = match change {
@@ -75,17 +80,35 @@ fn durable(past: &[Change], inode_count: usize) -> Vec<bool> {
                 }
                 continue;
             }
+            Change::SyncMountedNames { mount } => {
+                if !synced_mounts.contains(&mount) {
+                    synced_mounts.push(mount);
+                }
+                continue;
+            }
+            Change::Rot { .. } => continue,
             Change::SyncFileSystem => break,
             Change::Create { path, .. } | Change::CreateDir { path } | Change::Remove { path } => path,
             Change::Rename { to, .. } => to,
         };
-        *is_durable = named.parent().is_some_and(|dir| synced_dirs.contains(&dir.as_os_str()));
+        *is_durable = named.parent().is_some_and(|dir| {
+            synced_dirs.contains(&dir.as_os_str()) || synced_mounts.iter().any(|mount| dir.starts_with(mount))
+        });
     }
     durable
 }
 
-/// The disk after `past`, while `next` was in progress. See [`super::faulty::FaultyFiles::crash_image`].
+/// Names and contents of a disk.
+#[derive(Clone, Default)]
+pub(super) struct Stored {
+    /// Directories have no inode: `None`.
+    pub(super) tree: BTreeMap<PathBuf, Option<usize>>,
+    pub(super) inodes: Vec<Contents>,
+}
+
+/// The disk that had `base`, after `past`, while `next` was in progress. See [`super::faulty::FaultyFiles::crash_image`].
 pub(super) fn image(
+    base: &Stored,
     past: &[Change],
     next: Option<&Change>,
     inode_count: usize,
@@ -93,21 +116,24 @@ pub(super) fn image(
     seed: u64,
 ) -> Image {
     let random = Random(seed ^ (past.len() as u64) << 32 ^ survival as u64);
-    let (tree, inodes) = (BTreeMap::new(), vec![Vec::new(); inode_count]);
+    let Stored { tree, mut inodes } = base.clone();
+    inodes.resize(inode_count, Contents::default());
     let mut image = Image { random, tree, inodes, history: Vec::new() };
     image.replay(past, survival);
     if survival == Survival::All {
         let torn = next.filter(|_| seed != 0).and_then(|change| image.tear(change));
         image.history = past.iter().cloned().chain(torn).collect();
+    } else {
+        image.forget_unnamed();
     }
     image
 }
 
-/// Names and contents of a disk.
+/// What a history has left.
 pub(super) struct Image {
     random: Random,
     pub(super) tree: BTreeMap<PathBuf, Option<usize>>,
-    pub(super) inodes: Vec<Vec<u8>>,
+    pub(super) inodes: Vec<Contents>,
     /// The operations that led there, only for [`Survival::All`]: what was not synced is still in memory.
     pub(super) history: Vec<Change>,
 }
@@ -139,11 +165,25 @@ impl Image {
         }
     }
 
+    fn forget_unnamed(&mut self) {
+        let mut named = vec![Contents::default(); self.inodes.len()];
+        for inode in self.tree.values().flatten() {
+            named[*inode] = std::mem::take(&mut self.inodes[*inode]);
+        }
+        self.inodes = named;
+    }
+
     fn apply(&mut self, change: &Change) {
         match change {
-            Change::Write { inode, position, data } => write(&mut self.inodes[*inode], *position, data),
-            Change::SetLen { inode, size_bytes } => self.inodes[*inode].resize(*size_bytes as usize, 0),
-            Change::Sync { .. } | Change::SyncDir { .. } | Change::SyncFileSystem => {}
+            Change::Write { inode, position, data } => self.inodes[*inode].write(*position, data),
+            Change::Rot { inode, position, mask } => {
+                self.inodes[*inode].flip(*position, *mask);
+            }
+            Change::SetLen { inode, size_bytes } => self.inodes[*inode].resize(*size_bytes),
+            Change::Sync { .. }
+            | Change::SyncDir { .. }
+            | Change::SyncFileSystem
+            | Change::SyncMountedNames { .. } => {}
             Change::Create { path, inode } => self.add(path, Some(*inode)),
             Change::CreateDir { path } => self.add(path, None),
             Change::Rename { from, to } => rename(&mut self.tree, from, to),
@@ -163,7 +203,7 @@ impl Image {
     fn tear(&mut self, change: &Change) -> Option<Change> {
         let Change::Write { inode, position, data } = change else { return None };
         let kept = self.random.below(data.len() as u64) as usize;
-        let part = Change::Write { inode: *inode, position: *position, data: data[..kept].to_vec() };
+        let part = Change::Write { inode: *inode, position: *position, data: data[..kept].to_vec().into() };
         self.apply(&part);
         Some(part)
     }
@@ -181,7 +221,7 @@ impl Image {
             let until = ((from / PAGE_BYTES + 1) * PAGE_BYTES).min(end);
             if self.random.below(2) == 0 {
                 let page = &data[(from - position) as usize..(until - position) as usize];
-                write(&mut self.inodes[*inode], from, page);
+                self.inodes[*inode].write(from, page);
             }
             from = until;
         }
@@ -190,19 +230,6 @@ impl Image {
 
 pub(super) fn is_root(dir: &Path) -> bool {
     dir.parent().is_none()
-}
-
-pub(super) fn write(contents: &mut Vec<u8>, position: u64, data: &[u8]) {
-    if data.is_empty() {
-        return;
-    }
-    let from = position as usize;
-    if contents.len() < from {
-        contents.resize(from, 0);
-    }
-    let (over, behind) = data.split_at(data.len().min(contents.len() - from));
-    contents[from..from + over.len()].copy_from_slice(over);
-    contents.extend_from_slice(behind);
 }
 
 /// Removes a file, or a directory with everything in it.

@@ -1,4 +1,4 @@
-//! A file system in memory for tests. It records all operations, fails on demand, and can tell what a power loss at any moment of
+//! A file system in memory for tests and the simulation. It records all operations, fails on demand, and can tell what a power loss at any moment of
 //! its history would have left on disk.
 //!
 //! The model of a disk: data is on disk after the file's sync, names after their directory's sync. Anything else may be there or
@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, IoSlice};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustix::io::Errno;
 
-use super::crash::{self, Change, is_root, rename, write};
+use super::contents::{Contents, joined};
+use super::crash::{self, Change, Stored, is_root, rename};
 pub use super::crash::{PAGE_BYTES, Survival};
 use super::{Entry, File, Files, Open};
 
@@ -57,6 +59,15 @@ pub struct Fault {
     pub written_bytes: usize,
 }
 
+/// What is wrong with a whole device. A write that fails leaves its first half.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeviceFault {
+    /// Nothing more can be written.
+    Full,
+    /// All operations but reads fail.
+    Broken,
+}
+
 /// The file system. Clones share it.
 #[derive(Clone, Default)]
 pub struct FaultyFiles {
@@ -72,10 +83,13 @@ pub struct Hanging<'a> {
 struct State {
     /// Directories have no inode: `None`.
     tree: BTreeMap<PathBuf, Option<usize>>,
-    inodes: Vec<Vec<u8>>,
+    inodes: Vec<Contents>,
     modified_ms: BTreeMap<usize, i64>,
+    /// What was on disk when the history began.
+    base: Arc<Stored>,
     history: Vec<Change>,
     faults: Vec<Fault>,
+    device_faults: BTreeMap<PathBuf, DeviceFault>,
     locks: BTreeSet<PathBuf>,
     mounts: BTreeSet<PathBuf>,
     cold: bool,
@@ -123,13 +137,27 @@ impl FaultyFiles {
         self.lock().faults.clear();
     }
 
+    /// Sets or ends the fault of everything below `dir`. It outlasts a power loss.
+    pub fn set_device_fault(&self, dir: &Path, fault: Option<DeviceFault>) {
+        let faults = &mut self.lock().device_faults;
+        faults.remove(dir);
+        faults.extend(fault.map(|fault| (dir.to_owned(), fault)));
+    }
+
+    /// Whether any device has a fault.
+    #[must_use]
+    pub fn has_device_fault(&self) -> bool {
+        !self.lock().device_faults.is_empty()
+    }
+
     /// Makes the disk hang: every operation waits until the returned guard is dropped.
     #[must_use]
     pub fn hang(&self) -> Hanging<'_> {
         Hanging { _state: self.lock() }
     }
 
-    /// Makes a directory a mount point: it cannot be renamed, and [`Files::sync_file_system`] leaves out what is in it.
+    /// Makes a directory a mount point: it cannot be renamed, and [`Files::sync_file_system`] leaves out what is in it,
+    /// unless it is called for this directory.
     pub fn mount(&self, dir: &Path) {
         self.lock().mounts.insert(dir.to_owned());
     }
@@ -167,9 +195,26 @@ impl FaultyFiles {
     pub fn flip(&self, path: &Path, position: u64, mask: u8) -> io::Result<()> {
         let mut state = self.lock();
         let inode = state.inode(path)?;
-        let at = usize::try_from(position).map_err(|_| io::ErrorKind::InvalidInput)?;
-        *state.inodes[inode].get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)? ^= mask;
+        if state.inodes[inode].flip(position, mask) {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        }
+    }
+
+    /// Like [`FaultyFiles::flip`], but on the disk: later crash images have it, too.
+    pub fn rot(&self, path: &Path, position: u64, mask: u8) -> io::Result<()> {
+        self.flip(path, position, mask)?;
+        let mut state = self.lock();
+        let inode = state.inode(path)?;
+        state.history.push(Change::Rot { inode, position, mask });
         Ok(())
+    }
+
+    /// The paths of all files, sorted.
+    #[must_use]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.lock().tree.iter().filter(|(_, inode)| inode.is_some()).map(|(path, _)| path.clone()).collect()
     }
 
     /// The operations so far, in order.
@@ -193,7 +238,9 @@ impl FaultyFiles {
             // By checksums, since tests hash thousands of images, and only the checksum code is optimized in them.
             let contents = inode.map(|inode| &state.inodes[inode]);
             crc_fast::crc32_iscsi(path.as_os_str().as_encoded_bytes()).hash(&mut hasher);
-            contents.map(|contents| (contents.len(), crc_fast::crc32_iscsi(contents))).hash(&mut hasher);
+            contents
+                .map(|contents| (contents.size_bytes(), crc_fast::crc32_iscsi(contents.trimmed())))
+                .hash(&mut hasher);
         }
         hasher.finish()
     }
@@ -201,14 +248,20 @@ impl FaultyFiles {
     /// What is on disk after a power loss right before operation `at` (or at the end). Equal arguments give equal images. With
     /// [`Survival::All`] and a `seed` other than 0, the operation at `at`, if it is a write, has happened in part.
     ///
-    /// Only an image of [`Survival::All`] can lose power again: the history of other images lacks what they began with.
+    /// An image of [`Survival::All`] keeps the history. Any other begins a new one.
     #[must_use]
     pub fn crash_image(&self, at: usize, survival: Survival, seed: u64) -> Self {
         let state = self.lock();
         let (past, future) = state.history.split_at(at.min(state.history.len()));
-        let image = crash::image(past, future.first(), state.inodes.len(), survival, seed);
+        let image = crash::image(&state.base, past, future.first(), state.inodes.len(), survival, seed);
         let crash::Image { tree, inodes, history, .. } = image;
-        let reached = State { tree, inodes, history, mounts: state.mounts.clone(), ..State::default() };
+        let base = if survival == Survival::All {
+            Arc::clone(&state.base)
+        } else {
+            Arc::new(Stored { tree: tree.clone(), inodes: inodes.clone() })
+        };
+        let (mounts, device_faults) = (state.mounts.clone(), state.device_faults.clone());
+        let reached = State { tree, inodes, base, history, mounts, device_faults, ..State::default() };
         Self { state: Arc::new(Mutex::new(reached)) }
     }
 }
@@ -222,11 +275,21 @@ impl State {
         }
     }
 
+    fn device_fault(&self, path: &Path) -> Option<DeviceFault> {
+        self.device_faults.iter().find(|(dir, _)| path.starts_with(dir)).map(|(_, fault)| *fault)
+    }
+
+    fn device_error(&self, operation: Operation, path: &Path) -> Option<io::Error> {
+        match self.device_fault(path)? {
+            DeviceFault::Full => (operation == Operation::Write).then(|| io::ErrorKind::StorageFull.into()),
+            DeviceFault::Broken => (operation != Operation::Read).then(|| Errno::IO.into()),
+        }
+    }
+
     /// The fault that applies to this operation, if any.
     fn fault(&mut self, operation: Operation, path: &Path) -> Option<(io::ErrorKind, usize)> {
-        let name = path.to_string_lossy();
         for fault in &mut self.faults {
-            if fault.operation == operation && name.ends_with(&fault.path_suffix) {
+            if fault.operation == operation && path.to_string_lossy().ends_with(&fault.path_suffix) {
                 if fault.after == 0 {
                     return Some((fault.error, fault.written_bytes));
                 }
@@ -237,7 +300,14 @@ impl State {
     }
 
     fn check(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
-        self.fault(operation, path).map_or(Ok(()), |(error, _)| Err(error.into()))
+        let fault = self.fault(operation, path).map(|(error, _)| error.into());
+        fault.or_else(|| self.device_error(operation, path)).map_or(Ok(()), Err)
+    }
+
+    /// The names in and below a directory.
+    fn below(&self, dir: &Path) -> impl Iterator<Item = (&PathBuf, &Option<usize>)> {
+        let behind = self.tree.range::<Path, _>((Bound::Excluded(dir), Bound::Unbounded));
+        behind.take_while(move |(path, _)| path.starts_with(dir))
     }
 
     /// Fails if no file descriptor is left.
@@ -277,11 +347,7 @@ impl File for FaultyFile {
         let mut state = self.files.lock();
         state.check(Operation::Read, &self.path)?;
         state.reads += 1;
-        let contents = &state.inodes[self.inode];
-        let from = usize::try_from(position).unwrap_or(usize::MAX).min(contents.len());
-        let len = buf.len().min(contents.len() - from);
-        buf[..len].copy_from_slice(&contents[from..from + len]);
-        Ok(len)
+        Ok(state.inodes[self.inode].read(buf, position))
     }
 
     fn read_at_nowait(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -293,18 +359,19 @@ impl File for FaultyFile {
 
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         self.check_writable()?;
-        let mut data = Vec::new();
-        parts.iter().for_each(|part| data.extend_from_slice(part));
+        let mut data = joined(parts);
         let mut state = self.files.lock();
-        let fault = state.fault(Operation::Write, &self.path);
+        let fault = state.fault(Operation::Write, &self.path).map(|(error, bytes)| (error.into(), bytes));
+        let fault =
+            fault.or_else(|| Some((state.device_error(Operation::Write, &self.path)?, data.len() / 2)));
         if let Some((_, written_bytes)) = fault {
-            data.truncate(written_bytes);
+            data.to_mut().truncate(written_bytes);
         }
-        write(&mut state.inodes[self.inode], position, &data);
+        state.inodes[self.inode].write(position, &data);
         if !data.is_empty() {
             state.history.push(Change::Write { inode: self.inode, position, data });
         }
-        fault.map_or(Ok(()), |(error, _)| Err(error.into()))
+        fault.map_or(Ok(()), |(error, _)| Err(error))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -318,15 +385,15 @@ impl File for FaultyFile {
         self.check_writable()?;
         let mut state = self.files.lock();
         state.check(Operation::SetLen, &self.path)?;
-        if state.inodes[self.inode].len() as u64 != size_bytes {
-            state.inodes[self.inode].resize(size_bytes as usize, 0);
+        if state.inodes[self.inode].size_bytes() != size_bytes {
+            state.inodes[self.inode].resize(size_bytes);
             state.history.push(Change::SetLen { inode: self.inode, size_bytes });
         }
         Ok(())
     }
 
     fn size_bytes(&self) -> io::Result<u64> {
-        Ok(self.files.lock().inodes[self.inode].len() as u64)
+        Ok(self.files.lock().inodes[self.inode].size_bytes())
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
@@ -345,7 +412,7 @@ impl Files for FaultyFiles {
                 }
                 state.check(Operation::Create, path)?;
                 let inode = state.inodes.len();
-                state.inodes.push(Vec::new());
+                state.inodes.push(Contents::default());
                 state.tree.insert(path.to_owned(), Some(inode));
                 state.history.push(Change::Create { path: path.to_owned(), inode });
                 inode
@@ -368,10 +435,10 @@ impl Files for FaultyFiles {
         if !state.has_dir(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let in_dir = state.tree.iter().filter(|(path, _)| path.parent() == Some(dir));
+        let in_dir = state.below(dir).filter(|(path, _)| path.parent() == Some(dir));
         let entries = in_dir.filter_map(|(path, inode)| {
             let name = path.file_name()?.to_str()?.to_owned();
-            let size_bytes = inode.map_or(0, |inode| state.inodes[inode].len() as u64);
+            let size_bytes = inode.map_or(0, |inode| state.inodes[inode].size_bytes());
             Some(Entry { name, is_dir: inode.is_none(), size_bytes })
         });
         let mut entries: Vec<Entry> = entries.collect();
@@ -444,6 +511,12 @@ impl Files for FaultyFiles {
         for (path, is_file) in below {
             state.check(if is_file { Operation::Sync } else { Operation::SyncDir }, &path)?;
         }
+        if state.mounts.contains(dir) {
+            let inodes: Vec<_> = state.below(dir).filter_map(|(_, inode)| *inode).collect();
+            state.history.extend(inodes.into_iter().map(|inode| Change::Sync { inode }));
+            state.history.push(Change::SyncMountedNames { mount: dir.to_owned() });
+            return Ok(());
+        }
         let State { tree, mounts, history, .. } = &mut *state;
         if mounts.is_empty() {
             history.push(Change::SyncFileSystem);
@@ -465,8 +538,9 @@ impl Files for FaultyFiles {
         Ok(is_root(path) || self.lock().tree.contains_key(path))
     }
 
-    fn available_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.lock().available_bytes.unwrap_or(u64::MAX))
+    fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let state = self.lock();
+        Ok(if state.device_fault(dir).is_some() { 0 } else { state.available_bytes.unwrap_or(u64::MAX) })
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync + fmt::Debug>> {
@@ -498,8 +572,8 @@ mod tests {
         let image = files.crash_image(files.operation_count(), survival, 1);
         let state = image.lock();
         let with_contents = |(path, inode): (&PathBuf, &Option<usize>)| {
-            let contents =
-                inode.map_or(String::new(), |i| String::from_utf8(state.inodes[i].clone()).unwrap());
+            let contents = inode
+                .map_or(String::new(), |i| String::from_utf8(state.inodes[i].trimmed().to_vec()).unwrap());
             format!("{}={contents}", path.display())
         };
         state.tree.iter().map(with_contents).collect()
@@ -522,6 +596,34 @@ mod tests {
         files.sync_file_system(Path::new("/d")).unwrap();
         file.write_all_at(&mut [IoSlice::new(b"ghi")], 6).unwrap();
         assert_eq!(image_of(&files, Survival::SyncedOnly), ["/d=", "/d/g=abcdef"]);
+    }
+
+    #[test]
+    fn an_image_can_lose_power_again() {
+        let (files, path) = (FaultyFiles::new(), Path::new("/f"));
+        files.open(path, Open::Create).unwrap().write_all_at(&mut [IoSlice::new(b"abc")], 0).unwrap();
+        files.sync_file_system(Path::new("/")).unwrap();
+        let image = files.crash_image(files.operation_count(), Survival::SyncedOnly, 1);
+        image.open(path, Open::ReadWrite).unwrap().write_all_at(&mut [IoSlice::new(b"def")], 3).unwrap();
+        image.rot(path, 0, 0x20).unwrap();
+        assert_eq!(image_of(&image, Survival::SyncedOnly), ["/f=Abc"]);
+        assert_eq!(image_of(&image, Survival::All), ["/f=Abcdef"]);
+    }
+
+    #[test]
+    fn mounted_devices_fail_and_sync_by_themselves() {
+        let files = FaultyFiles::new();
+        let [one, other] = ["/a", "/b"].map(|dir| {
+            files.mount(Path::new(dir));
+            files.create_dir_all(Path::new(dir)).unwrap();
+            files.open(&Path::new(dir).join("f"), Open::Create).unwrap()
+        });
+        files.sync_dir(Path::new("/")).unwrap();
+        files.set_device_fault(Path::new("/a"), Some(DeviceFault::Full));
+        one.write_all_at(&mut [IoSlice::new(b"abcd")], 0).unwrap_err();
+        other.write_all_at(&mut [IoSlice::new(b"abcd")], 0).unwrap();
+        files.sync_file_system(Path::new("/a")).unwrap();
+        assert_eq!(image_of(&files, Survival::SyncedOnly), ["/a=", "/a/f=ab", "/b="]);
     }
 
     #[test]
