@@ -26,6 +26,13 @@ pub struct MoveMarks {
 }
 
 impl MoveMarks {
+    /// Of two logs of a partition, the one with the higher rank counts. The other is in the directory `rival`, and `is_expected` says
+    /// whether the controller assumes the replica in this one's.
+    #[must_use]
+    pub fn rank(self, rival: Uuid, is_expected: bool) -> [bool; 4] {
+        [self.moved_to != Some(rival), is_expected, self.moved_to.is_none(), !self.is_copy]
+    }
+
     pub(crate) fn of(entries: &[Entry]) -> Self {
         Self {
             moved_to: entries.iter().find_map(|entry| Uuid::parse(entry.name.strip_prefix(MOVED_PREFIX)?)),

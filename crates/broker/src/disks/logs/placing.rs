@@ -76,15 +76,7 @@ impl Logs {
             let Some(first) = lock(&self.places).of.get(&name).copied() else { continue };
             let known = known_directory(image, &name, me);
             let marks = |place: usize| self.directories[place].directory.move_marks(&name);
-            let rank = |place: usize, rival: usize| {
-                let MoveMarks { moved_to, is_copy } = marks(place);
-                (
-                    moved_to != Some(self.id_of(rival)),
-                    known == Some(self.id_of(place)),
-                    moved_to.is_none(),
-                    !is_copy,
-                )
-            };
+            let rank = |place, rival| marks(place).rank(self.id_of(rival), known == Some(self.id_of(place)));
             let (valid, spare) =
                 if rank(other, first) > rank(first, other) { (other, first) } else { (first, other) };
             let MoveMarks { moved_to, is_copy } = marks(spare);
