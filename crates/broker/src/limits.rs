@@ -138,9 +138,6 @@ pub(crate) const SHARD_LOADS_MAX: usize = 2;
 /// Groups or transactional ids of one shard listed or counted under one lock: requests to all others of the shard wait meanwhile.
 pub(crate) const SUMMARIES_AT_ONCE_MAX: usize = 1000;
 
-/// Finished writes to one partition of `__consumer_offsets` that are processed under one lock: requests to all its groups wait meanwhile.
-pub(crate) const STORED_AT_ONCE_MAX: usize = 1000;
-
 /// Pause after work that made all groups of a partition wait, so that their requests get a turn: a thread that immediately takes a lock
 /// again starves the others.
 pub(crate) const SHARD_PAUSE: Duration = Duration::from_millis(1);
@@ -213,11 +210,6 @@ pub(crate) const PEER_REQUESTS_MAX: usize = 32;
 /// Connections for verifications to one broker. A coordinator may hold a verification while it writes markers, and the responses behind it
 /// on the connection wait, too.
 pub(crate) const VERIFICATION_CONNECTIONS: i64 = 4;
-
-/// How long a leader asks a coordinator again that is still completing the producer's last transaction, and the pause between the
-/// attempts. These are Kafka's defaults of `add.partitions.to.txn.retry.backoff.max.ms` and `add.partitions.to.txn.retry.backoff.ms`.
-pub(crate) const VERIFICATION_RETRY_MAX: Duration = Duration::from_millis(100);
-pub(crate) const VERIFICATION_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Longest part of a client's id in a member id that the broker generates: member ids are stored, sent and logged many times. Kafka's
 /// clients allow no longer ids for static members.

@@ -12,6 +12,7 @@ use ottla_cluster::groups::{
 };
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::transactions::Marker;
+use ottla_drivers::shard::Stage;
 use ottla_partition::Partition;
 use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;
@@ -23,7 +24,7 @@ use tokio::sync::watch;
 
 use super::memory::SharedMemory;
 use super::placement::{older_partition_of, partition_of};
-use super::shard::{Shard, Stage};
+use super::shard::Shard;
 use super::{Host, Shards, answered_within, key_of};
 use crate::config::groups::GroupsConfig;
 use crate::disks::logs::Logs;

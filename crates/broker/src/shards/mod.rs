@@ -1,14 +1,11 @@
 //! State machines that are kept in an internal topic, with one shard for each of its partitions that this broker leads. The decisions
-//! are made by a [`Machine`]; this module has the log, the clocks and the waiting clients.
+//! are made by a [`Machine`], and [`ottla_drivers::shard`] joins it with its log; this module has the locks, the clocks and the tasks.
 
 mod clock;
 pub(crate) mod groups;
-mod load;
 mod memory;
-pub(crate) mod placement;
 mod shard;
 pub(crate) mod share_state;
-mod store;
 pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
@@ -17,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
+pub(crate) use ottla_drivers::placement;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;

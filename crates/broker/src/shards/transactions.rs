@@ -6,21 +6,22 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::TRANSACTIONS_TOPIC;
-use ottla_cluster::features::{OTTLA_FEATURE, TRANSACTIONS_LEVEL};
-use ottla_cluster::image::{MetadataImage, TopicImage};
+use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine::Client;
 use ottla_cluster::transactions::{
     Event, MarkerAttempt, MemoryPart, Reply, Request, TransactionMemory, TransactionShard, TransactionView,
 };
+use ottla_drivers::shard::Stage;
+pub(crate) use ottla_drivers::transactions::{are_served, exists, partition_in};
+use ottla_drivers::transactions::{check_partitions, state_topic};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::records::Compression;
 use ottla_transport::server::LogGate;
 use tokio::sync::mpsc;
 
-use super::placement::partition_of;
-use super::shard::{Shard, Stage};
+use super::shard::Shard;
 use super::{Host, Shards, answered_within};
 use crate::clock::now_ms;
 use crate::config::transactions::TransactionsConfig;
@@ -197,13 +198,8 @@ impl Transactions {
             Ok(shard) => shard,
             Err(code) => return HandlerResponse::Now(Reply::Refused(code)),
         };
-        // A marker is given up if its partition is not in the coordinator's metadata, so the partition has to be there now.
-        if let Request::AddPartitions { partitions, .. } = &request
-            && !partitions
-                .iter()
-                .all(|(topic, indexes)| indexes.iter().all(|index| exists(image, topic, *index)))
-        {
-            return HandlerResponse::Now(Reply::Refused(ErrorCode::UnknownTopicOrPartition));
+        if let Err(code) = check_partitions(image, &request) {
+            return HandlerResponse::Now(Reply::Refused(code));
         }
         let reply = answered_within(TRANSACTION_STORE_WAIT_MAX, shard.ask(&Client::default(), request));
         reply.map(|reply| reply.unwrap_or_else(Reply::Refused))
@@ -226,39 +222,6 @@ impl Shard<TransactionHost> {
             some.get(SUMMARIES_AT_ONCE_MAX - 1).map(|view| view.transactional_id.clone())
         })
     }
-}
-
-/// Whether the cluster has finalized the level from which transactions are served.
-#[must_use]
-pub(crate) fn are_served(image: &MetadataImage) -> bool {
-    image.feature(OTTLA_FEATURE) >= TRANSACTIONS_LEVEL
-}
-
-/// A topic of this name that a client has created at a lower level is not used before transactions are served.
-fn state_topic(image: &MetadataImage) -> Option<&Arc<TopicImage>> {
-    image.topic_by_name(TRANSACTIONS_TOPIC).filter(|_| are_served(image))
-}
-
-/// Index of the partition of this `__transaction_state` that has a transactional id.
-#[must_use]
-pub(crate) fn partition_in(state_topic: &TopicImage, transactional_id: &str) -> i32 {
-    partition_of(transactional_id, state_topic.partitions.len())
-}
-
-/// The leader of the id's partition of `__transaction_state`, and its leader epoch; `None` while it has no leader.
-#[must_use]
-pub(crate) fn coordinator_of(
-    image: &MetadataImage,
-    transactional_id: &str,
-) -> Option<(BrokerId, LeaderEpoch)> {
-    let topic = state_topic(image)?;
-    let partition = topic.partition(partition_in(topic, transactional_id))?;
-    (partition.leader.0 >= 0).then_some((partition.leader, partition.leader_epoch))
-}
-
-#[must_use]
-pub(crate) fn exists(image: &MetadataImage, topic: &str, index: i32) -> bool {
-    image.topic_by_name(topic).is_some_and(|topic| topic.partition(index).is_some())
 }
 
 /// Panics: a state machine that answers one request with the reply to another is broken.

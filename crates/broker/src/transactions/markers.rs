@@ -1,14 +1,13 @@
-//! Writes the markers that end transactions: for this broker's coordinators to the leaders of the partitions, and for any coordinator to
-//! the partitions that this broker leads. Each partition is tried once; the coordinator's machine repeats what has failed.
+//! The network and the waiting for [`ottla_drivers::markers`]: takes the markers of this broker's coordinators to the leaders of the
+//! partitions, and those of any coordinator to the partitions that this broker leads.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_cluster::controller::{INTERNAL_TOPICS, OFFSETS_TOPIC};
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::transactions::{
-    Marker, MarkerAttempt, MarkerResult, Partitions, Request, TransactionVersion,
-};
+use ottla_cluster::transactions::{Marker, MarkerAttempt, Partitions, TransactionVersion};
+use ottla_drivers::markers::{self, Attempt, Write};
+use ottla_drivers::outcomes::Outcomes;
+use ottla_drivers::transactions::each;
 use ottla_protocol::generated::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerResult, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
@@ -19,7 +18,6 @@ use ottla_protocol::wire::Str;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::outcomes::Outcomes;
 use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
 use crate::limits::MARKER_COMMIT_MAX;
@@ -27,7 +25,7 @@ use crate::membership::controller_client::ControllerClient;
 use crate::partitions;
 use crate::peers::{Item, Peers, Queues};
 use crate::shards::groups::Groups;
-use crate::shards::transactions::{Transactions, are_served, coordinator_of, exists};
+use crate::shards::transactions::Transactions;
 
 /// Writes markers to the partitions that this broker leads.
 pub(crate) struct LocalMarkers {
@@ -62,24 +60,19 @@ impl LocalMarkers {
         index: i32,
         marker: Marker,
     ) -> Result<HandlerResponse<Result<(), ErrorCode>>, ErrorCode> {
-        if !are_served(image) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        let partition = self.partitions.partition_by_name(image, topic, index)?;
-        if topic == OFFSETS_TOPIC {
-            return Ok(self.groups.write_marker(index, marker));
-        }
-        if INTERNAL_TOPICS.contains(&topic) {
-            return Err(ErrorCode::InvalidTopicException);
-        }
-        let appended = partition.append_marker(&marker, now_ms()).map_err(|error| error.code())?;
-        let commit = partition.committed(&appended).or_too_few_replicas();
-        Ok(HandlerResponse::Later(Box::pin(async move { commit.await.map_err(|error| error.code()) })))
+        let partition = self.partitions.partition_by_name(image, topic, index);
+        Ok(match markers::write(image, partition, &marker, now_ms())? {
+            Write::ByGroupShard => self.groups.write_marker(index, marker),
+            Write::Appended(partition, appended) => {
+                let commit = partition.committed(&appended).or_too_few_replicas();
+                HandlerResponse::Later(Box::pin(async move { commit.await.map_err(|error| error.code()) }))
+            }
+        })
     }
 }
 
 /// Carries out the attempts of this broker's coordinators.
-struct MarkerDriver {
+struct MarkerSender {
     me: BrokerId,
     local: Arc<LocalMarkers>,
     transactions: Arc<Transactions>,
@@ -97,7 +90,7 @@ pub(crate) fn start(
     peers: &Arc<Peers>,
     mut attempts: mpsc::UnboundedReceiver<MarkerAttempt>,
 ) {
-    let driver = MarkerDriver {
+    let sender = MarkerSender {
         me,
         local,
         transactions,
@@ -107,87 +100,46 @@ pub(crate) fn start(
     };
     peers.spawn(async move {
         while let Some(attempt) = attempts.recv().await {
-            driver.begin(attempt);
+            sender.begin(attempt);
         }
     });
 }
 
-impl MarkerDriver {
+impl MarkerSender {
     /// Queues the markers for other brokers, in the order of the calls. The rest is left to a task, since a disk may hang.
     fn begin(&self, attempt: MarkerAttempt) {
         let image = self.local.partitions.image();
-        let (mut by_leader, mut results) = route(&image, &attempt);
-        let MarkerAttempt { id, transactional_id, marker, .. } = attempt;
+        let marker = attempt.marker;
+        let (mut attempt, mut by_leader) = Attempt::begin(&image, attempt);
         let own = by_leader.remove(&self.me).unwrap_or_default();
         let ask = |(leader, partitions)| (self.queues.ask(leader, writable(marker, &partitions)), partitions);
         let asked: Vec<_> = by_leader.into_iter().map(ask).collect();
         let (local, transactions) = (self.local.clone(), self.transactions.clone());
         let deadline = Instant::now() + MARKER_COMMIT_MAX;
-        let is_any_gone = results.iter().any(|result| result.outcome.is_ok());
-        let caught_up = is_any_gone.then(|| self.controller.clone().confirm_leadership());
+        let caught_up =
+            attempt.has_missing_partitions().then(|| self.controller.clone().confirm_leadership());
         self.peers.spawn(async move {
             let write = |(topic, index): (&Str, i32)| {
                 (topic.clone(), index, local.write(&image, (topic, index), marker, deadline))
             };
             let written: Vec<_> = each(&own).map(write).collect();
-            // A topic may have been made anew and written to, while this broker has only applied its deletion.
             if let Some(caught_up) = caught_up {
-                let is_known = timeout_at(deadline, caught_up).await.is_ok();
-                let image = local.partitions.image();
-                for result in &mut results {
-                    if !is_known || exists(&image, &result.topic, result.partition) {
-                        result.outcome = Err(ErrorCode::LeaderNotAvailable);
-                    }
-                }
+                let image = timeout_at(deadline, caught_up).await.ok().map(|_| local.partitions.image());
+                attempt.handle_caught_up(image.as_deref());
             }
-            for (topic, partition, committed) in written {
-                results.push(MarkerResult { topic, partition, outcome: committed.await });
+            for (topic, index, committed) in written {
+                attempt.handle_written(&topic, index, committed.await);
             }
             for (answer, partitions) in asked {
                 let outcomes = answer.await;
-                results.extend(each(&partitions).map(|(topic, partition)| MarkerResult {
-                    topic: topic.clone(),
-                    partition,
-                    outcome: outcomes.of(topic, partition),
-                }));
+                for (topic, index) in each(&partitions) {
+                    attempt.handle_written(topic, index, outcomes.of(topic, index));
+                }
             }
-            let request = Request::MarkersWritten { transactional_id, attempt: id, results };
             // If the shard has gone, its successor writes the markers again.
-            transactions.ask(&local.partitions.image(), request).ready().await;
+            transactions.ask(&local.partitions.image(), attempt.finish()).ready().await;
         });
     }
-}
-
-/// The attempt's partitions by their leaders, and the results of those that have none.
-pub(crate) fn route(
-    image: &MetadataImage,
-    attempt: &MarkerAttempt,
-) -> (BTreeMap<BrokerId, Partitions>, Vec<MarkerResult>) {
-    // A shard begins before the image that has made it is published. The image before may lack a topic that the last coordinator knew.
-    let coordinator = coordinator_of(image, &attempt.transactional_id);
-    let is_current = coordinator.is_some_and(|(_, epoch)| epoch.0 >= attempt.marker.coordinator_epoch);
-    let (mut by_leader, mut results) = (BTreeMap::<_, Partitions>::new(), Vec::new());
-    for (topic, partition) in each(&attempt.partitions) {
-        let outcome = match image.topic_by_name(topic).and_then(|known| known.partition(partition)) {
-            Some(known) if known.leader.0 >= 0 => {
-                by_leader
-                    .entry(known.leader)
-                    .or_default()
-                    .entry(topic.clone())
-                    .or_default()
-                    .insert(partition);
-                continue;
-            }
-            None if is_current => Ok(()),
-            Some(_) | None => Err(ErrorCode::LeaderNotAvailable),
-        };
-        results.push(MarkerResult { topic: topic.clone(), partition, outcome });
-    }
-    (by_leader, results)
-}
-
-fn each(partitions: &Partitions) -> impl Iterator<Item = (&Str, i32)> {
-    partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
 }
 
 fn writable(marker: Marker, partitions: &Partitions) -> WritableTxnMarker {

@@ -2,5 +2,4 @@
 //! producer before its first batch is appended, and has markers written when the transaction ends.
 
 pub(crate) mod markers;
-mod outcomes;
 pub(crate) mod verification;

@@ -4,6 +4,8 @@ use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::transactions::TransactionVersion::{self, V1, V2};
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, Producer, Reply, Request};
+use ottla_drivers::markers::Attempt;
+use ottla_drivers::transactions::coordinator_of;
 use ottla_protocol::generated::ErrorCode::{
     self, InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, NotEnoughReplicas,
     TransactionAbortable,
@@ -17,11 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::limits::VERIFICATION_CONNECTIONS;
-use crate::shards::transactions::coordinator_of;
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{self, latest, until};
 use crate::tests::transactions::{TestProducer, assert_log, known, produce, retried, until_ok};
-use crate::transactions::markers;
 
 const OK: ErrorCode = ErrorCode::None;
 
@@ -352,7 +352,9 @@ async fn a_topic_counts_as_deleted_only_by_metadata_that_is_as_new_as_the_coordi
     let cluster = started(&[1], &[]).await;
     let image = cluster.nodes[&1].state.image();
     let (_, epoch) = coordinator_of(&image, "id").unwrap();
-    for (coordinator_epoch, outcome) in [(epoch.0, Ok(())), (epoch.0 + 1, Err(ErrorCode::LeaderNotAvailable))]
+    let unknown = Err(ErrorCode::LeaderNotAvailable);
+    for (coordinator_epoch, caught_up, outcome) in
+        [(epoch.0, Some(&*image), Ok(())), (epoch.0, None, unknown), (epoch.0 + 1, Some(&*image), unknown)]
     {
         let producer = Producer { id: ProducerId(7), epoch: 1 };
         let attempt = MarkerAttempt {
@@ -361,7 +363,12 @@ async fn a_topic_counts_as_deleted_only_by_metadata_that_is_as_new_as_the_coordi
             marker: Marker { producer, is_commit: true, coordinator_epoch, version: V2 },
             partitions: [("unknown".into(), [0].into())].into(),
         };
-        assert_eq!(markers::route(&image, &attempt).1[0].outcome, outcome);
+        let (mut attempt, _) = Attempt::begin(&image, attempt);
+        attempt.handle_caught_up(caught_up);
+        let ottla_cluster::transactions::Request::MarkersWritten { results, .. } = attempt.finish() else {
+            panic!("an attempt ends with its results");
+        };
+        assert_eq!(results[0].outcome, outcome);
     }
     cluster.stop().await;
 }

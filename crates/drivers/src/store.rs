@@ -17,7 +17,7 @@ const NO_SEQUENCE: i32 = -1;
 ///
 /// # Errors
 /// The error for the machine.
-pub(super) fn append(
+pub(crate) fn append(
     partition: &Arc<Partition>,
     records: &[StateRecord],
     transaction: Option<(Producer, Option<VerificationGuard>)>,
@@ -48,7 +48,7 @@ pub(super) fn append(
     appended.map_err(|error| of_partition(&error))
 }
 
-pub(super) fn append_marker(
+pub(crate) fn append_marker(
     partition: &Arc<Partition>,
     marker: &Marker,
     wall_ms: i64,
@@ -71,7 +71,7 @@ fn of_build(error: &BuildError) -> StoreError {
 }
 
 /// Translates a partition's error for a machine. It decides whether clients look for another coordinator or retry.
-pub(super) fn of_partition(error: &PartitionError) -> StoreError {
+pub(crate) fn of_partition(error: &PartitionError) -> StoreError {
     match error {
         PartitionError::NotLeader
         | PartitionError::FencedEpoch { .. }

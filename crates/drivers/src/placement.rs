@@ -2,12 +2,13 @@
 
 /// Kafka's partition of a group or a transactional id, out of `count`: the absolute value of its hash decides, or 0 for the smallest integer, which has none.
 #[must_use]
-pub(crate) fn partition_of(id: &str, count: usize) -> i32 {
+pub fn partition_of(id: &str, count: usize) -> i32 {
     hash(id).checked_abs().unwrap_or(0) % divisor(count)
 }
 
 /// The partition of a group in a topic that was created before `KAFKA_HASH_LEVEL`: the hash without its sign bit decides.
-pub(super) fn older_partition_of(group_id: &str, count: usize) -> i32 {
+#[must_use]
+pub fn older_partition_of(group_id: &str, count: usize) -> i32 {
     (hash(group_id) & i32::MAX) % divisor(count)
 }
 

@@ -1,0 +1,11 @@
+//! Joins the state machines of `ottla_cluster` with partitions: shards, and what passes between the coordinator of a transaction and the
+//! leaders of its partitions. Nothing here waits, sends or reads a clock. The broker and the simulation do that, and run the same drivers.
+
+pub mod load;
+pub mod markers;
+pub mod outcomes;
+pub mod placement;
+pub mod shard;
+mod store;
+pub mod transactions;
+pub mod verification;
