@@ -8,6 +8,7 @@ pub mod controller;
 pub mod features;
 pub mod groups;
 pub mod image;
+mod invariants;
 pub mod limits;
 pub mod machine;
 pub mod planted;

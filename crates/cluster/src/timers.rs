@@ -23,6 +23,14 @@ impl<T: Ord> Timers<T> {
         self.0.remove(&(at_ms, id.clone(), timer));
     }
 
+    pub fn is_set(&self, at_ms: i64, id: &Str, timer: T) -> bool {
+        self.0.contains(&(at_ms, id.clone(), timer))
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn next_ms(&self) -> Option<i64> {
         self.0.first().map(|(at_ms, _, _)| *at_ms)
     }

@@ -11,6 +11,7 @@ use super::limits::{
     FIRST_MEMBER_BYTES, MEMBER_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, MEMBERS_BYTES_MAX, PROTOCOL_BYTES,
 };
 use super::{Client, RequestId};
+use crate::invariants::VISITED_MAX;
 
 /// A JoinGroup that waits for the rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -347,6 +348,28 @@ impl Members {
         }
         // `max_by_key` returns the last of equal elements, hence the reversal.
         votes.into_iter().rev().max_by_key(|(_, count)| *count).map(|(name, _)| name)
+    }
+
+    pub fn assert_invariants(&self) {
+        assert_eq!(self.by_order.len(), self.len(), "each member has one place in the order");
+        if self.len() > VISITED_MAX {
+            return;
+        }
+        let all = || self.by_id.values();
+        assert_eq!(self.held_bytes, all().map(Member::held_bytes).sum(), "the members' memory is counted");
+        let joining = || all().filter(|member| member.joining.is_some());
+        let counts = (joining().count(), joining().filter(|member| member.instance_id.is_some()).count());
+        assert_eq!((self.joining_count, self.joining_static_count), counts, "members that join are counted");
+        let offers: usize = all().map(|member| member.protocols.len()).sum();
+        assert_eq!(
+            self.supporters.values().sum::<usize>(),
+            offers,
+            "the supporters of protocols are counted"
+        );
+        for (instance_id, id) in &self.by_instance {
+            let own = self.get(id).and_then(|member| member.instance_id.as_ref());
+            assert_eq!(own, Some(instance_id), "an instance id leads to its member");
+        }
     }
 
     /// The timeout of a rebalance: the longest one of all members.

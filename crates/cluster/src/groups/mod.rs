@@ -14,6 +14,7 @@ mod event;
 mod explain;
 mod group;
 mod heartbeat;
+mod invariants;
 mod join;
 mod kind;
 mod leave;

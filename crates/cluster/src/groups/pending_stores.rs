@@ -113,6 +113,10 @@ impl PendingStores {
         std::mem::take(&mut self.in_flight).into_values()
     }
 
+    pub fn count(&self) -> usize {
+        self.in_flight.len()
+    }
+
     /// All writes of a group.
     pub fn of_group(&mut self, group_id: &Str) -> impl Iterator<Item = &mut Write> {
         let wanted = group_id.clone();

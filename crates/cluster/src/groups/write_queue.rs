@@ -13,6 +13,7 @@ use super::limits::{GROUP_BATCH_BYTES_MAX, QUEUED_BYTES_MAX, STORE_RETRY_MS};
 use super::pending_stores::Write;
 use super::timers::Timer;
 use super::{Event, Reply, RequestId, StateRecord, StoreError};
+use crate::invariants::VISITED_MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct WriteQueue {
@@ -170,6 +171,33 @@ impl Core {
                     cx.log(Event::Stalled { group_id: self.id.clone(), error });
                 }
             }
+        }
+    }
+
+    /// To be called after [`Core::write_queued`].
+    pub(super) fn assert_queue(&self, cx: &Context<'_>) {
+        let WriteQueue { parts, parts_bytes, writing_count, committed_count, retry_due_ms, .. } = &self.queue;
+        assert!(*writing_count <= parts.len(), "only queued records are written");
+        assert!(*writing_count == 0 || self.stores_count > 0, "a write of the queue is in flight");
+        let is_retried = retry_due_ms.is_some_and(|at_ms| cx.timers.is_set(at_ms, &self.id, Timer::Store));
+        assert_eq!(
+            usize::from(*writing_count > 0) + usize::from(is_retried),
+            usize::from(!parts.is_empty()),
+            "queued records are being written, or will be again"
+        );
+        for waiting in [self.queue.waiting.front(), self.queue.waiting.back()].into_iter().flatten() {
+            let queued = committed_count + 1..=committed_count + parts.len();
+            assert!(
+                waiting.until.is_some_and(|until| queued.contains(&until)),
+                "a reply waits for queued records"
+            );
+        }
+        if parts.len() <= VISITED_MAX && parts.iter().all(|part| part.len() <= VISITED_MAX) {
+            assert_eq!(
+                *parts_bytes,
+                parts.iter().map(|part| bytes_of(part)).sum(),
+                "queued records are counted"
+            );
         }
     }
 

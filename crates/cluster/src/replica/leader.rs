@@ -1,9 +1,12 @@
 //! The leader's side: followers' progress, the resulting high watermark, and the ISR that the leader proposes.
 
+mod invariants;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
+use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
 
 use super::{EpochEnd, Leadership, Measure, Progress, Replica, Role, Serving};
@@ -363,6 +366,9 @@ impl LeaderState {
             partition_epoch: self.leadership.partition_epoch,
             isr: isr.into_iter().map(|id| (id, epoch_of(id))).collect(),
         };
+        if ARE_CHECKED {
+            self.assert_may_propose(&proposal, high_watermark, context.measure);
+        }
         self.proposal = Some(proposal.clone());
         Some(Action::Propose(proposal))
     }

@@ -11,6 +11,7 @@ mod leader;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::image::PartitionImage;
+use crate::invariants::ARE_CHECKED;
 use crate::planted::{Bug, planted};
 use follower::FollowerState;
 use leader::LeaderState;
@@ -332,12 +333,17 @@ impl Replica {
         self.advance()
     }
 
+    /// Ends each step that may move the high watermark. Returns whether it has.
     fn advance(&mut self) -> bool {
-        let Role::Leader(state) = &self.role else { return false };
-        let Some(lowest) = state.committed(self.local, self.measure) else { return false };
-        let moved = lowest > self.high_watermark;
-        if moved {
-            self.high_watermark = lowest;
+        let before = self.high_watermark;
+        if let Role::Leader(state) = &self.role
+            && let Some(lowest) = state.committed(self.local, self.measure)
+        {
+            self.high_watermark = before.max(lowest);
+        }
+        let moved = self.high_watermark > before;
+        if ARE_CHECKED {
+            self.assert_invariants(moved);
         }
         moved
     }

@@ -10,6 +10,7 @@ use ottla_protocol::wire::Str;
 
 use super::settings::ShareSettings;
 use super::{DeliveryState, ShareState, StateBatch};
+use crate::invariants::ARE_CHECKED;
 
 /// Records by which the rest of a batch may exceed the limit of locks. A batch can have any number, and each may become a span.
 const OVERSHOOT_MAX: i64 = 5000;
@@ -191,6 +192,9 @@ impl SharePartition {
                 let delivery_count = count.saturating_add(1);
                 self.extend_to(offsets.end);
                 for span in self.isolate(&offsets) {
+                    if ARE_CHECKED {
+                        assert_eq!(span.phase, Phase::Available, "only available records are delivered");
+                    }
                     span.phase = Phase::Acquired { member: demand.member.clone(), until_ms };
                     span.delivery_count = delivery_count;
                 }
@@ -469,6 +473,19 @@ impl SharePartition {
             is_same
         });
         self.spans.shrink_to(4 * self.spans.len() + 8);
+        if ARE_CHECKED {
+            self.assert_invariants();
+        }
+    }
+
+    /// Visits all spans, as the step before it has.
+    fn assert_invariants(&self) {
+        assert!(!self.spans.first().is_some_and(Span::is_done), "the start passes what is done: {self:?}");
+        let mut next = self.start;
+        for Span { offsets, .. } in &self.spans {
+            assert!(offsets.start == next && next < offsets.end, "each record is in one span: {self:?}");
+            next = offsets.end;
+        }
     }
 }
 

@@ -4,6 +4,8 @@
 //! from the prepared one, and the next record replaces both. So the next transaction waits for the markers only, and its first write shares
 //! a round trip with that record.
 
+mod invariants;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::generated::ErrorCode;
@@ -23,6 +25,7 @@ use super::{
     Action, AttemptId, Event, Marker, MarkerAttempt, MarkerResult, Partitions, Reply, Request, State,
     TransactionConfig,
 };
+use crate::invariants::ARE_CHECKED;
 use crate::machine::{Now, RequestId, StoreError, StoreId};
 use crate::planted::{Bug, planted};
 
@@ -364,6 +367,9 @@ impl Entry {
     }
 
     fn apply(&mut self, cx: &mut Context<'_>, Write { transaction, cause, .. }: Write) {
+        if ARE_CHECKED {
+            self.assert_may_become(transaction.as_ref());
+        }
         let before = std::mem::replace(&mut self.stored, transaction).map(|before| before.state);
         if matches!(cause, Cause::EarlyExpiry) {
             cx.tell(Event::ExpiredEarly { transactional_id: self.id.clone(), owner: self.owner.clone() });

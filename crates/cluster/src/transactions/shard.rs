@@ -15,6 +15,7 @@ use super::memory::{Account, TransactionMemory, Usage};
 use super::record::{read_key, read_transaction};
 use super::turns::Turns;
 use super::{Action, Event, ReplayError, Reply, Request, State, TransactionConfig, TransactionView};
+use crate::invariants::ARE_CHECKED;
 use crate::machine::{Client, Machine, Now, Replayed, RequestId, StoreError, StoreId};
 use crate::planted::{Bug, planted};
 use crate::timers::Timers;
@@ -171,7 +172,21 @@ impl TransactionShard {
             self.account.change(&owner, std::mem::take(&mut before), Usage::default());
         }
         self.account.change(&entry.owner, before, entry.usage());
+        if ARE_CHECKED {
+            entry.assert_invariants(&self.writes);
+        }
         self.insert(entry);
+        if ARE_CHECKED {
+            self.assert_indexes(id);
+        }
+    }
+
+    fn assert_indexes(&self, id: &Str) {
+        let count = self.entries.len();
+        assert!(self.timers.count() <= count && self.open.len() <= count, "only busy ids are indexed");
+        self.turns.assert_invariants(count);
+        let Some(entry) = self.entries.get(id) else { return };
+        assert!(self.idle.describe(id).is_none(), "an id is busy or idle: {entry:?}");
     }
 
     fn context<'a>(&'a mut self, now: Now, actions: &'a mut Vec<Action>) -> Context<'a> {

@@ -53,6 +53,13 @@ impl Turns {
         id
     }
 
+    /// `ids` is the number of ids that are not idle.
+    pub fn assert_invariants(&self, ids: usize) {
+        assert_eq!(self.order.len(), self.waiting.len(), "each lane that waits has one turn");
+        assert!(self.in_flight.len() <= ids && self.waiting.len() <= ids, "only busy ids have markers");
+        assert_eq!(self.in_flight.is_empty(), self.in_flight_sum == 0, "markers in flight are counted");
+    }
+
     pub fn add_in_flight(&mut self, lane: &Lane, count: usize) {
         self.in_flight_sum += count;
         *self.in_flight.entry(lane.clone()).or_default() += count;

@@ -12,6 +12,7 @@ use crate::groups::kind::{Kind, Variant, match_kind};
 use crate::groups::limits::{GROUP_ID_BYTES_MAX, GROUPS_MAX};
 use crate::groups::record::group_tombstone;
 use crate::groups::{Action, Event, GroupShard, Now, Reply, RequestId, StateRecord};
+use crate::invariants::ARE_CHECKED;
 
 /// A request to a modern group.
 #[derive(Clone, Copy)]
@@ -99,6 +100,9 @@ impl Group {
             self.maybe_downgrade(cx);
         }
         self.core.write_queued(cx);
+        if ARE_CHECKED {
+            self.assert_invariants(cx);
+        }
     }
 
     fn as_modern<T: Variant>(

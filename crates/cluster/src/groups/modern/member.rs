@@ -93,7 +93,7 @@ impl<T: GroupType> Member<T> {
         T::classic_session_timeout_ms(&self.profile.subscription).is_some()
     }
 
-    fn held_bytes(&self) -> usize {
+    pub(super) fn held_bytes(&self) -> usize {
         let held = self.current.assigned.len() + self.current.revoking.len();
         // Room for its target is taken at once, since nothing is refused to a member that moves towards it.
         let items = held.max(self.target.len()) * HELD_ITEM_BYTES + self.target.len() * TARGET_ITEM_BYTES;

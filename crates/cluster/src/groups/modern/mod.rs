@@ -9,6 +9,7 @@ mod commits;
 mod config;
 mod counts;
 mod hosting;
+mod invariants;
 mod member;
 mod membership;
 mod reconcile;

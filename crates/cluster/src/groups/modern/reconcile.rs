@@ -6,6 +6,7 @@ use ottla_protocol::wire::Str;
 
 use super::{Current, GroupType, Member, ModernGroup};
 use crate::groups::context::Context;
+use crate::invariants::ARE_CHECKED;
 
 impl<T: GroupType> ModernGroup<T> {
     /// Takes the next step for a member that uses the `owned` items, if it has said so. Returns whether its assigned items have changed.
@@ -60,6 +61,9 @@ impl<T: GroupType> ModernGroup<T> {
 
         new.previous_epoch = old.epoch;
         let has_changed = !new.assigned.keys().eq(old.assigned.keys());
+        if ARE_CHECKED {
+            self.assert_may_become(member, &new);
+        }
         self.set_current(id, new);
         self.time_revocation(cx, id);
         has_changed

@@ -336,3 +336,12 @@ fn run_schedule(seed: u64) {
 fn no_record_has_two_owners_comes_again_after_its_acknowledgement_or_is_lost() {
     (0..300).for_each(run_schedule);
 }
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "each record is in one span")]
+fn a_record_that_is_both_acknowledged_and_available_is_noticed() {
+    let span = |offsets, phase| Span { offsets, phase, delivery_count: 1 };
+    let spans = vec![span(0..5, Phase::Available), span(4..8, Phase::Acknowledged)];
+    SharePartition { state_epoch: 0, start: 0, spans, is_dirty: false, counts: Counts::default() }.skip_to(0);
+}

@@ -3,6 +3,7 @@
 //! Every change is written as a snapshot, which is small since a leader's window of records is. So compaction alone bounds the topic, and
 //! a write that has failed is made up for by the next. A change takes effect in memory at once, and is answered when it is committed.
 
+mod invariants;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{ProducerId, Uuid};
 
 use super::{SharePartitionKey, ShareState, StateBatch};
+use crate::invariants::ARE_CHECKED;
 use crate::machine::{Action, Actions, Client, Machine, Now, Replayed, RequestId, StoreError, StoreId};
 use crate::state_record::ReplayError;
 
@@ -68,6 +70,12 @@ struct Entry {
     leader_epoch: i32,
     created_ms: i64,
     state: ShareState,
+}
+
+impl Entry {
+    fn held_bytes(&self, key: &SharePartitionKey) -> usize {
+        SHARE_PARTITION_BYTES + key.group_id.len() + self.state.batches.len() * size_of::<StateBatch>()
+    }
 }
 
 /// The share partitions of one partition of `__share_group_state` while this broker leads it.
@@ -198,10 +206,7 @@ impl ShareStateShard {
     }
 
     fn set(&mut self, key: &SharePartitionKey, entry: Option<Entry>) {
-        let bytes = |entry: &Entry| {
-            let batches = entry.state.batches.len() * size_of::<StateBatch>();
-            SHARE_PARTITION_BYTES + key.group_id.len() + batches
-        };
+        let bytes = |entry: &Entry| entry.held_bytes(key);
         self.held_bytes += entry.as_ref().map_or(0, bytes);
         let before = match (entry, self.entries.get_mut(key)) {
             (Some(entry), Some(known)) => Some(std::mem::replace(known, entry)),
@@ -211,6 +216,9 @@ impl ShareStateShard {
             (None, _) => self.entries.remove(key),
         };
         self.held_bytes -= before.as_ref().map_or(0, bytes);
+        if ARE_CHECKED {
+            self.assert_held_bytes();
+        }
     }
 
     fn store_id(&mut self) -> StoreId {
@@ -273,6 +281,9 @@ impl Machine for ShareStateShard {
         let read = entry.as_ref().filter(|_| matches!(operation, Operation::Read { .. }));
         let found = read.map(|entry| Found { leader_epoch: entry.leader_epoch, state: entry.state.clone() });
         let (id, records) = (self.store_id(), vec![record::snapshot(&key, entry.as_ref(), now.wall_ms)]);
+        if ARE_CHECKED {
+            self.assert_may_become(&key, &operation, entry.as_ref());
+        }
         self.set(&key, entry);
         self.writes.insert(id, (request_id, found.unwrap_or_default()));
         vec![Action::Store { id, records }]
