@@ -315,6 +315,27 @@ impl Segment {
         self.locate_by_index(target)
     }
 
+    /// Where the segment ends once it is cut at `offset`: behind the last batch that stays, or at its base. With batches of the
+    /// offsets 0 to 1 and 10 to 11, that is 2 for every offset from 2 to 11.
+    pub(crate) fn end_if_cut(&self, offset: Offset) -> Result<Offset, SegmentError> {
+        let cut = self.locate(offset)?;
+        let (position, boundary) =
+            cut.map_or((self.size_bytes, offset), |batch| (batch.position, batch.base_offset.min(offset)));
+        if position > 0 && self.locate(boundary.plus(-1))?.is_some_and(|last| last.position < position) {
+            return Ok(boundary);
+        }
+        // There is a gap, and no index tells where it begins.
+        let mut end = self.base_offset;
+        if position > 0 {
+            let file = self.log.get()?;
+            let mut headers = HeaderReader::new(&*file, 0, position);
+            while let Some(header) = headers.next_header()? {
+                end = end.max(header.next_offset());
+            }
+        }
+        Ok(end.min(boundary))
+    }
+
     /// Ignores index entries that do not match the batch that they point to.
     fn locate_by_index(&self, target: Offset) -> Result<Option<BatchLocation>, SegmentError> {
         let near = self.entries_around(target)?;

@@ -599,3 +599,29 @@ fn a_log_that_is_filled_from_a_compacted_one_begins_where_that_one_does() {
         log = open(&files, LogConfig::default());
     }
 }
+
+/// Batches of the offsets 0 to 1 and 10 to 11. The second lies in the same segment, or in one that begins at 2.
+#[test]
+fn a_log_that_is_truncated_to_the_end_of_a_gap_ends_before_it_also_after_a_restart() {
+    let cases = [(0, 10, 2), (0, 11, 2), (0, 6, 2), (2, 10, 2), (5, 10, 5)];
+    for (is_rolled, (start, to, end)) in [false, true].into_iter().flat_map(|it| cases.map(|case| (it, case)))
+    {
+        let (files, config) = (FaultyFiles::new(), LogConfig::default());
+        let mut log = open(&files, config.clone());
+        append(&mut log, 2, 100);
+        if is_rolled {
+            log.roll().unwrap();
+        }
+        let behind = batch(Offset(10), 0, 2, 100, None).bytes();
+        log.append_fetched(&[Batches::new(&behind).next().unwrap().unwrap()], Offset(0), 0).unwrap();
+        log.advance_start_offset(Offset(start), 0).unwrap();
+        log.sync().unwrap();
+        let recovery_point = log.truncation_point(Offset(to)).unwrap();
+        log.truncate_to(Offset(to), 0).unwrap();
+        let truncated = log.end_offset();
+        drop(log);
+        let from = OpenFrom { recovery_point, log_start_offset: Offset(start), ..OpenFrom::default() };
+        let reopened = open_from(&files, config, from).end_offset();
+        assert_eq!([recovery_point, truncated, reopened], [Offset(end); 3], "{is_rolled}, {start}, {to}");
+    }
+}

@@ -196,7 +196,8 @@ impl Log {
         Ok(())
     }
 
-    /// Where the log ends after [`Log::truncate_to`]: at `offset`, or before the batch that contains it.
+    /// Where the log ends after [`Log::truncate_to`]: behind the last batch that lies wholly below `offset`. It never ends
+    /// behind a gap of offsets in a segment, since the next start could not tell that from a loss.
     ///
     /// # Errors
     /// `Io`, `Damaged`.
@@ -204,9 +205,14 @@ impl Log {
         if offset >= self.end_offset() || self.segments.is_empty() {
             return Ok(offset.min(self.end_offset()));
         }
-        let point = self.batch_boundary(offset)?;
+        let point = self.end_if_cut(offset)?;
         // What lies below the start does not count: the log becomes empty at the start, or at `offset` if that is lower.
         Ok(if point < self.start_offset() { offset.min(self.start_offset()) } else { point })
+    }
+
+    fn end_if_cut(&self, offset: Offset) -> Result<Offset, LogError> {
+        let segment = &self.segments[self.segments.index_of(offset)];
+        segment.end_if_cut(offset).map_err(|error| self.segment_error(segment, offset, error))
     }
 
     pub(super) fn batch_boundary(&self, offset: Offset) -> Result<Offset, LogError> {
@@ -231,7 +237,7 @@ impl Log {
             self.epochs.truncate_from_end(self.end_offset());
             return Ok(());
         }
-        let end = if offset < self.start_offset() { offset } else { self.batch_boundary(offset)? };
+        let end = if offset < self.start_offset() { offset } else { self.end_if_cut(offset)? };
         if end < self.start_offset() {
             return self.truncate_all_and_start_at(offset.min(self.start_offset()), now_ms);
         }
@@ -243,7 +249,7 @@ impl Log {
         self.truncations += 1;
         self.is_changed = true;
         self.sync_all_data()?;
-        let truncated = self.cut_files(offset, now_ms).and_then(|()| self.cut_epochs());
+        let truncated = self.cut_files(offset, end, now_ms).and_then(|()| self.cut_epochs());
         // All that is left was synced.
         self.durability.reset(self.durability.start(), self.end_offset());
         truncated.map_err(|error| self.fence("truncation failed", &io::Error::other(error.to_string())))?;
@@ -255,12 +261,11 @@ impl Log {
         Ok(())
     }
 
-    fn cut_files(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
+    fn cut_files(&mut self, offset: Offset, end: Offset, now_ms: i64) -> Result<(), LogError> {
         let index = self.segments.index_of(offset);
         let what = |error| LogError::io("cannot truncate the log", error);
         let segment = &self.segments[index];
         let located = segment.locate(offset).map_err(|error| self.segment_error(segment, offset, error))?;
-        let end = located.as_ref().map_or(offset, |batch| batch.base_offset.min(offset));
         self.cancel_snapshots_above(end);
         self.remove_snapshots(|at| at > end).map_err(what)?;
         self.remove_behind(index + 1, now_ms).map_err(what)?;

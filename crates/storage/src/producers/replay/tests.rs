@@ -140,7 +140,7 @@ fn a_mark_in_a_gap_holds_for_truncation_start_producers_and_compaction() {
     append(&mut log, &[data(4, 1, 0), abort(5, 1, 0), data(6, 3, 0)]);
     assert_eq!(known(log.producers()), [(1, 0, None), (3, 0, Some(6))]);
     log.truncate_to(Offset(3), 0).unwrap();
-    assert!(log.producers().is_empty());
+    assert_eq!((log.end_offset(), log.producers().len()), (Offset(2), 2), "it ends among the copied batches");
     log.truncate_to(Offset(1), 0).unwrap();
     assert_eq!(known(log.producers()), [(1, 7, Some(0))]);
 
