@@ -14,6 +14,7 @@ use ottla_storage::producers::{ProducerError, SequenceCheck};
 
 use crate::error::{Fault, PartitionError};
 use crate::guard::SyncingGuard;
+use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::transactions::VerificationGuard;
 use crate::wait::Waiter;
@@ -92,21 +93,31 @@ impl Partition {
         acks: Acks,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        if header.attributes.is_transactional() || header.attributes.is_control() {
+        if header.attributes.is_transactional() {
             return Err(PartitionError::InvalidTxnState("the batch needs a transaction".to_owned()));
         }
-        self.append_from_producer(header, payload, acks, None, now_ms)
+        self.append_in(self.observers.syncs(), header, payload, acks, None, now_ms)
     }
 
-    pub(crate) fn append_from_producer(
+    /// [`Partition::append_as_leader`] or [`Partition::append_transactional`], whichever the batch needs. Requests its sync of `syncs`.
+    ///
+    /// # Errors
+    /// As those.
+    pub fn append_in(
         self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
         header: &BatchHeader,
         payload: &[u8],
         acks: Acks,
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let mut inner = self.lock_syncing();
+        let is_transactional = header.attributes.is_transactional();
+        if header.attributes.is_control() || is_transactional && header.producer_id.0 < 0 {
+            return Err(PartitionError::InvalidTxnState("the batch is not part of a transaction".to_owned()));
+        }
+        let acks = if is_transactional { Acks::All } else { acks };
+        let mut inner = self.lock_syncing_in(syncs);
         match self.append(&mut inner, header, payload, acks, guard, now_ms) {
             Ok(appended) => {
                 inner.refused.forget(header.producer_id);
@@ -195,7 +206,7 @@ impl Partition {
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
         if let Err(error) = self.writing(|| log.append(&header, payload, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
-                self.observer.no_room(directory, header.size_bytes());
+                self.observers.health().no_room(directory, header.size_bytes());
             }
             return Err(self.write_error(inner, error));
         }
@@ -250,7 +261,13 @@ impl Partition {
     /// deletes up to its end, sees what was acknowledged to it with acks=1.
     #[must_use]
     pub fn commit_log_end(self: &Arc<Self>) -> Option<PendingCommit> {
-        let mut inner = self.lock_syncing();
+        self.commit_log_end_in(self.observers.syncs())
+    }
+
+    /// [`Partition::commit_log_end`], which requests the sync of `syncs`.
+    #[must_use]
+    pub fn commit_log_end_in(self: &Arc<Self>, syncs: &dyn SyncObserver) -> Option<PendingCommit> {
+        let mut inner = self.lock_syncing_in(syncs);
         let epoch = inner.replica.leadership().filter(|_| inner.replica.needs_disk())?.epoch;
         let upto = inner.slot.log()?.end_offset();
         if inner.replica.high_watermark() >= upto {
@@ -270,11 +287,17 @@ impl Partition {
     }
 
     /// Wakes `waiter` when the high watermark passes `beyond`, or when the partition is no longer led or goes offline here.
-    pub fn watch(self: &Arc<Self>, beyond: Offset, waiter: &Arc<Waiter>) {
-        self.watch_locked(&mut self.lock(), beyond, waiter);
+    pub fn watch(self: &Arc<Self>, syncs: &dyn SyncObserver, beyond: Offset, waiter: &Arc<Waiter>) {
+        self.watch_locked(&mut self.lock(), syncs, beyond, waiter);
     }
 
-    fn watch_locked(self: &Arc<Self>, inner: &mut Inner, beyond: Offset, waiter: &Arc<Waiter>) {
+    fn watch_locked(
+        self: &Arc<Self>,
+        inner: &mut Inner,
+        syncs: &dyn SyncObserver,
+        beyond: Offset,
+        waiter: &Arc<Waiter>,
+    ) {
         let has_no_leader = inner.replica.leadership().is_none() || inner.replica.is_stale_leader();
         let is_over = has_no_leader || inner.slot.failure().is_some();
         if is_over || inner.replica.high_watermark() > beyond {
@@ -283,7 +306,7 @@ impl Partition {
         }
         inner.waiters.commits.add(beyond, waiter);
         if inner.hides_unsynced() {
-            self.observer.wants_flush(self, SyncUrgency::Now);
+            syncs.wants_flush(self, SyncUrgency::Now);
         }
     }
 
@@ -362,7 +385,8 @@ impl Future for PendingCommit {
                 return Poll::Ready(Ok(()));
             }
             // Under the same lock, so that no change is missed in between.
-            self.partition.watch_locked(&mut inner, self.upto.plus(-1), &self.waiter);
+            let syncs = self.partition.observers.syncs();
+            self.partition.watch_locked(&mut inner, syncs, self.upto.plus(-1), &self.waiter);
         }
         Poll::Pending
     }

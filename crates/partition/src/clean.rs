@@ -83,7 +83,7 @@ impl Partition {
         let Some(log) = inner.slot.log().filter(|log| log.config().compact_enabled) else { return Ok(None) };
         match log.roll_overdue(now_ms) {
             // Only what is on disk can be cleaned.
-            Ok(true) => self.observer.wants_flush(self, SyncUrgency::Later),
+            Ok(true) => self.observers.syncs().wants_flush(self, SyncUrgency::Later),
             Ok(false) | Err(LogError::NoSpace) => {}
             Err(error) => {
                 self.write_error(&mut inner, error.clone());

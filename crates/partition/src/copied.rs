@@ -274,7 +274,7 @@ impl Partition {
         let written = self.writing(|| log.append_fetched(&stamped, before, now_ms));
         let end = log.end_offset();
         if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.slot.directory()) {
-            self.observer.no_room(directory, size_bytes);
+            self.observers.health().no_room(directory, size_bytes);
         }
         let written = written.map_err(|error| self.write_error(inner, error));
         // Also after an error: the first batches may be in the log.

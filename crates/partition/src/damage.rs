@@ -98,9 +98,9 @@ impl Inner {
 }
 
 impl Partition {
-    /// Verifies the batch at `offset`, which was found to be damaged. If it is, calls [`Observer::damaged`] and returns true.
+    /// Verifies the batch at `offset`, which was found to be damaged. If it is, calls [`HealthObserver::damaged`] and returns true.
     ///
-    /// [`Observer::damaged`]: crate::partition::Observer::damaged
+    /// [`HealthObserver::damaged`]: crate::observers::HealthObserver::damaged
     pub fn confirm_damage(&self, offset: Offset) -> bool {
         let mut inner = self.lock();
         let Some(log) = inner.slot.log() else { return false };
@@ -179,7 +179,9 @@ impl Partition {
         inner.damage.note_found(known.map_or(offset, |known| known.min(offset)), &self.published);
         if known.is_none() {
             // Last, because the observer then queries this partition for what is damaged.
-            self.observer.damaged(self.key(), &format!("the batch at offset {offset} is damaged: {why}"));
+            self.observers
+                .health()
+                .damaged(self.key(), &format!("the batch at offset {offset} is damaged: {why}"));
         }
     }
 
@@ -263,7 +265,7 @@ impl Partition {
         // This loses no committed record: the leader has them.
         inner.replica.handle_truncated(local);
         inner.progressed();
-        self.observer.mended(self.key(), local.end);
+        self.observers.health().mended(self.key(), local.end);
         Ok(Some(local.end))
     }
 

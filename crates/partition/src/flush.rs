@@ -131,9 +131,9 @@ impl Partition {
     /// offline and is never retried, since what the disk then holds is unknown. This includes "no space": a file system that
     /// notices it only at write-back has dropped the pages, and a second fdatasync would report success.
     pub fn flush_now(&self) {
-        self.observer.flush_begins(self.key());
+        self.observers.disk().flush_begins(self.key());
         self.flush_and_tell();
-        self.observer.flush_ends(self.key());
+        self.observers.disk().flush_ends(self.key());
     }
 
     fn flush_and_tell(&self) {
@@ -159,7 +159,7 @@ impl Partition {
     #[must_use]
     pub fn flush_together<'a>(partitions: &'a [Arc<Self>], journal: &Journal) -> Vec<&'a Arc<Self>> {
         let Some(first) = partitions.first() else { return Vec::new() };
-        first.observer.flush_begins(first.key());
+        first.observers.disk().flush_begins(first.key());
         let (mut left, mut begun, mut tickets) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
             partition.flush_marks.noted_for_journal.swap(false, Ordering::AcqRel);
@@ -185,19 +185,19 @@ impl Partition {
         let started = Instant::now();
         // For one log the journal saves no sync.
         if tickets.len() > 1 && journal.write(&mut tickets) > 0 {
-            first.observer.synced(started.elapsed());
+            first.observers.disk().synced(started.elapsed());
         }
         let (journaled, direct): (Vec<_>, Vec<_>) =
             begun.into_iter().zip(tickets).partition(|(_, ticket)| ticket.is_journaled());
         for ((partition, _flushing), ticket) in journaled {
             left.extend((!partition.complete_flush(ticket)).then_some(partition));
         }
-        first.observer.flush_ends(first.key());
+        first.observers.disk().flush_ends(first.key());
         // Each is a flush of its own: together they may take longer than a disk may hang.
         for ((partition, _flushing), ticket) in direct {
-            partition.observer.flush_begins(partition.key());
+            partition.observers.disk().flush_begins(partition.key());
             left.extend((!partition.complete_flush(ticket)).then_some(partition));
-            partition.observer.flush_ends(partition.key());
+            partition.observers.disk().flush_ends(partition.key());
         }
         left
     }
@@ -208,7 +208,7 @@ impl Partition {
         // The ticket holds the result.
         drop(ticket.sync());
         if !ticket.is_journaled() {
-            self.observer.synced(started.elapsed());
+            self.observers.disk().synced(started.elapsed());
         }
         self.take_back(ticket)
     }
@@ -241,7 +241,7 @@ impl Partition {
         }
         let mut inner = self.lock();
         let ticket = inner.slot.log()?.sync_begin();
-        self.observer.sync_begins(self.key(), inner.unsynced.take_bytes());
+        self.observers.disk().sync_begins(self.key(), inner.unsynced.take_bytes());
         Some(ticket)
     }
 

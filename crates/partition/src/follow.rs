@@ -12,6 +12,7 @@ use ottla_storage::producers::ProducerStates;
 
 use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
+use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::sessions::throttle::Traffic;
 
@@ -134,12 +135,13 @@ impl Partition {
     /// `Corrupt`: batches before the bad one were appended; fetch again. `NoSpace`, `Storage`: fetch again later. `Failed`.
     pub fn handle_fetched(
         self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
         data: &FetchedData<'_>,
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
         // Before the lock is taken, since this reads all bytes.
         let (batches, fault) = verified(data.records);
-        let inner = &mut self.lock_syncing();
+        let inner = &mut self.lock_syncing_in(syncs);
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let local_end = data.fetched.diverging.and_then(|diverging| epoch_end(log, diverging.epoch));
         let is_known = replica.durable_report().is_some();
@@ -175,6 +177,10 @@ impl Partition {
         let appended = self.append_fetched(inner, &batches, data, now_ms);
         if let Some(log) = inner.slot.log() {
             let local = progress_of(log);
+            if local.end < inner.replica.high_watermark() {
+                // The empty log began at 105, and anew at 100 for a batch of the offsets 100 to 109, which could not be appended.
+                inner.replica.handle_truncated(local);
+            }
             if inner.replica.handle_appended(local, data.high_watermark) {
                 inner.release();
             }
@@ -188,7 +194,7 @@ impl Partition {
             && inner.slot.log().is_some_and(|log| log.is_dirty())
         {
             // A leader that does not know where its committed transactions end lets a replica join only with all of them on disk.
-            self.observer.wants_flush(self, SyncUrgency::Later);
+            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         self.after_progress(inner, true, now_ms);
         if matches!(appended, Err(PartitionError::NoSpace)) {
@@ -236,7 +242,7 @@ impl Partition {
     pub(crate) fn report(&self, inner: &Inner) {
         if let (Some(following), Some(durable)) = (inner.replica.following(), inner.replica.durable_report())
         {
-            self.observer.report_due(self.key(), following, durable);
+            self.observers.replication().report_due(self.key(), following, durable);
         }
     }
 
@@ -267,7 +273,7 @@ impl Partition {
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
         if let Err(error) = self.writing(|| log.append_fetched(new, data.high_watermark, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
-                self.observer.no_room(directory, bytes);
+                self.observers.health().no_room(directory, bytes);
             }
             return Err(self.write_error(inner, error));
         }
@@ -275,7 +281,7 @@ impl Partition {
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
             // Compaction may have removed the leader's last marker. It still waits until this replica has synced that far.
-            self.observer.wants_flush(self, SyncUrgency::Later);
+            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         fault.map_or(Ok(bytes), Err)
     }

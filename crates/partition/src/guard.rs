@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LockResult, Mutex, MutexGuard, TryLockError};
 
 use crate::invariants::{ARE_CHECKED, Before};
+use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// Copies of facts that the lock guards, for those who must not wait for it. They change only while it is held.
@@ -51,7 +52,7 @@ pub(crate) struct PartitionGuard<'a, S = ()> {
 /// needs the lock first.
 pub(crate) type SyncingGuard<'a> = PartitionGuard<'a, WantedSync<'a>>;
 
-pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>);
+pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>, &'a dyn SyncObserver);
 
 impl Partition {
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
@@ -59,7 +60,11 @@ impl Partition {
     }
 
     pub(crate) fn lock_syncing(self: &Arc<Self>) -> SyncingGuard<'_> {
-        self.lock_with(WantedSync(self, None))
+        self.lock_syncing_in(self.observers.syncs())
+    }
+
+    pub(crate) fn lock_syncing_in<'a>(self: &'a Arc<Self>, syncs: &'a dyn SyncObserver) -> SyncingGuard<'a> {
+        self.lock_with(WantedSync(self, None, syncs))
     }
 
     /// Takes a lock that is held while this partition is written to: waiting for it may be waiting for the disk.
@@ -90,8 +95,8 @@ impl SyncingGuard<'_> {
 
 impl Drop for WantedSync<'_> {
     fn drop(&mut self) {
-        if let Self(partition, Some(urgency)) = *self {
-            partition.observer.wants_flush(partition, urgency);
+        if let Self(partition, Some(urgency), syncs) = *self {
+            syncs.wants_flush(partition, urgency);
         }
     }
 }

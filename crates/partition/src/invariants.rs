@@ -1,8 +1,5 @@
 //! What holds whenever a partition's lock is released, whatever peers have sent and whichever calls have failed. Checked in tests and
 //! in the simulation, not in a released broker.
-//!
-//! The high watermark is not always within the log. An empty follower may begin at 105 and know that as committed. It begins anew at
-//! 100 for a batch of the offsets 100 to 109, and if that append fails, it ends at 100. So only the moves of the high watermark are checked.
 
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::{Durability, Following, Replica};
@@ -84,11 +81,13 @@ fn assert_change(inner: &Inner, before: Before) {
         assert!(before.epoch <= now.epoch, "the leader epoch never goes back: {before:?}, {now:?}");
     }
     let has_risen = high_watermark > before.high_watermark;
-    if has_risen {
+    if has_risen || before.high_watermark <= before.end {
         assert!(
             high_watermark <= local.end,
             "only records of the log are committed: {high_watermark}, {local:?}"
         );
+    }
+    if has_risen {
         assert!(!waiters.awaits_commit_below(high_watermark), "a commit releases its waiters");
     }
     if high_watermark < before.high_watermark && !planted(Bug::WatermarkOnLeaderChange) {

@@ -20,6 +20,7 @@ mod moving;
 #[path = "../tests/pair/node.rs"]
 #[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
 mod node;
+pub mod observers;
 pub mod partition;
 pub mod read;
 mod refused_batches;

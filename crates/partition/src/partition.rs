@@ -2,9 +2,8 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use ottla_cluster::replica::{Durability, Following, Leadership, Progress, Proposal, Replica};
+use ottla_cluster::replica::{Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
@@ -17,6 +16,7 @@ use crate::damage::Damage;
 use crate::error::{Fault, PartitionError};
 use crate::flush::{FlushMarks, Flushing, Unsynced};
 use crate::guard::{Published, SyncingGuard};
+use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
 use crate::replicate::Ticks;
 use crate::sessions::throttle::Throttling;
@@ -101,49 +101,10 @@ pub enum SyncUrgency {
     Later,
 }
 
-/// The partition's callbacks to its owner. They may be called with the partition's lock held, and must be short.
-pub trait Observer: Send + Sync {
-    /// Have `partition` flushed: bytes in memory must not become visible before they are synced.
-    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency);
-    /// A flush of the partition begins. It waits for the partition's lock first, and so for a write that hangs.
-    fn flush_begins(&self, _key: &PartitionKey) {}
-    /// The flush is about to sync this many bytes.
-    fn sync_begins(&self, _key: &PartitionKey, _size_bytes: u64) {}
-    /// The flush has ended, successfully or not.
-    fn flush_ends(&self, _key: &PartitionKey) {}
-    /// A write to the log begins. Check [`Partition::write_under_way`] regularly until [`Partition::forget_writes`] returns true. Not
-    /// called again before that.
-    fn watch_writes(&self, _partition: &Arc<Partition>) {}
-    /// Call `work` once, which waits for a slow disk: it writes, or takes the lock of a partition there. Whatever else this thread is
-    /// responsible for should continue meanwhile.
-    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
-        work();
-    }
-    /// A sync was done.
-    fn synced(&self, took: Duration);
-    /// The log was opened.
-    fn opened(&self, key: &PartitionKey, report: &RecoveryReport);
-    /// A batch of the log is damaged, and perhaps more. Another replica should lead, if one is in sync; until then the partition continues.
-    fn damaged(&self, _key: &PartitionKey, _why: &str) {}
-    /// The damage was cut, with everything from `end` on, which the leader has.
-    fn mended(&self, _key: &PartitionKey, _end: Offset) {}
-    /// The partition is offline here.
-    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str);
-    /// An append of `size_bytes` found no room in `directory`, which accepts no more appends until there is some.
-    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize);
-    /// Send `proposal` to the controller (AlterPartition), and pass the result to [`Partition::handle_proposal_answer`]. A repeated
-    /// proposal has to be sent after a pause.
-    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal);
-    /// Call [`Partition::tick`] some times a second until it returns false. This is not called again before that.
-    fn wants_ticks(&self, partition: &Arc<Partition>);
-    /// Report to the leader that everything below `durable` is on disk here (ReportDurable).
-    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset);
-}
-
 /// One replica of one partition.
 pub struct Partition {
     key: PartitionKey,
-    pub(crate) observer: Arc<dyn Observer>,
+    pub(crate) observers: Arc<dyn Observers>,
     pub(crate) opener: Arc<dyn OpenLog>,
     pub(crate) flushing: Flushing,
     pub(crate) flush_marks: FlushMarks,
@@ -234,7 +195,7 @@ impl Partition {
         me: BrokerId,
         settings: Arc<TopicSettings>,
         opener: Arc<dyn OpenLog>,
-        observer: Arc<dyn Observer>,
+        observers: Arc<dyn Observers>,
     ) -> Arc<Self> {
         let replica = Replica::new(me, settings.durability, Progress::default(), Offset(0));
         let inner = Inner {
@@ -255,7 +216,7 @@ impl Partition {
         };
         Arc::new(Self {
             key,
-            observer,
+            observers,
             opener,
             flushing: Flushing::default(),
             flush_marks: FlushMarks::default(),
@@ -293,7 +254,7 @@ impl Partition {
     fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
         match self.open_and_mend(inner, now_ms) {
             Ok(OpenedLog { mut log, report, directory, high_watermark }) => {
-                self.observer.opened(&self.key, &report);
+                self.observers.health().opened(&self.key, &report);
                 let progress = Progress { end: log.end_offset(), durable: log.durable_offset() };
                 inner.replica.handle_transactional_end(log.transactional_end());
                 inner.replica.handle_unseen_transactional_end(log.unseen_transactional_end());
@@ -345,7 +306,7 @@ impl Partition {
     pub(crate) fn fail(&self, inner: &mut Inner, fault: Fault, reason: &str) {
         self.close_for_good(inner, reason);
         // Last, because the observer then queries this partition for what has failed.
-        self.observer.failed(&self.key, fault, reason);
+        self.observers.health().failed(&self.key, fault, reason);
     }
 
     fn close_for_good(&self, inner: &mut Inner, reason: &str) {
@@ -431,7 +392,7 @@ impl Partition {
         let before = inner.replica.durability();
         inner.replica.handle_durability(settings.durability);
         if before == Durability::Replicated && settings.durability == Durability::Durable {
-            self.observer.wants_flush(self, SyncUrgency::Later);
+            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         inner.settings = settings;
         let config = inner.log_config();
@@ -507,7 +468,7 @@ impl Partition {
         if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() {
             // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
             // would read everything after a crash, and the files of deleted segments stay open.
-            self.observer.wants_flush(self, SyncUrgency::Later);
+            self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         if start_moved {
             // Followers tell consumers by the leader's start what is out of range, also on an idle partition.

@@ -11,6 +11,7 @@ use ottla_storage::log::{
 };
 
 use crate::error::PartitionError;
+use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 
 /// How often one read of committed records may find that it lacks the index of a segment. Then it returns nothing, and the next one
@@ -19,9 +20,12 @@ const ATTEMPTS_MAX: usize = 32;
 
 /// Where a read stops.
 #[derive(Clone, Copy, Debug)]
-enum Until {
+pub enum Until {
+    /// See [`Partition::read_committed`].
     LastStableOffset,
+    /// See [`Partition::read`].
     HighWatermark,
+    /// See [`Partition::read_to_end`].
     LogEnd,
 }
 
@@ -112,8 +116,7 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        let source = source.into();
-        self.read_until(from, limits, source, now_ms, Until::HighWatermark)
+        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::HighWatermark)
     }
 
     /// Like [`Partition::read`], but up to the log's end, including what is not committed yet.
@@ -127,8 +130,7 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        let source = source.into();
-        self.read_until(from, limits, source, now_ms, Until::LogEnd)
+        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::LogEnd)
     }
 
     /// Like [`Partition::read`], but up to the last stable offset, and with the aborted transactions among the batches.
@@ -142,18 +144,23 @@ impl Partition {
         source: impl Into<ReadFrom>,
         now_ms: i64,
     ) -> Result<Read, PartitionError> {
-        self.read_until(from, limits, source.into(), now_ms, Until::LastStableOffset)
+        self.read_in(self.observers.syncs(), from, limits, source.into(), now_ms, Until::LastStableOffset)
     }
 
-    fn read_until(
+    /// Reads up to `until`, and requests the sync of what follows of `syncs`.
+    ///
+    /// # Errors
+    /// As [`Partition::read`].
+    pub fn read_in(
         self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
         from: Offset,
         limits: ReadLimits,
         source: ReadFrom,
         now_ms: i64,
         until: Until,
     ) -> Result<Read, PartitionError> {
-        let read = self.read_from_first_records(from, limits, source, now_ms, until);
+        let read = self.read_from_first_records(syncs, from, limits, source, now_ms, until);
         match source {
             ReadFrom::Follower(_) => self.answer_as_follower(from, read),
             ReadFrom::Leader(_) | ReadFrom::AnyReplica => read,
@@ -162,26 +169,28 @@ impl Partition {
 
     fn read_from_first_records(
         self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
         from: Offset,
         limits: ReadLimits,
         source: ReadFrom,
         now_ms: i64,
         until: Until,
     ) -> Result<Read, PartitionError> {
-        let read = self.read_as_stored(from, limits, source, now_ms, until)?;
+        let read = self.read_as_stored(syncs, from, limits, source, now_ms, until)?;
         if !read.slice.as_ref().is_some_and(LogSlice::begins_empty) {
             return Ok(read);
         }
         // Without the lock: there may be a hundred thousand batches without records in a row.
         let next = |from| self.ask_log(source, now_ms, |log| log.scan_range(from));
         let Some(records) = first_records(from, next)? else { return Ok(read) };
-        let behind = self.read_as_stored(records, limits, source, now_ms, until)?;
+        let behind = self.read_as_stored(syncs, records, limits, source, now_ms, until)?;
         // If the reader may see none of these records, the empty batches bring it to the end.
         Ok(if behind.slice.is_some() || behind.has_more { behind } else { read })
     }
 
     fn read_as_stored(
         self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
         from: Offset,
         limits: ReadLimits,
         source: ReadFrom,
@@ -232,7 +241,7 @@ impl Partition {
             }
             if misses_unsynced && !has_more {
                 // The reader has all that is visible, and will ask for what follows.
-                self.observer.wants_flush(self, SyncUrgency::Now);
+                syncs.wants_flush(self, SyncUrgency::Now);
             }
             let (slice, aborted) = found.filter(|(slice, _)| slice.len_bytes() > 0).unzip();
             let aborted = aborted.unwrap_or_default();

@@ -225,9 +225,9 @@ impl Partition {
         }
     }
 
-    /// Handles the controller's answer to a proposal of [`Observer::propose`], or the error if it could not be asked.
+    /// Handles the controller's answer to a proposal of [`ReplicationObserver::propose`], or the error if it could not be asked.
     ///
-    /// [`Observer::propose`]: crate::partition::Observer::propose
+    /// [`ReplicationObserver::propose`]: crate::observers::ReplicationObserver::propose
     pub fn handle_proposal_answer(
         self: &Arc<Self>,
         proposal: &Proposal,
@@ -241,9 +241,9 @@ impl Partition {
         self.after_isr_change(&mut inner);
     }
 
-    /// Time has passed. False if further ticks would change nothing: [`Observer::wants_ticks`] is called when that changes.
+    /// Time has passed. False if further ticks would change nothing: [`ReplicationObserver::wants_ticks`] is called when that changes.
     ///
-    /// [`Observer::wants_ticks`]: crate::partition::Observer::wants_ticks
+    /// [`ReplicationObserver::wants_ticks`]: crate::observers::ReplicationObserver::wants_ticks
     pub fn tick(self: &Arc<Self>, serving: Serving<'_>, steady_ms: i64) -> bool {
         let mut inner = self.lock();
         inner.ticks.awaits_first = false;
@@ -374,7 +374,7 @@ impl Partition {
     pub(crate) fn want_ticks(self: &Arc<Self>, inner: &mut Inner) {
         if !inner.ticks.are_requested && inner.ticks.are_needed(&inner.replica) {
             inner.ticks.are_requested = true;
-            self.observer.wants_ticks(self);
+            self.observers.replication().wants_ticks(self);
         }
     }
 
@@ -392,7 +392,7 @@ impl Partition {
             match action {
                 Action::Committed(_) => inner.release(),
                 Action::Propose(proposal) if inner.slot.failure().is_none() => {
-                    self.observer.propose(self, proposal)
+                    self.observers.replication().propose(self, proposal)
                 }
                 Action::Propose(_) => {}
             }

@@ -147,11 +147,10 @@ impl Partition {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        if !header.attributes.is_transactional() || header.attributes.is_control() || header.producer_id.0 < 0
-        {
+        if !header.attributes.is_transactional() {
             return Err(PartitionError::InvalidTxnState("the batch is not part of a transaction".to_owned()));
         }
-        self.append_from_producer(header, payload, Acks::All, guard, now_ms)
+        self.append_in(self.observers.syncs(), header, payload, Acks::All, guard, now_ms)
     }
 
     /// Checks that a transactional batch, which is no duplicate, belongs to an open transaction or may open one.

@@ -1,8 +1,9 @@
 //! Waiting for a partition without a task or timer per partition: a parked request leaves a [`Waiter`], which is woken when the
 //! high watermark passes the offset that it waits for, or when the partition is no longer served here.
 
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 use ottla_protocol::ids::Offset;
 
@@ -35,6 +36,11 @@ impl Waiter {
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+
+    /// Ready when it is woken, or was since the last time. Cancel-safe.
+    pub fn woken(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| if self.poll_woken(context.waker()) { Poll::Ready(()) } else { Poll::Pending })
     }
 
     /// Returns whether it was woken, and resets that. If it was not, `waker` is called at the next wake.

@@ -44,7 +44,7 @@ impl Partition {
         let Writes { count, are_watched, .. } = &self.writes;
         if !are_watched.load(Ordering::Relaxed) {
             are_watched.store(true, Ordering::Relaxed);
-            self.observer.watch_writes(self);
+            self.observers.disk().watch_writes(self);
         }
         let before = count.load(Ordering::Relaxed);
         count.store(before + 1, Ordering::Relaxed);
@@ -65,15 +65,15 @@ impl Partition {
     }
 
     /// Runs `work`, which writes to the partition's disk or takes a lock that is held during such writes. If the disk is slow, it goes
-    /// through [`Observer::wait_for_disk`].
+    /// through [`DiskObserver::wait_for_disk`].
     ///
-    /// [`Observer::wait_for_disk`]: crate::partition::Observer::wait_for_disk
+    /// [`DiskObserver::wait_for_disk`]: crate::observers::DiskObserver::wait_for_disk
     pub(crate) fn waiting_for_disk<T>(&self, work: impl FnOnce() -> T) -> T {
         if !self.is_on_slow_disk() {
             return work();
         }
         let (mut work, mut done) = (Some(work), None);
-        self.observer.wait_for_disk(&mut || done = work.take().map(|work| work()));
+        self.observers.disk().wait_for_disk(&mut || done = work.take().map(|work| work()));
         done.expect("the observer calls it once")
     }
 
@@ -83,10 +83,10 @@ impl Partition {
         Some(self.writes.count.load(Ordering::Relaxed)).filter(|count| !count.is_multiple_of(2))
     }
 
-    /// Has [`Observer::watch_writes`] called for the next write again. False while the partition is locked: then nothing has
+    /// Has [`DiskObserver::watch_writes`] called for the next write again. False while the partition is locked: then nothing has
     /// changed, and the owner has to continue its checks. Never blocks.
     ///
-    /// [`Observer::watch_writes`]: crate::partition::Observer::watch_writes
+    /// [`DiskObserver::watch_writes`]: crate::observers::DiskObserver::watch_writes
     #[must_use]
     pub fn forget_writes(&self) -> bool {
         let Ok(_idle) = self.inner.try_lock() else { return false };

@@ -13,7 +13,8 @@ use std::time::Duration;
 use ottla_cluster::replica::{Durability, Following, Leadership, Proposal};
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::error::Fault;
-use ottla_partition::partition::{Observer, OpenLog, OpenedLog, SyncUrgency};
+use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
+use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
@@ -23,7 +24,7 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{self, FaultyFiles, Operation};
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
 
 const NOW: i64 = 1_700_000_000_000;
@@ -80,7 +81,28 @@ impl TestObserver {
     }
 }
 
-impl Observer for TestObserver {
+impl SyncObserver for TestObserver {
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        // This succeeds only while the partition is not locked.
+        self.flushes_under_lock.fetch_add(usize::from(!partition.forget_writes()), Ordering::Relaxed);
+        self.note(format!("flush {urgency:?}"));
+    }
+}
+
+impl DiskObserver for TestObserver {}
+
+impl HealthObserver for TestObserver {
+    fn failed(&self, _: &PartitionKey, fault: Fault, _: &str) {
+        self.note(format!("failed {fault:?}"));
+    }
+
+    fn no_room(&self, directory: &Arc<LogDirectory>, _: usize) {
+        directory.mark_full();
+        self.note("no room".to_owned());
+    }
+}
+
+impl ReplicationObserver for TestObserver {
     fn propose(&self, _: &Arc<Partition>, proposal: Proposal) {
         self.note(format!("propose {:?}", proposal.isr));
     }
@@ -91,24 +113,6 @@ impl Observer for TestObserver {
 
     fn report_due(&self, _: &PartitionKey, following: Following, durable: Offset) {
         self.note(format!("report {durable} to {}", following.leader));
-    }
-
-    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        // This succeeds only while the partition is not locked.
-        self.flushes_under_lock.fetch_add(usize::from(!partition.forget_writes()), Ordering::Relaxed);
-        self.note(format!("flush {urgency:?}"));
-    }
-
-    fn synced(&self, _: Duration) {}
-    fn opened(&self, _: &PartitionKey, _: &RecoveryReport) {}
-
-    fn failed(&self, _: &PartitionKey, fault: Fault, _: &str) {
-        self.note(format!("failed {fault:?}"));
-    }
-
-    fn no_room(&self, directory: &Arc<LogDirectory>, _: usize) {
-        directory.mark_full();
-        self.note("no room".to_owned());
     }
 }
 
@@ -238,10 +242,10 @@ fn what_a_consumer_waits_for_is_synced_immediately() {
     append(&partition, Acks::Leader).unwrap();
     owner.take();
     let waiter = ottla_partition::wait::Waiter::new();
-    partition.watch(Offset(0), &waiter);
+    partition.watch(&*owner, Offset(0), &waiter);
     assert_eq!(owner.take(), ["flush Now"], "written before it came");
     partition.flush_now();
-    partition.watch(Offset(5), &waiter);
+    partition.watch(&*owner, Offset(5), &waiter);
     assert!(owner.take().is_empty());
     append(&partition, Acks::Leader).unwrap();
     assert_eq!(owner.take(), ["flush Now"], "written while it waits");

@@ -320,7 +320,7 @@ impl Logs {
     /// descriptors changes nothing.
     fn on_error(&self, directory: &Arc<LogDirectory>, why: &str, error: &std::io::Error) {
         if is_no_space(error) {
-            self.no_room(directory, 0);
+            self.handle_no_room(directory, 0);
         } else if !is_passing(error) {
             directory.fence(why);
             self.trouble.notify_one();
@@ -389,7 +389,7 @@ impl Logs {
     }
 
     /// Marks a directory as full, because a write of this size was refused, and releases its reserve.
-    pub(super) fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
+    pub(super) fn handle_no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
         if let Some(place) = self.directories.iter().find(|place| Arc::ptr_eq(&place.directory, directory)) {
             place.refused_bytes.fetch_max(size_bytes as u64, Ordering::Relaxed);
         }

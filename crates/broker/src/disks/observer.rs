@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_cluster::replica::{Following, Proposal};
 use ottla_partition::error::Fault;
-use ottla_partition::partition::{Observer, SyncUrgency};
+use ottla_partition::observers::{
+    DiskObserver, HealthObserver, Observers, ReplicationObserver, SyncObserver,
+};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
@@ -41,7 +42,25 @@ impl LogObserver {
     }
 }
 
-impl Observer for LogObserver {
+impl Observers for LogObserver {
+    fn syncs(&self) -> &dyn SyncObserver {
+        &self.syncs
+    }
+
+    fn disk(&self) -> &dyn DiskObserver {
+        self
+    }
+
+    fn health(&self) -> &dyn HealthObserver {
+        &*self.logs
+    }
+
+    fn replication(&self) -> &dyn ReplicationObserver {
+        &*self.outbox
+    }
+}
+
+impl DiskObserver for LogObserver {
     fn flush_begins(&self, key: &PartitionKey) {
         lock(&self.hangs.flushes).push(RunningFlush {
             key: key.clone(),
@@ -72,26 +91,12 @@ impl Observer for LogObserver {
         blocking(work);
     }
 
-    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
-        self.outbox.propose(partition, proposal);
-    }
-
-    fn wants_ticks(&self, partition: &Arc<Partition>) {
-        self.outbox.tick(partition);
-    }
-
-    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
-        self.outbox.report(key, following, durable);
-    }
-
-    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        self.syncs.request(partition, urgency);
-    }
-
     fn synced(&self, took: Duration) {
         self.metrics.fdatasync.observe(took);
     }
+}
 
+impl HealthObserver for Logs {
     fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
         if let Some(damage) = &report.damage {
             tracing::warn!(
@@ -112,13 +117,13 @@ impl Observer for LogObserver {
 
     fn damaged(&self, key: &PartitionKey, why: &str) {
         tracing::error!(partition = %key, why, "a log is damaged: another in-sync replica takes over the leadership, if there is one, and this replica fetches the damaged records again");
-        self.logs.trouble.notify_one();
+        self.trouble.notify_one();
     }
 
     fn mended(&self, key: &PartitionKey, end: Offset) {
         tracing::warn!(partition = %key, end = end.0, "truncated a damaged log; the missing records are fetched from the leader");
-        lock(&self.logs.mended).push((key.topic_id, key.index));
-        self.logs.trouble.notify_one();
+        lock(&self.mended).push((key.topic_id, key.index));
+        self.trouble.notify_one();
     }
 
     fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str) {
@@ -130,15 +135,15 @@ impl Observer for LogObserver {
             ),
             Fault::Write => {
                 tracing::error!(partition = %key, reason, "partition is offline: a write failed");
-                if let Some(directory) = self.logs.directory(key) {
+                if let Some(directory) = self.directory(key) {
                     directory.fence(reason);
                 }
             }
         }
-        self.logs.trouble.notify_one();
+        self.trouble.notify_one();
     }
 
     fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize) {
-        self.logs.no_room(directory, size_bytes);
+        self.handle_no_room(directory, size_bytes);
     }
 }

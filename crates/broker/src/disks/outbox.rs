@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::replica::{Following, Proposal};
+use ottla_partition::observers::ReplicationObserver;
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use tokio::sync::Notify;
@@ -40,13 +41,29 @@ struct LeaderReports {
     told: Arc<Notify>,
 }
 
-impl Outbox {
-    /// Adds a leader's proposal for another ISR.
-    pub(crate) fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
+impl ReplicationObserver for Outbox {
+    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
         lock(&self.proposals).push((partition.clone(), proposal));
         self.proposed.notify_one();
     }
 
+    fn wants_ticks(&self, partition: &Arc<Partition>) {
+        let mut ticking = lock(&self.ticking);
+        ticking.push(partition.clone());
+        if ticking.len() == 1 {
+            self.ticks_wanted.notify_one();
+        }
+    }
+
+    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
+        let mut reports = lock(&self.reports);
+        let for_leader = reports.entry(following.leader).or_default();
+        for_leader.reports.insert((key.topic_id, key.index), (following.epoch, durable));
+        for_leader.told.notify_one();
+    }
+}
+
+impl Outbox {
     /// Removes and returns the oldest proposals, as many as fit into one request.
     #[must_use]
     pub(crate) fn take_proposals(&self) -> Vec<(Arc<Partition>, Proposal)> {
@@ -64,15 +81,6 @@ impl Outbox {
         self.proposed.notified().await;
     }
 
-    /// Adds a partition that is to be ticked until it needs no more ticks.
-    pub(crate) fn tick(&self, partition: &Arc<Partition>) {
-        let mut ticking = lock(&self.ticking);
-        ticking.push(partition.clone());
-        if ticking.len() == 1 {
-            self.ticks_wanted.notify_one();
-        }
-    }
-
     /// Removes and returns the partitions that are to be ticked.
     #[must_use]
     pub(crate) fn take_ticking(&self) -> Vec<Arc<Partition>> {
@@ -88,14 +96,6 @@ impl Outbox {
     pub(crate) fn clear(&self) {
         let proposals = std::mem::take(&mut *lock(&self.proposals));
         drop((proposals, self.take_ticking()));
-    }
-
-    /// Adds a report to the leader of what is on disk here.
-    pub(crate) fn report(&self, key: &PartitionKey, following: Following, durable: Offset) {
-        let mut reports = lock(&self.reports);
-        let for_leader = reports.entry(following.leader).or_default();
-        for_leader.reports.insert((key.topic_id, key.index), (following.epoch, durable));
-        for_leader.told.notify_one();
     }
 
     /// Removes and returns the reports for `leader`.

@@ -54,26 +54,38 @@ pub(crate) async fn write_turn(logs: &Logs, partition: &Partition) -> Turn {
     take(logs.turns(partition.key()).map(|turns| turns.writes.clone())).await
 }
 
+/// Waits until a request may lock its `partitions`: not at all, unless a slow write holds one of them.
+pub(crate) fn read_turn(
+    logs: &Logs,
+    partitions: &mut dyn Iterator<Item = &Arc<Partition>>,
+) -> impl Future<Output = Turn> + use<> {
+    take(read_turns(logs, partitions))
+}
+
+fn read_turns<'a>(
+    logs: &Logs,
+    mut partitions: impl Iterator<Item = &'a Arc<Partition>>,
+) -> Option<Arc<Semaphore>> {
+    let held = partitions.find(|it| it.is_on_slow_disk() && it.write_under_way().is_some())?;
+    Some(logs.turns(held.key())?.reads.clone())
+}
+
 /// A request's place in the line of those that need the lock of a partition during a slow write.
 #[derive(Default)]
 pub(crate) struct ReadTurn(Option<Pin<Box<dyn Future<Output = Turn> + Send>>>);
 
 impl ReadTurn {
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.0.is_some()
-    }
-
-    /// Ready when the request may lock its `partitions`: immediately, unless a slow write holds one of them.
+    /// [`read_turn`], for a future that needs a turn for each of its polls.
     pub(crate) fn poll<'a>(
         &mut self,
         context: &mut Context<'_>,
         logs: &Logs,
-        mut partitions: impl Iterator<Item = &'a Arc<Partition>>,
+        partitions: impl Iterator<Item = &'a Arc<Partition>>,
     ) -> Poll<Turn> {
         if self.0.is_none()
-            && let Some(held) = partitions.find(|it| it.is_on_slow_disk() && it.write_under_way().is_some())
+            && let Some(turns) = read_turns(logs, partitions)
         {
-            self.0 = Some(Box::pin(take(logs.turns(held.key()).map(|turns| turns.reads.clone()))));
+            self.0 = Some(Box::pin(take(Some(turns))));
         }
         let Some(awaited) = &mut self.0 else { return Poll::Ready(None) };
         let turn = ready!(awaited.as_mut().poll(context));

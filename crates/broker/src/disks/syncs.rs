@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use ottla_partition::Partition;
+use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
 use ottla_storage::journal::{Journal, JournalLimits};
@@ -28,39 +29,6 @@ const HELD_BACK_MAX: usize = 256;
 const WAIT_FOR_ROOM_FROM: usize = 64;
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(1);
 
-thread_local! {
-    /// While this thread is inside [`together`]: the directories whose flush it has yet to request.
-    static HELD_BACK: RefCell<Option<Vec<Arc<DirectorySyncs>>>> = const { RefCell::new(None) };
-}
-
-/// Runs `append`, which writes to many partitions, and begins the syncs of its small writes only afterwards. Otherwise the first
-/// partition would have a sync of its own, and so would the few that are written during each sync.
-pub(crate) fn together<T>(append: impl FnOnce() -> T) -> T {
-    /// Also after a panic.
-    struct Release;
-    impl Drop for Release {
-        fn drop(&mut self) {
-            for directory in HELD_BACK.take().unwrap_or_default() {
-                directory.flusher.request_of(&directory, Urgency::Now);
-            }
-        }
-    }
-    HELD_BACK.with_borrow_mut(|held| _ = held.get_or_insert_default());
-    let _release = Release;
-    append()
-}
-
-/// Leaves the request of a flush to the end of [`together`]. False outside of that.
-fn hold_back(directory: &Arc<DirectorySyncs>) -> bool {
-    HELD_BACK.with_borrow_mut(|held| {
-        let Some(held) = held else { return false };
-        if !held.iter().any(|other| Arc::ptr_eq(other, directory)) {
-            held.push(directory.clone());
-        }
-        true
-    })
-}
-
 pub(crate) struct Syncs {
     logs: Arc<Logs>,
     /// In the order of the directories.
@@ -69,6 +37,14 @@ pub(crate) struct Syncs {
     later: Mutex<Vec<Arc<Partition>>>,
     /// Notified when the first partition is added to `later`.
     pub noted: Notify,
+}
+
+/// Gathers the requests of an operation on many partitions, and begins the syncs of its small writes when it is dropped. Otherwise the
+/// first partition would have a sync of its own, and so would the few that are written during each sync. Not to be held across an await.
+pub(crate) struct SyncBatch<'a> {
+    syncs: &'a Syncs,
+    /// The directories whose flush it has yet to request.
+    held_back: RefCell<Vec<Arc<DirectorySyncs>>>,
 }
 
 /// The threads of one log directory. As one of their items, it flushes the partitions that wait for the journal.
@@ -120,10 +96,19 @@ impl Syncs {
         self.logs.journals().for_each(|journal| journal.enable(JournalLimits::default()));
     }
 
+    pub(crate) fn batch(&self) -> SyncBatch<'_> {
+        SyncBatch { syncs: self, held_back: RefCell::default() }
+    }
+
     pub(crate) fn request(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        let flush = |urgency| {
+            if let Some(directory) = self.enqueue(partition, urgency) {
+                directory.flusher.request_of(directory, urgency);
+            }
+        };
         match urgency {
-            SyncUrgency::Now => self.enqueue(partition, Urgency::Now),
-            SyncUrgency::Soon => self.enqueue(partition, Urgency::Soon),
+            SyncUrgency::Now => flush(Urgency::Now),
+            SyncUrgency::Soon => flush(Urgency::Soon),
             SyncUrgency::Later if partition.note_for_flush() => {
                 let mut later = lock(&self.later);
                 later.push(partition.clone());
@@ -135,12 +120,14 @@ impl Syncs {
         }
     }
 
-    fn enqueue(&self, partition: &Arc<Partition>, urgency: Urgency) {
+    /// Returns the directory if the partition waits for its journal, and a little delay does no harm: the caller requests that flush.
+    fn enqueue(&self, partition: &Arc<Partition>, urgency: Urgency) -> Option<&Arc<DirectorySyncs>> {
         // A partition without a directory has nothing to sync.
         let place = if self.directories.len() == 1 { None } else { self.logs.directory_of(partition.key()) };
-        let Some(directory) = self.directories.get(place.unwrap_or(0)) else { return };
+        let directory = self.directories.get(place.unwrap_or(0))?;
         if !partition.fits_journal() {
-            return directory.flusher.request_of(partition, urgency);
+            directory.flusher.request_of(partition, urgency);
+            return None;
         }
         let mut waiting = lock(&directory.waiting);
         if partition.note_for_journal() {
@@ -148,9 +135,10 @@ impl Syncs {
         }
         let may_wait = waiting.len() < HELD_BACK_MAX && !self.logs.is_crowded();
         drop(waiting);
-        if !(urgency == Urgency::Now && may_wait && hold_back(directory)) {
+        if !may_wait {
             directory.flusher.request_of(directory, urgency);
         }
+        may_wait.then_some(directory)
     }
 
     /// Requests a sync of all partitions that were noted since the last call because nobody waits for them.
@@ -177,6 +165,33 @@ impl Syncs {
             lock(&directory.waiting).clear();
         }
         lock(&self.later).clear();
+    }
+}
+
+impl SyncObserver for Syncs {
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        self.request(partition, urgency);
+    }
+}
+
+impl SyncObserver for SyncBatch<'_> {
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
+        if urgency != SyncUrgency::Now {
+            return self.syncs.request(partition, urgency);
+        }
+        let Some(directory) = self.syncs.enqueue(partition, Urgency::Now) else { return };
+        let mut held_back = self.held_back.borrow_mut();
+        if !held_back.iter().any(|other| Arc::ptr_eq(other, directory)) {
+            held_back.push(directory.clone());
+        }
+    }
+}
+
+impl Drop for SyncBatch<'_> {
+    fn drop(&mut self) {
+        for directory in self.held_back.take() {
+            directory.flusher.request_of(&directory, Urgency::Now);
+        }
     }
 }
 
@@ -238,5 +253,53 @@ impl Flushable for Retirement {
 
     fn owner(&self) -> u64 {
         u64::MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_cluster::replica::{Durability, Leadership};
+    use ottla_partition::append::Acks;
+    use ottla_partition::{PartitionKey, TopicSettings};
+    use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+    use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+    use ottla_storage::files::faulty::FaultyFiles;
+    use ottla_storage::log::LogConfig;
+
+    use super::*;
+    use crate::disks::logs::fixtures::{self, DIRECTORY};
+
+    #[test]
+    fn the_small_writes_of_a_batch_share_one_flush_that_begins_at_its_end() {
+        let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
+        let (observer, me) = (fixtures::observer(logs.clone()), BrokerId(1));
+        observer.syncs.enable_journals();
+        let (log, durability) = (LogConfig::default(), Durability::Durable);
+        let settings =
+            Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
+        let mut builder = Builder::new(Compression::None);
+        builder.append(0, None, Some(b"v"), &[]).unwrap();
+        let bytes = builder.finish().unwrap();
+        let (header, payload) = (BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..]);
+        let batch = observer.syncs.batch();
+        let partitions = [0, 1].map(|index| {
+            let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index };
+            let partition = Partition::new(key, me, settings.clone(), logs.clone(), observer.clone());
+            let alone = Leadership {
+                replicas: vec![me],
+                isr: vec![me],
+                min_insync_replicas: 1,
+                ..Default::default()
+            };
+            partition.lead(Leadership { epoch: LeaderEpoch(0), ..alone }, 0);
+            partition.append_in(&batch, &header, payload, Acks::All, None, 0).unwrap();
+            partition
+        });
+        let flusher = &observer.syncs.directories[0].flusher;
+        assert_eq!((batch.held_back.borrow().len(), flusher.flush_count()), (1, 0));
+        drop(batch);
+        // This waits for all flushes that were requested.
+        observer.syncs.stop();
+        assert_eq!((partitions.map(|it| it.high_watermark()), flusher.flush_count()), ([Offset(1); 2], 1));
     }
 }

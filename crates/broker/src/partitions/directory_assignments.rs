@@ -240,7 +240,8 @@ mod tests {
 
     use ottla_cluster::image::MetadataRecord;
     use ottla_cluster::replica::{Durability, Leadership};
-    use ottla_partition::partition::{Observer as _, OpenLog as _};
+    use ottla_partition::observers::HealthObserver as _;
+    use ottla_partition::partition::OpenLog as _;
     use ottla_partition::{Partition, TopicSettings};
     use ottla_protocol::generated::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
     use ottla_protocol::ids::Offset;
@@ -332,7 +333,7 @@ mod tests {
         let look = || assignments.look_for_damage(|| Arc::new(image(LOST_DIRECTORY, &[2])));
         look();
         assert_eq!(wanted(&assignments), BTreeMap::new());
-        fixtures::observer(logs).mended(&key, Offset(2));
+        logs.mended(&key, Offset(2));
         look();
         assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), own)]));
     }

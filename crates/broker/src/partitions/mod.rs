@@ -6,6 +6,7 @@ pub(crate) mod disk_monitor;
 pub(crate) mod maintenance;
 pub(crate) mod mover;
 pub(crate) mod produce_rules;
+pub(crate) mod reading;
 pub(crate) mod reconciler;
 pub(crate) mod recovery;
 pub(crate) mod replication;

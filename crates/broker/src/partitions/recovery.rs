@@ -87,11 +87,12 @@ mod tests {
 
     use ottla_cluster::replica::{Following, Proposal};
     use ottla_partition::error::Fault;
-    use ottla_partition::partition::{Observer, OpenLog, OpenedLog, SyncUrgency};
+    use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
+    use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
     use ottla_partition::{PartitionKey, TopicSettings};
     use ottla_protocol::ids::{BrokerId, Offset, Uuid};
     use ottla_storage::directory::LogDirectory;
-    use ottla_storage::log::{LogConfig, LogError, OnDamage, RecoveryReport};
+    use ottla_storage::log::{LogConfig, LogError, OnDamage};
 
     use super::*;
 
@@ -130,15 +131,21 @@ mod tests {
         }
     }
 
-    impl Observer for OpeningBarrier {
+    impl SyncObserver for OpeningBarrier {
+        fn wants_flush(&self, _: &Arc<Partition>, _: SyncUrgency) {}
+    }
+
+    impl DiskObserver for OpeningBarrier {}
+
+    impl HealthObserver for OpeningBarrier {
+        fn failed(&self, _: &PartitionKey, _: Fault, _: &str) {}
+        fn no_room(&self, _: &Arc<LogDirectory>, _: usize) {}
+    }
+
+    impl ReplicationObserver for OpeningBarrier {
         fn propose(&self, _: &Arc<Partition>, _: Proposal) {}
         fn wants_ticks(&self, _: &Arc<Partition>) {}
         fn report_due(&self, _: &PartitionKey, _: Following, _: Offset) {}
-        fn wants_flush(&self, _: &Arc<Partition>, _: SyncUrgency) {}
-        fn synced(&self, _: Duration) {}
-        fn opened(&self, _: &PartitionKey, _: &RecoveryReport) {}
-        fn failed(&self, _: &PartitionKey, _: Fault, _: &str) {}
-        fn no_room(&self, _: &Arc<LogDirectory>, _: usize) {}
     }
 
     #[test]

@@ -129,7 +129,9 @@ impl DeadLetterWriter {
             self.topic_value(&self.partitions.image(), name, "max.message.bytes").parse().unwrap_or(0);
         let batch = {
             let _turn = self.readers.acquire().await.expect("never closed");
-            blocking(|| letters.take_batch(DEAD_LETTER_BATCH_BYTES_MAX.min(bytes_max)))
+            let begun = self.partitions.begin_reads(&mut letters.to_read().into_iter());
+            let pass = begun.await;
+            blocking(|| letters.take_batch(&pass, DEAD_LETTER_BATCH_BYTES_MAX.min(bytes_max)))
         };
         let batch = Bytes::from(batch.map_err(|error| WriteError::Invalid(error.to_string()))?);
         let count = i32::try_from(topic.partitions().count()).unwrap_or(i32::MAX);

@@ -23,9 +23,9 @@ use super::batches::BatchWalk;
 use super::cache::Services;
 use super::sessions::Member;
 use crate::admission::budget::Reservation;
-use crate::clock::now_ms;
 use crate::disks::slow::lock_held_in_reads;
 use crate::limits::SHARE_PARTITION_IDLE_MS;
+use crate::partitions::reading::{LogReader, ReadPass};
 
 /// Tells whether a change was stored. Its sender is dropped if this broker stops delivering the partition.
 pub(crate) type Stored = oneshot::Receiver<Result<(), ErrorCode>>;
@@ -58,6 +58,7 @@ struct Inner {
 /// What a fetch may still take.
 #[derive(Clone, Copy)]
 pub(crate) struct Wanted<'a> {
+    pub pass: &'a ReadPass<'a>,
     pub member: &'a Member,
     pub settings: &'a Arc<ShareSettings>,
     pub records_max: i64,
@@ -133,10 +134,15 @@ impl Deliveries {
     /// As [`Deliveries::acquire`].
     pub(crate) fn available_bytes(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<usize, ErrorCode> {
         let mut inner = self.lock();
-        let Some((_, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(0) };
+        let Some((from, slice, read)) = self.read_next(&mut inner, wanted)? else { return Ok(0) };
         inner.add_waiter(wanted.waiter);
-        self.partition.watch(read.high_watermark, wanted.waiter);
+        self.reader(wanted.settings).watch(wanted.pass, Offset(from), read.high_watermark, wanted.waiter);
         Ok(if read.has_more { usize::MAX } else { slice.len_bytes() })
+    }
+
+    fn reader(&self, settings: &ShareSettings) -> LogReader<'_> {
+        let (partition, source) = (&self.partition, self.leader_epoch.into());
+        LogReader { partition, source, is_read_committed: settings.is_read_committed }
     }
 
     /// Reads from the first record that can be delivered. If there is none, the waiter is registered.
@@ -145,7 +151,7 @@ impl Deliveries {
         inner: &mut Inner,
         wanted: Wanted<'_>,
     ) -> Result<Option<(i64, LogSlice, Read)>, ErrorCode> {
-        let Wanted { member, settings, limits, waiter, .. } = wanted;
+        let Wanted { pass, member, settings, limits, waiter, .. } = wanted;
         if inner.is_retired {
             waiter.wake();
             return Ok(None);
@@ -157,11 +163,8 @@ impl Deliveries {
             inner.add_waiter(waiter);
             return Ok(None);
         };
-        let read = match settings.is_read_committed {
-            true => self.partition.read_committed(Offset(from), limits, self.leader_epoch, now_ms()),
-            false => self.partition.read(Offset(from), limits, self.leader_epoch, now_ms()),
-        };
-        let high_watermark = match read {
+        let reader = self.reader(settings);
+        let high_watermark = match reader.read(pass, Offset(from), limits) {
             Ok(mut read) => match read.slice.take() {
                 Some(slice) => return Ok(Some((from, slice, read))),
                 None => read.high_watermark,
@@ -177,7 +180,7 @@ impl Deliveries {
             Err(error) => return Err(error.code()),
         };
         inner.add_waiter(waiter);
-        self.partition.watch(high_watermark.max(Offset(from)), waiter);
+        reader.watch(pass, Offset(from), high_watermark, waiter);
         Ok(None)
     }
 

@@ -374,13 +374,12 @@ pub(crate) fn assemble(
 ) -> anyhow::Result<(Arc<State>, Arc<Reconciler>)> {
     let observer = LogObserver::start(logs.clone(), metrics.clone())?;
     let (me, listener) = (BrokerId(config.node_id), config.inter_broker_listener.clone());
-    let (credentials, outbox) = (credentials(config)?, observer.outbox.clone());
     let replication = Replication::new(
         config.replication.clone(),
         me,
         listener,
-        credentials,
-        outbox,
+        credentials(config)?,
+        observer.clone(),
         controller.images(),
         metrics.clone(),
     );

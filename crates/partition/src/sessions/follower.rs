@@ -15,6 +15,7 @@ use ottla_storage::producers::ProducerStates;
 use super::throttle::{Allowance, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::follow::{FetchEffect, FetchPosition, FetchedData};
+use crate::observers::SyncObserver;
 use crate::replicate::Now;
 use crate::{Partition, PartitionError, PartitionKey};
 
@@ -381,6 +382,7 @@ impl FollowerSession {
     /// The leader refuses the whole fetch: a new session has to begin.
     pub fn handle(
         &mut self,
+        syncs: &dyn SyncObserver,
         number: u64,
         response: &FetchResponse,
         now: Now,
@@ -392,7 +394,7 @@ impl FollowerSession {
         self.id = response.session_id;
         for topic in &response.responses {
             for data in &topic.partitions {
-                self.take(number, (topic.topic_id, data.partition_index), data, now, notice);
+                self.take(syncs, number, (topic.topic_id, data.partition_index), data, now, notice);
             }
         }
         Ok(())
@@ -401,6 +403,7 @@ impl FollowerSession {
     /// Applies one partition's part of an answer, unless a later request has asked for the partition again: then the later answer counts.
     fn take(
         &mut self,
+        syncs: &dyn SyncObserver,
         number: u64,
         key: Key,
         data: &PartitionData,
@@ -415,7 +418,7 @@ impl FollowerSession {
         if bytes > 0 || high_watermark <= asked.offset {
             self.allowance.spend(asked.traffic, bytes, std::mem::take(&mut entry.reserved_bytes));
         }
-        let followed = match answered(&entry.partition, &asked, data, now.wall_ms) {
+        let followed = match answered(&entry.partition, syncs, &asked, data, now.wall_ms) {
             Ok(followed) => followed,
             // The leader does not know of its leadership yet, or this broker does not know of the next one.
             Err(code) => {
@@ -485,6 +488,7 @@ fn pop_due(keys: &mut BTreeSet<(i64, Key)>, now_ms: i64) -> Option<Key> {
 /// Passes an answer to the partition. The error is the code with which the leader refused.
 fn answered(
     partition: &Arc<Partition>,
+    syncs: &dyn SyncObserver,
     asked: &FetchPosition,
     data: &PartitionData,
     now_ms: i64,
@@ -512,7 +516,7 @@ fn answered(
                 records: records_of(data),
                 start_producers: start_producers.as_ref(),
             };
-            Ok(partition.handle_fetched(&data, now_ms))
+            Ok(partition.handle_fetched(syncs, &data, now_ms))
         }
         Some(ErrorCode::OffsetOutOfRange) if data.leader_end_offset >= 0 => {
             let (start, end) = (Offset(data.log_start_offset), Offset(data.leader_end_offset));

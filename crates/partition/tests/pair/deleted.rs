@@ -1,7 +1,9 @@
 //! What a leader has deleted, and with it what would tell where a follower's log parts from its own.
 
+use std::io::ErrorKind;
+
 use ottla_protocol::ids::{Offset, ProducerId};
-use ottla_storage::files::faulty::Survival;
+use ottla_storage::files::faulty::{Fault, Operation, Survival};
 use ottla_storage::log::LogConfig;
 
 use super::node::{NOW, Node, pair};
@@ -131,4 +133,25 @@ fn a_replica_that_was_away_learns_the_producers_of_what_was_deleted_meanwhile() 
             assert_eq!(node.bounds().1, 6);
         }
     }
+}
+
+#[test]
+fn a_replica_that_cannot_append_the_batch_around_its_start_counts_nothing_beyond_its_end_as_committed() {
+    let (one, two) = pair();
+    one.lead(0, 1, &[1], 1);
+    one.append(10);
+    one.partition.flush_now();
+    one.partition.delete_records(Offset(5), NOW).unwrap();
+    one.serve(&two).unwrap();
+    // The batch is damaged on its way, so the replica learns only what is committed.
+    one.serve_with(&two, |records| *records.last_mut().unwrap() ^= 1).unwrap_err();
+    assert_eq!((two.bounds(), two.high_watermark()), ((5, 5), 5));
+    let (operation, error) = (Operation::Write, ErrorKind::StorageFull);
+    let path_suffix = "00000000000000000000.log".to_owned();
+    two.files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 0 });
+    one.serve(&two).unwrap_err();
+    assert_eq!((two.bounds(), two.high_watermark()), ((0, 0), 0));
+    two.files.heal();
+    one.catch_up(&two);
+    assert_eq!((two.bounds(), two.high_watermark()), ((5, 10), 10));
 }

@@ -541,9 +541,15 @@ fn answers_to_old_questions_change_nothing() {
         start_producers: None,
     };
     leader.catch_up(&follower);
-    assert_eq!(follower.partition.handle_fetched(&late, NOW).unwrap(), FetchEffect::Dropped);
+    assert_eq!(
+        follower.partition.handle_fetched(&*follower.owner, &late, NOW).unwrap(),
+        FetchEffect::Dropped
+    );
     follower.follow(1, 4);
-    assert_eq!(follower.partition.handle_fetched(&late, NOW).unwrap(), FetchEffect::Dropped);
+    assert_eq!(
+        follower.partition.handle_fetched(&*follower.owner, &late, NOW).unwrap(),
+        FetchEffect::Dropped
+    );
     assert!(follower.partition.durable_report().is_none(), "the logs were not compared in this leadership");
 }
 

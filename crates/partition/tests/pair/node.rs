@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use ottla_cluster::replica::{
     Durability, DurableReport, Fetched, FollowerFetch, Following, Leadership, Proposal,
@@ -10,7 +9,8 @@ use ottla_cluster::replica::{
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::error::Fault;
 use ottla_partition::follow::{FetchEffect, FetchedData};
-use ottla_partition::partition::{Observer, OpenLog, OpenedLog, SyncUrgency};
+use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
+use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
 use ottla_partition::replicate::Now;
 use ottla_partition::{Partition, PartitionError, PartitionKey, TopicSettings};
@@ -19,7 +19,7 @@ use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
 
 pub const NOW: i64 = 1_700_000_000_000;
@@ -72,20 +72,23 @@ impl OpenLog for TestObserver {
     }
 }
 
-impl Observer for TestObserver {
+impl SyncObserver for TestObserver {
     fn wants_flush(&self, _: &Arc<Partition>, urgency: SyncUrgency) {
         self.syncs.lock().unwrap().push(urgency);
     }
+}
 
-    fn synced(&self, _: Duration) {}
-    fn opened(&self, _: &PartitionKey, _: &RecoveryReport) {}
+impl DiskObserver for TestObserver {}
 
+impl HealthObserver for TestObserver {
     fn failed(&self, _: &PartitionKey, _: Fault, reason: &str) {
         self.failed.lock().unwrap().push(reason.to_owned());
     }
 
     fn no_room(&self, _: &Arc<LogDirectory>, _: usize) {}
+}
 
+impl ReplicationObserver for TestObserver {
     fn propose(&self, _: &Arc<Partition>, proposal: Proposal) {
         self.proposals.lock().unwrap().push(proposal);
     }
@@ -218,7 +221,7 @@ impl Node {
                     records: &records,
                     start_producers: read.start_producers.as_ref(),
                 };
-                follower.partition.handle_fetched(&data, NOW)
+                follower.partition.handle_fetched(&*follower.owner, &data, NOW)
             }
             Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
                 let asked = Fetched { leader_epoch, offset, diverging: None };

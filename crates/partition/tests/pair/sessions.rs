@@ -148,11 +148,11 @@ fn followed() -> (Node, FollowerSession, u64) {
 }
 
 /// The leader answers without records, and says where its log begins.
-fn answer(session: &mut FollowerSession, number: u64, start: i64) {
+fn answer(follower: &Node, session: &mut FollowerSession, number: u64, start: i64) {
     let data = PartitionData { high_watermark: 5, log_start_offset: start, ..Default::default() };
     let topic = FetchableTopicResponse { topic_id: TOPIC, partitions: vec![data], ..Default::default() };
     let response = FetchResponse { session_id: 7, responses: vec![topic], ..Default::default() };
-    session.handle(number, &response, TIME, &mut |_| {}).unwrap();
+    session.handle(&*follower.owner, number, &response, TIME, &mut |_| {}).unwrap();
 }
 
 /// Where the leader is told that the log begins, if it is told anything while a request is parked there.
@@ -164,7 +164,7 @@ fn told_start(session: &mut FollowerSession, steady_ms: i64) -> Option<i64> {
 #[test]
 fn a_leader_hears_behind_a_sync_that_what_it_deleted_is_deleted_here() {
     let (follower, mut session, number) = followed();
-    answer(&mut session, number, 3);
+    answer(&follower, &mut session, number, 3);
     assert_eq!(told_start(&mut session, 0), None, "it is in memory only");
     follower.partition.flush_now();
     session.synced((TOPIC, 0));
@@ -186,7 +186,7 @@ fn a_leader_hears_also_of_what_was_deleted_here_before_it_answered() {
             sync(&mut session);
         }
         assert_eq!(told_start(&mut session, 0), None, "it may have what is deleted here");
-        answer(&mut session, number, 5);
+        answer(&follower, &mut session, number, 5);
         if !is_synced_before {
             assert_eq!(told_start(&mut session, 0), None);
             sync(&mut session);
@@ -200,12 +200,12 @@ fn a_start_that_could_not_be_written_down_is_told_later() {
     let (follower, mut session, number) = followed();
     let (operation, error) = (Operation::Write, ErrorKind::StorageFull);
     follower.files.fail(Fault { operation, path_suffix: String::new(), after: 0, error, written_bytes: 0 });
-    answer(&mut session, number, 3);
+    answer(&follower, &mut session, number, 3);
     follower.partition.flush_now();
     session.synced((TOPIC, 0));
     assert_eq!([0, 999, 1000].map(|at| told_start(&mut session, at)), [None, None, Some(0)]);
     follower.files.heal();
-    answer(&mut session, number + 1, 3);
+    answer(&follower, &mut session, number + 1, 3);
     follower.partition.flush_now();
     session.synced((TOPIC, 0));
     assert_eq!(told_start(&mut session, 1000), Some(3));
@@ -220,7 +220,7 @@ fn a_leader_is_told_at_once_that_another_leads_and_later_that_a_replica_is_gone(
     session.follow(follower.partition.clone());
     let (number, _) = session.next_request(BrokerId(2), 2, 0, TIME).unwrap();
     let response = FetchResponse { session_id: 7, ..Default::default() };
-    session.handle(number, &response, TIME, &mut |_| {}).unwrap();
+    session.handle(&*follower.owner, number, &response, TIME, &mut |_| {}).unwrap();
     // One request is parked at the leader all the time.
     let told = |session: &mut FollowerSession, steady_ms: i64| -> Option<Vec<Uuid>> {
         let (_, request) = session.next_request(BrokerId(2), 2, 1, Now { steady_ms, ..TIME })?;

@@ -203,7 +203,7 @@ impl Process {
                 }
                 env.trace.tell(|| format!("broker {id} follows {from}: {notice:?}"));
             };
-            fetcher.session.handle(number, response, now, &mut notice).is_ok()
+            fetcher.session.handle(&*self.owner, number, response, now, &mut notice).is_ok()
         });
         if is_served {
             fetcher.failures = 0;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use ottla_cluster::replica::{Following, Proposal};
 use ottla_partition::error::Fault;
-use ottla_partition::partition::{Observer, OpenLog, OpenedLog, SyncUrgency};
+use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
+use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Offset;
 use ottla_storage::descriptors::Descriptors;
@@ -146,13 +146,15 @@ impl OpenLog for Owner {
     }
 }
 
-impl Observer for Owner {
+impl SyncObserver for Owner {
     fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
         self.push(PartitionEvent::Flush(tp(partition.key()), urgency));
     }
+}
 
-    fn synced(&self, _: Duration) {}
+impl DiskObserver for Owner {}
 
+impl HealthObserver for Owner {
     fn opened(&self, key: &PartitionKey, report: &RecoveryReport) {
         self.push(PartitionEvent::Opened(tp(key), report.clone()));
     }
@@ -173,7 +175,9 @@ impl Observer for Owner {
         directory.mark_full();
         self.push(PartitionEvent::NoRoom);
     }
+}
 
+impl ReplicationObserver for Owner {
     fn propose(&self, partition: &Arc<Partition>, proposal: Proposal) {
         self.push(PartitionEvent::Propose(tp(partition.key()), proposal));
     }

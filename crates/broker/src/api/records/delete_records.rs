@@ -2,9 +2,7 @@
 //! in Kafka, all replicas on serving brokers have deleted as much. Eligible replicas must have done so, too, even on fenced brokers: they
 //! may lead next, and the records would reappear.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use ottla_partition::Partition;
@@ -97,12 +95,8 @@ pub(super) async fn wait_for_replicas(
         if low >= start {
             return Ok(low);
         }
-        let woken = poll_fn(|context| match waiter.poll_woken(context.waker()) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        });
         tokio::select! {
-            () = woken => {}
+            () = waiter.woken() => {}
             // A fenced broker no longer counts, unless its replica is eligible. An error means that this broker stops.
             changed = images.changed() => changed.map_err(|_| ErrorCode::NotLeaderOrFollower)?,
             () = tokio::time::sleep_until(deadline) => return Err(ErrorCode::RequestTimedOut),

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::image::MetadataImage;
+use ottla_partition::append::PendingCommit;
 use ottla_partition::read::{Read, ReadFrom, ReadLimits};
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError};
@@ -23,9 +22,8 @@ use ottla_protocol::wire::{Records, Str};
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::ConnectionInfo;
 use ottla_transport::server::Reply;
+use tokio::time::timeout_at;
 
-use crate::admission::budget::Reservation;
-use crate::admission::quotas::Meter;
 use crate::api::call::Call;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::fetch_sessions::{FetchPlan, FetchTarget, Session, SessionRequest, TopicRef};
@@ -33,11 +31,9 @@ use crate::api::records::replica_selector::ReplicaSelector;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
-use crate::clock::now_ms;
-use crate::disks::slow::{ReadTurn, Turn};
-use crate::disks::syncs::together;
 use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX};
 use crate::observations::FetchSample;
+use crate::partitions::reading::{LogReader, ReadPass};
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
@@ -58,22 +54,14 @@ pub(crate) const READ_COMMITTED: i8 = 1;
 /// answer them, too.
 pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 
-/// A response and the stored records that belong into it.
-pub(crate) struct Fetched {
-    /// The message, with lengths where records are spliced in.
-    pub response: FetchResponse,
-    /// The records to splice in, in order.
-    pub slices: Vec<LogSlice>,
-}
+/// A response, with lengths where records are spliced in, and those records in order.
+type Fetched = (FetchResponse, Vec<LogSlice>);
 
-/// A fetch in progress: it reads the partitions, and waits while they have too little data.
-pub(crate) struct FetchWait {
-    state: Arc<State>,
+/// What a consumer has asked for.
+struct Fetch {
     connection: Arc<ConnectionInfo>,
     /// The client's rights; `None` if it may read everything.
     access: Option<Arc<Access>>,
-    /// `None` if no quota applies.
-    meter: Option<Arc<Meter>>,
     session: Option<Arc<Session>>,
     full: bool,
     wanted: Vec<FetchTarget>,
@@ -83,27 +71,10 @@ pub(crate) struct FetchWait {
     /// How many of `wanted` had a lasting error when they were first read.
     unreadable: Option<usize>,
     limits: Limits,
-    /// The request's version: old clients do not know some codecs and errors.
-    version: i16,
     /// Whether the request has [`DEBUGGING_REPLICA_ID`].
     is_debugging: bool,
     /// `None` if only leaders answer.
     selector: Option<ReplicaSelector>,
-    waiter: Arc<Waiter>,
-    deadline: Option<Pin<Box<tokio::time::Sleep>>>,
-    max_wait: Duration,
-    /// Whether the waiter is registered with the partitions.
-    parked: bool,
-    /// Memory reserved for a waiting request.
-    reservation: Option<Reservation>,
-    /// What has to happen before the partitions are read again.
-    awaited: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// Whether they have been read. Only the first read can lack records that were acknowledged before the request arrived.
-    has_read: bool,
-    /// Whether the controller was asked if this broker still leads. A client that gets OFFSET_OUT_OF_RANGE resets its position. If the
-    /// offset is beyond the end of this log, another broker may lead by now and have given that offset to the client.
-    has_checked_leadership: bool,
-    turn: ReadTurn,
     received: Instant,
     /// Whether its positions are to be noted in any case.
     is_sample_due: bool,
@@ -116,6 +87,7 @@ struct Limits {
     /// Most partitions that may return records.
     slices_max: usize,
     read_committed: bool,
+    max_wait: Duration,
 }
 
 /// Result of reading all partitions once.
@@ -167,19 +139,27 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         if !may_follow {
             return Ok(fetch_refused(&call, ErrorCode::ClusterAuthorizationFailed));
         }
-        let wait = leader::handle(&state.followers, &state.partitions, &request).map(|wait| async {
-            let answer = wait.await;
-            Fetched { response: answer.response, slices: answer.slices }
+        let call = call.unmetered();
+        return Ok(match leader::handle(&state.followers, &state.partitions, &request) {
+            Ok(wait) => Reply::long_poll(async move {
+                let answer = wait.await;
+                call.spliced(&answer.response, answer.slices)
+            }),
+            Err(code) => fetch_refused(&call, code),
         });
-        return Ok(streamed(call.unmetered(), wait));
     }
     // A consumer whose login expires while it waits must not get records that arrive after that.
     if let Some(left) = state.authentication.time_left(connection) {
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(left.as_millis()).unwrap_or(i32::MAX));
     }
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
-    let wait = handle(state, connection, client_id, &request, &call, access);
-    Ok(streamed(call, wait))
+    Ok(match handle(state, connection, client_id, &request, call.version, access) {
+        Ok(mut fetch) => Reply::long_poll(async move {
+            let (response, slices) = fetch.run(&call).await;
+            call.spliced(&response, slices)
+        }),
+        Err(code) => fetch_refused(&call, code),
+    })
 }
 
 /// Starts a consumer's fetch. Fetches of followers are handled in [`crate::partitions::replication::leader`].
@@ -191,10 +171,9 @@ fn handle(
     connection: &Arc<ConnectionInfo>,
     client_id: Option<&Str>,
     request: &FetchRequest,
-    call: &Call,
+    version: i16,
     access: Option<Arc<Access>>,
-) -> Result<FetchWait, ErrorCode> {
-    let version = call.version;
+) -> Result<Fetch, ErrorCode> {
     if request.max_wait_ms < 0 || request.min_bytes < 0 || request.max_bytes < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -212,11 +191,9 @@ fn handle(
     };
     let max_bytes = as_bytes(request.max_bytes).min(state.config.fetch_max_bytes as usize);
     let is_debugging = [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID);
-    Ok(FetchWait {
-        state: state.clone(),
+    Ok(Fetch {
         connection: connection.clone(),
         access,
-        meter: call.meter.clone(),
         session,
         full,
         wanted,
@@ -228,19 +205,10 @@ fn handle(
             max_bytes,
             slices_max: state.partitions.logs.files_of_reply_max(),
             read_committed: request.isolation_level == READ_COMMITTED,
+            max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
         },
-        version,
         is_debugging,
         selector: ReplicaSelector::new(state, version, &request.rack_id).filter(|_| !is_debugging),
-        waiter: Waiter::new(),
-        deadline: None,
-        max_wait: Duration::from_millis(request.max_wait_ms.unsigned_abs().into()),
-        parked: false,
-        reservation: None,
-        awaited: None,
-        has_read: false,
-        has_checked_leadership: false,
-        turn: ReadTurn::default(),
         received,
         is_sample_due,
     })
@@ -298,10 +266,74 @@ fn fetch_target(topic: TopicRef, partition: &FetchPartition) -> FetchTarget {
     }
 }
 
-impl FetchWait {
+impl Fetch {
+    /// Reads the partitions, and waits while they have too little data. With enough data it is ready at its first poll. While it
+    /// waits, it holds no records, and its memory is reserved.
+    async fn run(&mut self, call: &Call) -> Fetched {
+        let state = &*call.state;
+        let (mut is_first, mut has_checked_leadership) = (true, false);
+        let (mut reservation, mut deadline) = (None, None);
+        let mut may_wait = |fetch: &Self| {
+            reservation = reservation
+                .take()
+                .or_else(|| state.sessions.reserve_waiting(&fetch.connection, &fetch.wanted));
+            reservation.is_some()
+        };
+        loop {
+            self.resolve(call);
+            let begun = state.partitions.begin_reads(&mut self.found.iter().flatten());
+            let pass = begun.await;
+            if pass.has_waited() {
+                self.resolve(call);
+            }
+            let mut round = self.read(call, &pass);
+            // Only the first read can lack records that were acknowledged before the request arrived.
+            if std::mem::take(&mut is_first) && !round.unsynced.is_empty() && may_wait(self) {
+                let commits = pass.commit_log_ends(&round.unsynced);
+                drop((pass, round));
+                Box::pin(synced(state, &self.connection, commits)).await;
+                continue;
+            }
+            // A client that gets OFFSET_OUT_OF_RANGE resets its position. If the offset is beyond the end of this log, another broker
+            // may lead by now and have given that offset to the client.
+            if round.is_leader_uncertain && !has_checked_leadership {
+                if may_wait(self) {
+                    drop((pass, round));
+                    has_checked_leadership = true;
+                    Box::pin(state.controller.clone().confirm_leadership()).await;
+                    continue;
+                }
+                // There is no memory for waiting: the client has to retry.
+                round.redirect_to_leader();
+            }
+            let is_first_wait = deadline.is_none();
+            self.sample(state, &round, is_first_wait);
+            let Limits { min_bytes, max_wait, .. } = self.limits;
+            let has_enough = round.bytes >= min_bytes || round.has_more || !round.preferred.is_empty();
+            let is_due = has_enough || round.failed || self.wanted.is_empty() || max_wait.is_zero();
+            // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
+            // wait.
+            if !is_due && is_first_wait && self.session.is_none() && name_once(&mut self.wanted) {
+                (self.resolved_by, self.unreadable) = (None, None);
+                continue;
+            }
+            if is_due || !may_wait(self) {
+                drop(pass);
+                return self.finish(call, round);
+            }
+            let waiter = self.watch(&pass, &round);
+            drop((pass, round));
+            let left = max_wait.saturating_sub(self.received.elapsed());
+            let until = *deadline.get_or_insert_with(|| tokio::time::Instant::now() + left);
+            if timeout_at(until, waiter.woken()).await.is_err() {
+                self.limits.max_wait = Duration::ZERO;
+            }
+        }
+    }
+
     /// Looks up the partitions, unless that was done with the current metadata.
-    fn resolve(&mut self) {
-        let image = self.state.image();
+    fn resolve(&mut self, call: &Call) {
+        let (state, image) = (&*call.state, call.state.image());
         let is_known = self.resolved_by.as_ref().is_some_and(|known| Arc::ptr_eq(known, &image));
         // A missing partition may have been created since, even if the metadata is the same.
         if is_known && self.found.iter().all(Result::is_ok) {
@@ -319,12 +351,12 @@ impl FetchWait {
             let topic = match &last {
                 Some((name, topic)) if **name == wanted.topic => topic,
                 Some(_) | None => {
-                    let topic = find_topic(&self.state, &image, self.access.as_deref(), &wanted.topic);
+                    let topic = find_topic(state, &image, self.access.as_deref(), &wanted.topic);
                     &last.insert((&wanted.topic, topic)).1
                 }
             };
             let found = match topic {
-                Ok(topic) if self.version < ZSTD_SINCE && topic.rules.stores_zstd() => {
+                Ok(topic) if call.version < ZSTD_SINCE && topic.rules.stores_zstd() => {
                     Err(ErrorCode::UnsupportedCompressionType)
                 }
                 Ok(topic) => topic.partition(wanted.index).cloned(),
@@ -335,19 +367,13 @@ impl FetchWait {
         self.resolved_by = Some(image);
     }
 
-    /// Looks up the partitions, and is ready when they may be read.
-    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Turn> {
-        self.resolve();
-        self.turn.poll(context, &self.state.partitions.logs, self.found.iter().flatten())
-    }
-
     /// Reads every partition in order until the limits are reached.
-    fn read(&mut self) -> ReadRound {
-        let now_ms = now_ms();
+    fn read(&mut self, call: &Call, pass: &ReadPass<'_>) -> ReadRound {
+        let state = &*call.state;
         let parts = Vec::with_capacity(self.wanted.len());
         // Asked for each read: while this request has waited, others may have used the quota.
         let asked = self.limits.max_bytes;
-        let allowed = self.meter.as_ref().map_or(Some(asked), |meter| meter.fetch_bytes_max(asked));
+        let allowed = call.meter.as_ref().map_or(Some(asked), |meter| meter.fetch_bytes_max(asked));
         let mut round = ReadRound {
             parts,
             bytes: 0,
@@ -362,13 +388,13 @@ impl FetchWait {
         };
         let selection = self.selector.as_ref().zip(self.resolved_by.as_deref());
         let candidates = selection.map_or_else(Vec::new, |(selector, image)| {
-            selector.candidates(&self.state, image, self.connection.listener())
+            selector.candidates(state, image, self.connection.listener())
         });
         let (mut unreadable, mut aborted_bytes) = (0, 0);
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
             let source = match (selection, found) {
                 (Some((_, image)), Ok(partition)) => {
-                    ReplicaSelector::source(&self.state, image, partition, wanted.epoch)
+                    ReplicaSelector::source(state, image, partition, wanted.epoch)
                 }
                 _ if self.is_debugging => ReadFrom::AnyReplica,
                 _ => wanted.epoch.into(),
@@ -384,16 +410,12 @@ impl FetchWait {
                 if is_full { 0 } else { allowed.unwrap_or(0).saturating_sub(round.bytes + aborted_bytes) };
             let at_least_one_batch = round.bytes == 0 && preferred.is_none() && !round.is_withheld;
             let limits = ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch };
-            let read = |partition: &Arc<Partition>| match self.limits.read_committed {
-                true => partition.read_committed(wanted.offset, limits, source, now_ms),
-                false => partition.read(wanted.offset, limits, source, now_ms),
-            };
             let part = match found {
-                Ok(partition) => read(partition).map_err(|error| {
+                Ok(partition) => self.reader(partition, source).read(pass, wanted.offset, limits).map_err(|error| {
                     tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
                     let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
                     round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
-                    self.refusal(partition, error.code())
+                    Self::refusal(call, partition, error.code())
                 }),
                 Err(code) => Err(*code),
             };
@@ -426,12 +448,12 @@ impl FetchWait {
         round
     }
 
-    fn refusal(&self, partition: &Partition, code: ErrorCode) -> ErrorCode {
+    fn refusal(call: &Call, partition: &Partition, code: ErrorCode) -> ErrorCode {
         match code {
             // This error implies where the log ends, which may be wrong if another broker leads by now.
-            ErrorCode::OffsetOutOfRange => self.state.controller.check_ends(partition).err().unwrap_or(code),
+            ErrorCode::OffsetOutOfRange => call.state.controller.check_ends(partition).err().unwrap_or(code),
             // Old clients do not know this error and would give up. With NOT_LEADER_OR_FOLLOWER they look for the leader.
-            ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_SINCE => {
+            ErrorCode::KafkaStorageError if call.version < STORAGE_ERROR_SINCE => {
                 ErrorCode::NotLeaderOrFollower
             }
             other => other,
@@ -439,11 +461,11 @@ impl FetchWait {
     }
 
     /// Notes the positions if that is due, or if no later fetch may show them soon: before a long wait, and when one is out of range.
-    fn sample(&mut self, round: &ReadRound) {
+    fn sample(&mut self, state: &State, round: &ReadRound, is_first_wait: bool) {
         let is_out_of_range =
             |part: &Result<Read, ErrorCode>| matches!(part, Err(ErrorCode::OffsetOutOfRange));
         let waits_long =
-            !self.parked && round.bytes == 0 && !round.failed && self.max_wait > FETCH_SAMPLE_PERIOD;
+            is_first_wait && round.bytes == 0 && !round.failed && self.limits.max_wait > FETCH_SAMPLE_PERIOD;
         let is_due = std::mem::take(&mut self.is_sample_due);
         if !(is_due || waits_long || round.failed && round.parts.iter().any(is_out_of_range)) {
             return;
@@ -453,45 +475,35 @@ impl FetchWait {
             let partition = found.as_ref().ok().filter(|_| part.is_ok() || is_out_of_range(part))?;
             Some((partition.key(), wanted.offset, part.is_ok()))
         });
-        let wait = if waits_long { self.max_wait } else { Duration::ZERO };
+        let wait = if waits_long { self.limits.max_wait } else { Duration::ZERO };
         let isolation_level = self.limits.read_committed.into();
         let sample = FetchSample { received: self.received, wait, isolation_level, partitions };
-        self.state.observations.sample(self.connection.id(), sample);
+        state.observations.sample(self.connection.id(), sample);
     }
 
-    /// Reserves memory for waiting, unless that is done. Returns false if there is none for this client.
-    fn reserve_waiting(&mut self) -> bool {
-        if self.reservation.is_none() {
-            self.reservation = self.state.sessions.reserve_waiting(&self.connection, &self.wanted);
-        }
-        self.reservation.is_some()
+    fn reader<'a>(&self, partition: &'a Arc<Partition>, source: ReadFrom) -> LogReader<'a> {
+        LogReader { partition, source, is_read_committed: self.limits.read_committed }
     }
 
-    /// Registers the waiter with every partition that has no more data.
-    fn park(&mut self, round: &ReadRound) {
-        if self.parked {
-            // Partitions without changes still have the old waiter, and forget it once it is dropped.
-            self.waiter = Waiter::new();
-        }
+    /// A waiter that is registered with every partition that has no more data. Partitions forget it once it is dropped.
+    fn watch(&self, pass: &ReadPass<'_>, round: &ReadRound) -> Arc<Waiter> {
+        let waiter = Waiter::new();
         for (at, ((wanted, found), part)) in self.wanted.iter().zip(&self.found).zip(&round.parts).enumerate()
         {
-            // A replica that does not lead would wake the waiter at once, again and again: tools wait until the deadline.
-            if let (Ok(read), Ok(partition)) = (part, found)
-                && !self.is_debugging
-            {
-                let beyond = read.high_watermark.max(wanted.offset);
-                match round.followed.contains(&at) {
-                    true => partition.watch_as_follower(beyond, &self.waiter),
-                    false => partition.watch(beyond, &self.waiter),
-                }
-            }
+            let (Ok(read), Ok(partition)) = (part, found) else { continue };
+            let source = match round.followed.contains(&at) {
+                true => ReadFrom::Follower(wanted.epoch),
+                false if self.is_debugging => ReadFrom::AnyReplica,
+                false => ReadFrom::Leader(wanted.epoch),
+            };
+            self.reader(partition, source).watch(pass, wanted.offset, read.high_watermark, &waiter);
         }
-        self.parked = true;
+        waiter
     }
 
-    fn finish(&mut self, round: ReadRound) -> Fetched {
-        self.state.metrics.fetched_bytes.add(round.bytes as u64);
-        if let Some(meter) = &self.meter {
+    fn finish(&self, call: &Call, round: ReadRound) -> Fetched {
+        call.state.metrics.fetched_bytes.add(round.bytes as u64);
+        if let Some(meter) = &call.meter {
             if round.is_withheld && round.has_more {
                 meter.withhold();
             }
@@ -527,16 +539,16 @@ impl FetchWait {
         if let Some(session) = &self.session {
             session.after_reply(&answered);
         }
-        if round.failed && self.version >= LEADERS_SINCE {
-            self.name_leaders(&mut response);
+        if round.failed && call.version >= LEADERS_SINCE {
+            self.name_leaders(&call.state, &mut response);
         }
-        Fetched { response, slices }
+        (response, slices)
     }
 
     /// Names the leaders of partitions that other brokers lead, so that the client goes there directly.
-    fn name_leaders(&self, response: &mut FetchResponse) {
+    fn name_leaders(&self, state: &State, response: &mut FetchResponse) {
         let Some(image) = &self.resolved_by else { return };
-        let mut leaders = CurrentLeaders::new(&self.state, image, self.connection.listener());
+        let mut leaders = CurrentLeaders::new(state, image, self.connection.listener());
         for topic in &mut response.responses {
             let Some(known) = leaders.topic(&topic.topic, &topic.topic_id) else { continue };
             for data in &mut topic.partitions {
@@ -557,13 +569,12 @@ impl FetchWait {
     }
 }
 
-/// Has the partitions synced, and is ready when all that they hold now is visible: so a client reads what it has written with acks=1.
+/// Ready when the ends of the logs are visible: so a client reads what it has written with acks=1.
 pub(super) fn synced(
     state: &State,
     connection: &ConnectionInfo,
-    partitions: &[Arc<Partition>],
+    commits: Vec<PendingCommit>,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let commits: Vec<_> = together(|| partitions.iter().filter_map(Partition::commit_log_end).collect());
     let wait_max =
         FETCH_SYNC_WAIT_MAX.min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));
     let all = async {
@@ -643,75 +654,6 @@ pub(super) fn find_topic(
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     state.partitions.served(known)
-}
-
-impl Future for FetchWait {
-    type Output = Fetched;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Fetched> {
-        loop {
-            if let Some(awaited) = &mut self.awaited {
-                ready!(awaited.as_mut().poll(context));
-                self.awaited = None;
-            } else if self.parked && !self.turn.is_awaited() && !self.waiter.poll_woken(context.waker()) {
-                let expired = match &mut self.deadline {
-                    Some(deadline) => deadline.as_mut().poll(context).is_ready(),
-                    None => false,
-                };
-                if !expired {
-                    return Poll::Pending;
-                }
-                self.max_wait = Duration::ZERO;
-            }
-            let _turn = ready!(self.poll_turn(context));
-            // Reads may request syncs.
-            let mut round = together(|| self.read());
-            let is_first = !std::mem::replace(&mut self.has_read, true);
-            if is_first && !round.unsynced.is_empty() && self.reserve_waiting() {
-                self.awaited = Some(Box::pin(synced(&self.state, &self.connection, &round.unsynced)));
-                continue;
-            }
-            if round.is_leader_uncertain && !self.has_checked_leadership {
-                if self.reserve_waiting() {
-                    self.has_checked_leadership = true;
-                    self.awaited = Some(Box::pin(self.state.controller.clone().confirm_leadership()));
-                    continue;
-                }
-                // There is no memory for waiting: the client has to retry.
-                round.redirect_to_leader();
-            }
-            self.sample(&round);
-            let has_enough =
-                round.bytes >= self.limits.min_bytes || round.has_more || !round.preferred.is_empty();
-            if has_enough || round.failed || self.wanted.is_empty() || self.max_wait.is_zero() {
-                return Poll::Ready(self.finish(round));
-            }
-            // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
-            // wait.
-            if !self.parked && self.session.is_none() && name_once(&mut self.wanted) {
-                (self.resolved_by, self.unreadable) = (None, None);
-                continue;
-            }
-            if !self.reserve_waiting() {
-                return Poll::Ready(self.finish(round));
-            }
-            if self.deadline.is_none() {
-                let left = self.max_wait.saturating_sub(self.received.elapsed());
-                self.deadline = Some(Box::pin(tokio::time::sleep(left)));
-            }
-            self.park(&round);
-        }
-    }
-}
-
-fn streamed(call: Call, wait: Result<impl Future<Output = Fetched> + Send + 'static, ErrorCode>) -> Reply {
-    match wait {
-        Ok(wait) => Reply::long_poll(async move {
-            let fetched = wait.await;
-            call.spliced(&fetched.response, fetched.slices)
-        }),
-        Err(code) => fetch_refused(&call, code),
-    }
 }
 
 fn fetch_refused(call: &Call, code: ErrorCode) -> Reply {

@@ -1,25 +1,24 @@
 //! ListOffsets: finds the earliest offset, the latest, the one with the highest timestamp, or the first at or after a timestamp.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use ottla_partition::Partition;
+use ottla_partition::PartitionError;
 use ottla_partition::append::PendingCommit;
 use ottla_partition::read::ReadFrom;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopicResponse,
+    ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::wire::Str;
+use ottla_storage::log::TimestampOffset;
 use ottla_transport::server::Reply;
 
 use crate::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
 use crate::api::request::RawRequest;
 use crate::api::state::State;
-use crate::clock::now_ms;
 use crate::handler_response::HandlerResponse;
+use crate::partitions::reading::{LogBounds, LogReader, TimeLookup, find_by_time};
 
 /// The offset after the last visible record.
 const LATEST: i64 = -1;
@@ -37,26 +36,30 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// First version whose clients know OFFSET_NOT_AVAILABLE. Older ones get another code after which clients retry.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 
-/// Who asks, which determines where a log ends for them.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reader {
-    /// At the high watermark.
-    Uncommitted,
-    /// At the last stable offset.
-    Committed,
-    /// A tool that compares replicas: at the end of this one.
-    Debugging,
+/// What one partition of a request leads to.
+enum Lookup {
+    Done(ListOffsetsPartitionResponse),
+    ByTime(TimeLookup, Visible),
 }
+
+/// What a client may be told of a search by time.
+#[derive(Clone, Copy)]
+struct Visible {
+    /// The last stable offset, if the client reads only committed records.
+    below: Option<Offset>,
+    is_settled: bool,
+}
+
+/// A search by time, and the indexes of its topic and partition in the response.
+type Search = (TimeLookup, (Visible, usize, usize));
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let (state, version, connection) = (raw.state.clone(), raw.call.version, raw.connection.clone());
     raw.respond(move |_, request: ListOffsetsRequest| {
         let unsettled = unsettled(&state, &request);
         let reads_records = reads_records(&request);
-        let (answering, connection_id) = (state.clone(), connection.id());
-        let answer = move || handle(&answering, connection_id, &request, version);
         if unsettled.is_empty() && !reads_records {
-            return HandlerResponse::Now(answer());
+            return HandlerResponse::Now(handle(&state, connection.id(), &request, version).0);
         }
         HandlerResponse::Later(Box::pin(async move {
             for end in unsettled {
@@ -64,9 +67,18 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
                 end.await.ok();
             }
             if !reads_records {
-                return answer();
+                return handle(&state, connection.id(), &request, version).0;
             }
-            state.work_queues.lookups.run_blocking(connection.client(), answer).await
+            let turn = state.work_queues.lookups.acquire(connection.client()).await;
+            let (mut response, searches) = handle(&state, connection.id(), &request, version);
+            let (lookups, entries): (Vec<_>, Vec<_>) = searches.into_iter().unzip();
+            let results = find_by_time(lookups, Some(turn)).await;
+            for (result, (visible, topic, partition)) in results.into_iter().zip(entries) {
+                let answer = &mut response.topics[topic].partitions[partition];
+                let partition_index = answer.partition_index;
+                *answer = ListOffsetsPartitionResponse { partition_index, ..visible.answer(result, version) };
+            }
+            response
         }))
     })
 }
@@ -90,35 +102,31 @@ pub(crate) fn unsettled(state: &State, request: &ListOffsetsRequest) -> Vec<Pend
     unsettled
 }
 
-/// Whether the request searches by timestamp. That reads and decompresses records, which must not happen on a thread that serves
-/// connections.
-pub(crate) fn reads_records(request: &ListOffsetsRequest) -> bool {
+/// Whether the request searches by timestamp, for which clients take turns.
+fn reads_records(request: &ListOffsetsRequest) -> bool {
     let mut asked = request.topics.iter().flat_map(|topic| &topic.partitions);
     asked.any(|asked| asked.timestamp >= 0 || asked.timestamp == MAX_TIMESTAMP)
 }
 
-/// Answers ListOffsets.
+/// Answers ListOffsets, but for the searches by time.
 fn handle(
     state: &State,
     connection_id: u64,
     request: &ListOffsetsRequest,
     version: i16,
-) -> ListOffsetsResponse {
+) -> (ListOffsetsResponse, Vec<Search>) {
     let image = state.image();
-    let now_ms = now_ms();
     let twice = named_twice(request);
-    let reader = match request.isolation_level {
-        _ if request.replica_id == DEBUGGING_REPLICA_ID => Reader::Debugging,
-        READ_COMMITTED => Reader::Committed,
-        _ => Reader::Uncommitted,
-    };
+    let is_debugging = request.replica_id == DEBUGGING_REPLICA_ID;
+    let is_read_committed = request.isolation_level == READ_COMMITTED && !is_debugging;
+    let mut searches = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index);
             let tells_end = asked.timestamp >= LATEST || asked.timestamp == MAX_TIMESTAMP;
-            let partition = partition.and_then(|found| match tells_end && reader != Reader::Debugging {
+            let partition = partition.and_then(|found| match tells_end && !is_debugging {
                 true => state.controller.check_ends(&found).map(|()| found),
                 false => Ok(found),
             });
@@ -127,7 +135,16 @@ fn handle(
                     failed(ErrorCode::InvalidRequest)
                 }
                 Ok(partition) => {
-                    let answer = look_up(&partition, asked, reader, version, now_ms);
+                    let epoch = LeaderEpoch(asked.current_leader_epoch);
+                    let source = if is_debugging { ReadFrom::AnyReplica } else { epoch.into() };
+                    let reader = LogReader { partition: &partition, source, is_read_committed };
+                    let answer = match look_up(reader, asked.timestamp, version) {
+                        Lookup::Done(answer) => answer,
+                        Lookup::ByTime(lookup, visible) => {
+                            searches.push((lookup, (visible, topics.len(), partitions.len())));
+                            ListOffsetsPartitionResponse::default()
+                        }
+                    };
                     if asked.timestamp == LATEST && answer.error_code == 0 {
                         state.observations.listed_end(connection_id, partition.key(), Offset(answer.offset));
                     }
@@ -140,7 +157,7 @@ fn handle(
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions, ..Default::default() });
     }
-    ListOffsetsResponse { topics, ..Default::default() }
+    (ListOffsetsResponse { topics, ..Default::default() }, searches)
 }
 
 /// Partitions that are named more than once. They are refused as in Kafka, since each search by timestamp costs a read.
@@ -152,17 +169,8 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
     named.filter(|partition| !once.insert(*partition)).collect()
 }
 
-fn look_up(
-    partition: &Arc<Partition>,
-    asked: &ListOffsetsPartition,
-    reader: Reader,
-    version: i16,
-    now_ms: i64,
-) -> ListOffsetsPartitionResponse {
-    let is_debugging = reader == Reader::Debugging;
-    let source =
-        if is_debugging { ReadFrom::AnyReplica } else { LeaderEpoch(asked.current_leader_epoch).into() };
-    let oldest_version = match asked.timestamp {
+fn look_up(reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
+    let oldest_version = match timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
         LATEST_TIERED => 9,
@@ -171,43 +179,56 @@ fn look_up(
         _ => 0,
     };
     if version < oldest_version {
-        return failed(ErrorCode::UnsupportedVersion);
+        return Lookup::Done(failed(ErrorCode::UnsupportedVersion));
     }
-    let bounds = match partition.bounds(source, now_ms) {
+    let LogBounds { log_start, local_start, end, epoch, is_settled } = match reader.bounds() {
         Ok(bounds) => bounds,
-        Err(error) => return failed(error.code()),
+        Err(error) => return Lookup::Done(failed(error.code())),
     };
-    // A new leader does not know yet what was committed before it led (KIP-207). Until then, only records that it knows to be committed are
-    // found by timestamp.
-    let not_available = || {
-        let is_known = version >= OFFSET_NOT_AVAILABLE_SINCE;
-        failed(if is_known { ErrorCode::OffsetNotAvailable } else { ErrorCode::LeaderNotAvailable })
-    };
-    let is_settled = bounds.is_settled || is_debugging;
-    let is_visible = |offset| reader != Reader::Committed || offset < bounds.last_stable_offset;
-    match asked.timestamp {
-        LATEST | MAX_TIMESTAMP if !is_settled => not_available(),
+    let is_debugging = reader.source == ReadFrom::AnyReplica;
+    let is_settled = is_settled || is_debugging;
+    Lookup::Done(match timestamp {
+        LATEST | MAX_TIMESTAMP if !is_settled => not_available(version),
         // As in Kafka, tools are told the end of this replica's log, committed or not.
         LATEST if is_debugging => {
-            let end = partition.observe(|log, _| log.end_offset()).unwrap_or(bounds.high_watermark);
-            found(end.0, -1, bounds.epoch)
+            found(reader.partition.observe(|log, _| log.end_offset()).unwrap_or(end).0, -1, epoch)
         }
-        LATEST if reader == Reader::Committed => found(bounds.last_stable_offset.0, -1, bounds.epoch),
-        LATEST => found(bounds.high_watermark.0, -1, bounds.epoch),
-        EARLIEST | EARLIEST_LOCAL => found(bounds.log_start_offset.0, -1, bounds.start_epoch),
+        LATEST => found(end.0, -1, epoch),
+        EARLIEST => found(log_start.0.0, -1, log_start.1),
+        EARLIEST_LOCAL => found(local_start.0.0, -1, local_start.1),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => found(-1, -1, LeaderEpoch::NONE),
-        timestamp => {
-            let by_time = (timestamp != MAX_TIMESTAMP).then_some(timestamp);
-            match partition.find_by_time(by_time, source, now_ms) {
-                Ok(Some(record)) if is_visible(record.offset) => {
-                    found(record.offset.0, record.timestamp, record.leader_epoch)
-                }
-                Ok(_) if !is_settled => not_available(),
-                Ok(_) => found(-1, -1, LeaderEpoch::NONE),
-                Err(error) => failed(error.code()),
+        _ => {
+            let lookup = reader.by_time((timestamp != MAX_TIMESTAMP).then_some(timestamp));
+            return Lookup::ByTime(
+                lookup,
+                Visible { below: reader.is_read_committed.then_some(end), is_settled },
+            );
+        }
+    })
+}
+
+impl Visible {
+    fn answer(
+        self,
+        result: Result<Option<TimestampOffset>, PartitionError>,
+        version: i16,
+    ) -> ListOffsetsPartitionResponse {
+        match result {
+            Ok(Some(record)) if self.below.is_none_or(|below| record.offset < below) => {
+                found(record.offset.0, record.timestamp, record.leader_epoch)
             }
+            Ok(_) if !self.is_settled => not_available(version),
+            Ok(_) => found(-1, -1, LeaderEpoch::NONE),
+            Err(error) => failed(error.code()),
         }
     }
+}
+
+/// A new leader does not know yet what was committed before it led (KIP-207). Until then, only records that it knows to be committed are
+/// found by timestamp.
+fn not_available(version: i16) -> ListOffsetsPartitionResponse {
+    let is_known = version >= OFFSET_NOT_AVAILABLE_SINCE;
+    failed(if is_known { ErrorCode::OffsetNotAvailable } else { ErrorCode::LeaderNotAvailable })
 }
 
 fn found(offset: i64, timestamp: i64, epoch: LeaderEpoch) -> ListOffsetsPartitionResponse {

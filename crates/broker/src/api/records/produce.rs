@@ -35,7 +35,7 @@ use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::disks::logs::Logs;
 use crate::disks::slow::{ReadTurn, write_turn};
-use crate::disks::syncs::together;
+use crate::disks::syncs::SyncBatch;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{
     COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT, INLINE_EXPANSION,
@@ -231,11 +231,8 @@ impl DeferredProduce {
 
 impl ProduceProgress {
     /// Handles the remaining partitions, up to a batch that takes more work than `mode` allows or has yet to wait for a slow disk.
-    fn advance(&mut self, state: &Arc<State>, mode: CheckMode) -> Result<(), Obstacle> {
-        together(|| self.append_all(state, mode))
-    }
-
-    fn append_all(&mut self, state: &Arc<State>, mut mode: CheckMode) -> Result<(), Obstacle> {
+    fn advance(&mut self, state: &Arc<State>, mut mode: CheckMode) -> Result<(), Obstacle> {
+        let syncs = state.partitions.observer.syncs.batch();
         while let Some(topic) = self.request.topic_data.get(self.response.responses.len()) {
             let known = find_topic(state, &self.image, topic, self.version);
             self.answers.reserve_exact(topic.partition_data.len() - self.answers.len());
@@ -257,7 +254,7 @@ impl ProduceProgress {
                         };
                         batch
                             .inspect_err(|answer| note_refused(partition, &data.records, answer, now_ms))
-                            .and_then(|batch| self.append(state, rules, partition, &batch, now_ms))
+                            .and_then(|batch| self.append(state, &syncs, rules, partition, &batch, now_ms))
                     }
                     Err(code) => Err(Box::new(failed(code, None))),
                 };
@@ -300,6 +297,7 @@ impl ProduceProgress {
     fn append(
         &self,
         state: &State,
+        syncs: &SyncBatch<'_>,
         rules: &ProduceRules,
         partition: &Arc<Partition>,
         validated: &Validated,
@@ -307,16 +305,16 @@ impl ProduceProgress {
     ) -> Result<AppendedPartition, Box<PartitionProduceResponse>> {
         let started = Instant::now();
         let (header, payload) = (&validated.header, &validated.payload);
-        let appended = if header.attributes.is_transactional() {
+        let guard = if header.attributes.is_transactional() {
             let guard = self.verified.guard(partition, header, self.version, now_ms);
-            let guard = guard.map_err(|(code, text)| match code {
+            guard.map_err(|(code, text)| match code {
                 ErrorCode::PolicyViolation => Box::new(refused(&PartitionError::Closed)),
                 _ => Box::new(failed(code, Some(text))),
-            })?;
-            partition.append_transactional(header, payload, guard, now_ms)
+            })?
         } else {
-            partition.append_as_leader(header, payload, self.acks, now_ms)
+            None
         };
+        let appended = partition.append_in(syncs, header, payload, self.acks, guard, now_ms);
         let appended = appended.map_err(|error| Box::new(refused(&error)))?;
         if appended.duplicate_of.is_none() {
             state.metrics.appended(header.size_bytes(), header.records_count, started.elapsed());

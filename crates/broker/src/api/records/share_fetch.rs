@@ -1,9 +1,7 @@
 //! Handles ShareFetch: applies its acknowledgements, locks records for the member while those are being stored, and waits if there are none.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use ottla_cluster::share::settings::ShareSettings;
@@ -27,9 +25,8 @@ use crate::api::records::share_acknowledge::{
     Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
 };
 use crate::api::request::{RawRequest, decode};
-use crate::disks::slow::ReadTurn;
-use crate::disks::syncs::together;
 use crate::limits::SHARE_READ_BYTES_MAX;
+use crate::partitions::reading::ReadPass;
 use crate::share::deliveries::{Acquired, Deliveries, Wanted};
 use crate::share::sessions::{OPENING_EPOCH, PartitionId, Round, SessionRequest};
 
@@ -166,10 +163,10 @@ impl ShareFetch {
             if !self.follow_metadata() {
                 return Parts::new();
             }
-            let (found, mut turn) = (self.resolve(), ReadTurn::default());
-            let logs = &self.requester.state.partitions.logs;
-            let replicas = || found.iter().filter_map(|(_, partition)| partition.as_ref().ok());
-            let turn = poll_fn(|context| turn.poll(context, logs, replicas())).await;
+            let (found, state) = (self.resolve(), &self.requester.state);
+            let begun =
+                state.partitions.begin_reads(&mut found.iter().filter_map(|(_, it)| it.as_ref().ok()));
+            let pass = begun.await;
             // Asked for each read: while this request has waited, others may have used the quota.
             let mut max_bytes = self.max_bytes;
             if let Some(meter) = &self.meter {
@@ -180,16 +177,16 @@ impl ShareFetch {
                 max_bytes = allowed;
             }
             if std::mem::take(&mut is_first) {
-                let unsynced = together(|| self.unsynced(&found, self.wanted(max_bytes, &waiter)));
+                let unsynced = self.unsynced(&found, self.wanted(&pass, max_bytes, &waiter));
                 if !unsynced.is_empty() {
-                    drop(turn);
-                    synced(&self.requester.state, &self.requester.connection, &unsynced).await;
+                    let commits = pass.commit_log_ends(&unsynced);
+                    drop(pass);
+                    synced(state, &self.requester.connection, commits).await;
                     continue;
                 }
             }
-            // Reads may request syncs.
-            let parts = together(|| self.read(&found, max_bytes, &waiter, is_last));
-            drop(turn);
+            let parts = self.read(&pass, &found, max_bytes, &waiter, is_last);
+            drop(pass);
             // If errors that stay were answered immediately each time, clients would retry without a pause.
             let is_urgent = |code| match code {
                 ErrorCode::UnknownServerError => false,
@@ -199,14 +196,8 @@ impl ShareFetch {
                 return parts;
             }
             drop(parts);
-            let woken =
-                poll_fn(
-                    |context| {
-                        if waiter.poll_woken(context.waker()) { Poll::Ready(()) } else { Poll::Pending }
-                    },
-                );
             // At the deadline there is one more attempt.
-            timeout_at(self.deadline, woken).await.ok();
+            timeout_at(self.deadline, waiter.woken()).await.ok();
             // A long run of aborted records wakes it at once, again and again.
             tokio::task::coop::consume_budget().await;
         }
@@ -236,8 +227,9 @@ impl ShareFetch {
         found
     }
 
-    fn wanted<'a>(&'a self, max_bytes: usize, waiter: &'a Arc<Waiter>) -> Wanted<'a> {
+    fn wanted<'a>(&'a self, pass: &'a ReadPass<'a>, max_bytes: usize, waiter: &'a Arc<Waiter>) -> Wanted<'a> {
         Wanted {
+            pass,
             member: &self.session.member,
             settings: &self.settings,
             records_max: self.records_max,
@@ -272,8 +264,15 @@ impl ShareFetch {
         found.iter().filter_map(unsynced).collect()
     }
 
-    fn read(&self, found: &[Found], max_bytes: usize, waiter: &Arc<Waiter>, is_last: bool) -> Parts {
-        let (state, mut wanted) = (&self.requester.state, self.wanted(max_bytes, waiter));
+    fn read(
+        &self,
+        pass: &ReadPass<'_>,
+        found: &[Found],
+        max_bytes: usize,
+        waiter: &Arc<Waiter>,
+        is_last: bool,
+    ) -> Parts {
+        let (state, mut wanted) = (&self.requester.state, self.wanted(pass, max_bytes, waiter));
         let mut parts = Parts::new();
         // Records are locked only when the response is sent.
         if self.min_bytes > 1 && !is_last {

@@ -171,7 +171,7 @@ impl Logs {
         let opened = match open() {
             Err(error) if error.is_no_space() && !directory.is_full() => {
                 // This releases the reserve, so that the log can perhaps be opened and read.
-                self.no_room(&directory, 0);
+                self.handle_no_room(&directory, 0);
                 open()
             }
             opened => opened,

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 use super::connection::{decoded, encoded, renewal};
 use super::{FetcherCommand, Mailbox, Shared, clock};
 use crate::disks::outbox::Reports;
-use crate::disks::syncs::together;
 
 /// Fetch version that followers use.
 const FETCH_VERSION: i16 = 17;
@@ -90,7 +89,7 @@ impl Fetcher {
             if let Err(why) = outcome {
                 self.connection = None;
                 if let FetcherError::Client(ClientError::Closed(_) | ClientError::Connect { .. }) = &why {
-                    self.shared.outbox.note_lost(self.leader, std::time::Instant::now());
+                    self.shared.observer.outbox.note_lost(self.leader, std::time::Instant::now());
                 }
                 self.failures += 1;
                 if self.failures == 1 {
@@ -139,7 +138,7 @@ impl Fetcher {
         }
         self.ask().await?;
         let due_ms = self.session.due_ms();
-        let reports = self.shared.outbox.reports_told(self.leader);
+        let reports = self.shared.observer.outbox.reports_told(self.leader);
         let connection = self.connection.as_mut().expect("there was one, or it was made above");
         let Some((number, answer)) = connection.pending.front_mut() else {
             tokio::select! {
@@ -165,7 +164,7 @@ impl Fetcher {
         let way = self.shared.way_to(self.leader, "fetcher", request_max);
         let (address, options) = way.ok_or(FetcherError::NoAddress)?;
         let client = Client::connect_with(address, options).await?;
-        self.shared.outbox.note_found(self.leader);
+        self.shared.observer.outbox.note_found(self.leader);
         let renew_at = renewal(&client);
         self.connection = Some(Connection { client, pending: VecDeque::new(), renew_at });
         self.session.begin();
@@ -192,7 +191,9 @@ impl Fetcher {
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
         let response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
-        together(|| self.session.handle(number, &response, clock::now(), &mut tell))
+        let syncs = self.shared.observer.syncs.batch();
+        self.session
+            .handle(&syncs, number, &response, clock::now(), &mut tell)
             .map_err(FetcherError::Refused)?;
         if self.failures > 0 {
             tracing::info!(leader = self.leader.0, "fetching from a leader again");
@@ -203,7 +204,7 @@ impl Fetcher {
 
     /// Reports to the leader what is on disk.
     async fn report(&mut self) -> Result<(), FetcherError> {
-        let reports = self.shared.outbox.take_reports(self.leader);
+        let reports = self.shared.observer.outbox.take_reports(self.leader);
         reports.keys().for_each(|key| self.session.synced(*key));
         let Some(connection) = &self.connection else { return Ok(()) };
         if reports.is_empty() {

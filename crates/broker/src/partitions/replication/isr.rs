@@ -49,10 +49,10 @@ type Proposed = Vec<(Arc<Partition>, Proposal)>;
 pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrController>) {
     loop {
         tokio::select! {
-            () = shared.outbox.proposed() => {}
+            () = shared.observer.outbox.proposed() => {}
             () = shared.stop.cancelled() => return,
         }
-        let proposed = shared.outbox.take_proposals();
+        let proposed = shared.observer.outbox.take_proposals();
         if proposed.is_empty() {
             continue;
         }
@@ -152,7 +152,7 @@ pub(super) async fn tick(shared: Arc<Shared>, topics: Arc<Topics>) {
     let mut next = Instant::now();
     loop {
         let is_due = tokio::select! {
-            () = shared.outbox.ticks_wanted(), if ticking.is_empty() => true,
+            () = shared.observer.outbox.ticks_wanted(), if ticking.is_empty() => true,
             () = tokio::time::sleep_until(next), if !ticking.is_empty() => true,
             changed = images.changed() => {
                 if changed.is_err() {
@@ -175,7 +175,7 @@ pub(super) async fn tick(shared: Arc<Shared>, topics: Arc<Topics>) {
             continue;
         }
         next = Instant::now() + TICK;
-        ticking.extend(shared.outbox.take_ticking());
+        ticking.extend(shared.observer.outbox.take_ticking());
         let serving = |id| image.serving_epoch(id);
         let steady_ms = clock::steady_ms();
         ticking.retain(|partition| partition.tick(&serving, steady_ms));
@@ -234,14 +234,14 @@ mod tests {
             let observer = fixtures::observer(fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]));
             let (publish, images) = watch::channel(Arc::default());
             let (me, topics) = (BrokerId(config.node_id), Arc::<Topics>::default());
-            let (listener, outbox) = (config.inter_broker_listener.clone(), observer.outbox.clone());
+            let listener = config.inter_broker_listener.clone();
             let credentials = Credentials::default();
             let replication = Replication::new(
                 config.replication.clone(),
                 me,
                 listener,
                 credentials,
-                outbox,
+                observer.clone(),
                 images,
                 Arc::new(crate::metrics::Metrics::new()),
             );
@@ -309,10 +309,10 @@ mod tests {
         assert_eq!(serving(BrokerId(2)), None);
         node.apply(&[fencing(-1)]);
         assert_eq!(node.replication.serving_epoch(BrokerId(2)), Some(BROKER_EPOCH));
-        assert!(shared.outbox.take_proposals().is_empty(), "it was fenced when it had caught up");
+        assert!(shared.observer.outbox.take_proposals().is_empty(), "it was fenced when it had caught up");
 
         assert!(ticks.as_mut().poll(&mut context).is_pending());
-        let proposed = shared.outbox.take_proposals();
+        let proposed = shared.observer.outbox.take_proposals();
         let proposed: Vec<_> = proposed.into_iter().map(|(_, proposal)| proposal.isr).collect();
         assert_eq!(proposed, [[(BrokerId(1), BROKER_EPOCH), (BrokerId(2), BROKER_EPOCH)]]);
     }

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::effective::ReplicationRates;
 use crate::config::replication::ReplicationConfig;
-use crate::disks::outbox::Outbox;
+use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;
 use crate::partitions::topics::Topics;
 use throttle::Throttle;
@@ -56,7 +56,7 @@ struct Shared {
     listener: String,
     credentials: Credentials,
     broker_epoch: AtomicI64,
-    outbox: Arc<Outbox>,
+    observer: Arc<LogObserver>,
     image: watch::Receiver<Arc<MetadataImage>>,
     /// Index of the last image with a change to a serving broker; -1 before the first.
     served_anew_at: AtomicI64,
@@ -118,7 +118,7 @@ impl Replication {
         me: BrokerId,
         listener: String,
         credentials: Credentials,
-        outbox: Arc<Outbox>,
+        observer: Arc<LogObserver>,
         image: watch::Receiver<Arc<MetadataImage>>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
@@ -130,7 +130,7 @@ impl Replication {
             listener,
             credentials,
             broker_epoch,
-            outbox,
+            observer,
             image,
             served_anew_at,
             leader_throttle: Throttle::new(),

@@ -13,6 +13,7 @@ use ottla_protocol::records::{
 use ottla_protocol::wire::Str;
 
 use crate::clock::now_ms;
+use crate::partitions::reading::{LogReader, ReadPass};
 use crate::share::batches::read_exact;
 
 /// At most what the lengths and deltas of a record with its six headers take.
@@ -51,11 +52,20 @@ impl Letters {
         self.queue.len()
     }
 
+    /// The partition of the original records, if they are wanted.
+    pub(super) fn to_read(&self) -> Option<&Arc<Partition>> {
+        self.copies_records.then_some(&self.source)
+    }
+
     /// Removes at least one, and as many as fit into `bytes_max`. Reads from the disk.
-    pub(super) fn take_batch(&mut self, bytes_max: usize) -> Result<Vec<u8>, BuildError> {
+    pub(super) fn take_batch(
+        &mut self,
+        pass: &ReadPass<'_>,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, BuildError> {
         let mut batch = Filling { builder: Builder::new(Compression::None), bytes_max, is_full: false };
         while let Some(offset) = self.next_offset(&batch) {
-            if let Some(original) = self.copies_records.then(|| self.read(offset)).flatten() {
+            if let Some(original) = self.read(pass, offset) {
                 self.copy(&original, &mut batch)?;
             }
             // Its record is not wanted, is gone, or cannot be read.
@@ -71,9 +81,14 @@ impl Letters {
     }
 
     /// The stored batch that holds the offset, or the next one.
-    fn read(&self, offset: i64) -> Option<Vec<u8>> {
+    fn read(&self, pass: &ReadPass<'_>, offset: i64) -> Option<Vec<u8>> {
+        let reader = LogReader {
+            partition: self.to_read()?,
+            source: LeaderEpoch::NONE.into(),
+            is_read_committed: false,
+        };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
-        let slice = self.source.read(Offset(offset), limits, LeaderEpoch::NONE, now_ms()).ok()?.slice?;
+        let slice = reader.read(pass, Offset(offset), limits).ok()?.slice?;
         let mut bytes = vec![0; slice.len_bytes()];
         read_exact(&slice, &mut bytes, 0).ok().map(|()| bytes)
     }

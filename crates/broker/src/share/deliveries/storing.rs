@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::{Deliveries, Inner, Stored};
 use crate::clock::now_ms;
 use crate::limits::DEAD_LETTERS_AT_ONCE;
+use crate::partitions::reading::find_by_time;
 
 type Asker = oneshot::Sender<Result<(), ErrorCode>>;
 
@@ -156,25 +157,20 @@ impl Deliveries {
     }
 
     async fn first_offset(&self) -> Result<i64, ErrorCode> {
-        let (partition, epoch) = (self.partition.clone(), self.leader_epoch);
         let settings = self.lock().settings.clone();
-        let found = tokio::task::spawn_blocking(move || {
-            let bounds = partition.bounds(epoch, now_ms()).map_err(|error| error.code())?;
-            let end =
-                if settings.is_read_committed { bounds.last_stable_offset } else { bounds.high_watermark };
-            match settings.offset_reset {
-                OffsetReset::Earliest => Ok(bounds.log_start_offset),
-                _ if !bounds.is_settled => Err(ErrorCode::OffsetNotAvailable),
-                OffsetReset::Latest => Ok(end),
-                OffsetReset::ByDuration(age_ms) => {
-                    let since = now_ms().saturating_sub(age_ms).max(0);
-                    let found =
-                        partition.find_by_time(Some(since), epoch, now_ms()).map_err(|error| error.code())?;
-                    Ok(found.map_or(end, |found| found.offset))
-                }
+        let reader = self.reader(&settings);
+        let bounds = reader.bounds().map_err(|error| error.code())?;
+        let first = match settings.offset_reset {
+            OffsetReset::Earliest => bounds.log_start.0,
+            _ if !bounds.is_settled => return Err(ErrorCode::OffsetNotAvailable),
+            OffsetReset::Latest => bounds.end,
+            OffsetReset::ByDuration(age_ms) => {
+                let lookup = reader.by_time(Some(now_ms().saturating_sub(age_ms).max(0)));
+                let found = find_by_time(vec![lookup], None).await.remove(0);
+                found.map_err(|error| error.code())?.map_or(bounds.end, |found| found.offset)
             }
-        });
-        found.await.unwrap_or(Err(ErrorCode::UnknownServerError)).map(|offset| offset.0)
+        };
+        Ok(first.0)
     }
 
     fn handle_read(self: &Arc<Self>, demand: u64, read: Result<ShareState, ErrorCode>) {

@@ -194,6 +194,22 @@ async fn consumers_in_debt_get_no_records_and_short_pauses_and_their_sessions_go
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_in_debt_joins_the_line_and_is_served_after_another_has_passed_it() {
+    let (broker, entity, size) = (started().await, ("client-id", Some("greedy")), batch(100).len());
+    assert_eq!(broker.produce("t", batch(100), -1).await.0, NONE);
+    let fetched = async |client: &Client| bytes(&client.call(&fetch(0, 0), 12).await.unwrap());
+    set(&broker, entity, "consumer_byte_rate", Some(1.0)).await;
+    let (passing, waiting) = (connect(&broker, "greedy").await, connect(&broker, "greedy").await);
+    assert_eq!((fetched(&passing).await, fetched(&waiting).await), (size, 0));
+
+    // A new rate forgives the debt and keeps the line. One batch is a debt of many minutes again.
+    set(&broker, entity, "consumer_byte_rate", Some(2.0)).await;
+    assert_eq!((fetched(&passing).await, fetched(&waiting).await), (size, size));
+    assert_eq!(fetched(&connect(&broker, "greedy").await).await, 0, "it was not in the line");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unused_quota_allows_its_whole_burst_in_one_response() {
     let (broker, size) = (started().await, batch(100).len());
     for _ in 0..10 {

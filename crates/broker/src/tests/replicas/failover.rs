@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::clock::now_ms;
 use ottla_cluster::replica::Leadership;
-use ottla_partition::partition::Observer as _;
+use ottla_partition::observers::DiskObserver as _;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 use ottla_storage::files::faulty::{Fault, Operation};

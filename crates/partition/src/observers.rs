@@ -1,0 +1,94 @@
+//! The partition's callbacks to its owner, by job. They may be called with the partition's lock held, and must be short.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_cluster::replica::{Following, Proposal};
+use ottla_protocol::ids::Offset;
+use ottla_storage::directory::LogDirectory;
+use ottla_storage::log::RecoveryReport;
+
+use crate::error::Fault;
+use crate::partition::{Partition, PartitionKey, SyncUrgency};
+
+/// Schedules syncs. Operations that are done on many partitions in a row take one as an argument, so that the caller can gather
+/// their requests in a batch.
+pub trait SyncObserver {
+    /// Have `partition` flushed: bytes in memory must not become visible before they are synced.
+    fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency);
+}
+
+/// Deals with disks that are slow or hang.
+pub trait DiskObserver {
+    /// A flush of the partition begins. It waits for the partition's lock first, and so for a write that hangs.
+    fn flush_begins(&self, _key: &PartitionKey) {}
+    /// The flush is about to sync this many bytes.
+    fn sync_begins(&self, _key: &PartitionKey, _size_bytes: u64) {}
+    /// A sync was done.
+    fn synced(&self, _took: Duration) {}
+    /// The flush has ended, successfully or not.
+    fn flush_ends(&self, _key: &PartitionKey) {}
+    /// A write to the log begins. Check [`Partition::write_under_way`] regularly until [`Partition::forget_writes`] returns true. Not
+    /// called again before that.
+    fn watch_writes(&self, _partition: &Arc<Partition>) {}
+    /// Call `work` once, which waits for a slow disk: it writes, or takes the lock of a partition there. Whatever else this thread is
+    /// responsible for should continue meanwhile.
+    fn wait_for_disk(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+}
+
+/// Learns whether logs are whole and can be written.
+pub trait HealthObserver {
+    /// The log was opened.
+    fn opened(&self, _key: &PartitionKey, _report: &RecoveryReport) {}
+    /// A batch of the log is damaged, and perhaps more. Another replica should lead, if one is in sync; until then the partition continues.
+    fn damaged(&self, _key: &PartitionKey, _why: &str) {}
+    /// The damage was cut, with everything from `end` on, which the leader has.
+    fn mended(&self, _key: &PartitionKey, _end: Offset) {}
+    /// The partition is offline here.
+    fn failed(&self, key: &PartitionKey, fault: Fault, reason: &str);
+    /// An append of `size_bytes` found no room in `directory`, which accepts no more appends until there is some.
+    fn no_room(&self, directory: &Arc<LogDirectory>, size_bytes: usize);
+}
+
+/// Carries a replica's messages to the controller and to its leader, and gives it the time.
+pub trait ReplicationObserver {
+    /// Send `proposal` to the controller (AlterPartition), and pass the result to [`Partition::handle_proposal_answer`]. A repeated
+    /// proposal has to be sent after a pause.
+    fn propose(&self, partition: &Arc<Partition>, proposal: Proposal);
+    /// Call [`Partition::tick`] some times a second until it returns false. This is not called again before that.
+    fn wants_ticks(&self, partition: &Arc<Partition>);
+    /// Report to the leader that everything below `durable` is on disk here (ReportDurable).
+    fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset);
+}
+
+/// An owner's observer for each job. One type may do all four.
+pub trait Observers: Send + Sync {
+    /// For syncs that are requested outside of a batch.
+    fn syncs(&self) -> &dyn SyncObserver;
+    /// For the time that writes and syncs take.
+    fn disk(&self) -> &dyn DiskObserver;
+    /// For damage, failures and full disks.
+    fn health(&self) -> &dyn HealthObserver;
+    /// For proposals, ticks and reports.
+    fn replication(&self) -> &dyn ReplicationObserver;
+}
+
+impl<T: SyncObserver + DiskObserver + HealthObserver + ReplicationObserver + Send + Sync> Observers for T {
+    fn syncs(&self) -> &dyn SyncObserver {
+        self
+    }
+
+    fn disk(&self) -> &dyn DiskObserver {
+        self
+    }
+
+    fn health(&self) -> &dyn HealthObserver {
+        self
+    }
+
+    fn replication(&self) -> &dyn ReplicationObserver {
+        self
+    }
+}
