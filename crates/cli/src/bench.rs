@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use ottla_admin::units;
 
-use crate::arguments;
 use crate::produce::{AcksArg, CompressionArg};
 use crate::session::Session;
 
@@ -48,16 +48,16 @@ pub struct ProduceBench {
     #[arg(short, long)]
     pub replicas: Option<i16>,
     /// Size of each record's value
-    #[arg(short, long, value_name = "BYTES", default_value = "1KiB", value_parser = arguments::bytes)]
+    #[arg(short, long, value_name = "BYTES", default_value = "1KiB", value_parser = units::parse_bytes)]
     pub size: usize,
     /// Maximum number of records
-    #[arg(short = 'n', long, value_name = "COUNT", value_parser = arguments::count)]
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = units::parse_count)]
     pub records: Option<u64>,
     /// Time limit; 10s by default
-    #[arg(short, long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(short, long, value_name = "TIME", value_parser = units::parse_duration)]
     pub duration: Option<Duration>,
     /// Records per second; unlimited by default, 1000 for latency
-    #[arg(long, value_name = "COUNT", value_parser = arguments::rate)]
+    #[arg(long, value_name = "COUNT", value_parser = units::parse_rate)]
     pub rate: Option<u64>,
     /// Which replicas must have a record before it is acknowledged
     #[arg(long, value_enum, default_value_t = AcksArg::All)]
@@ -66,7 +66,7 @@ pub struct ProduceBench {
     #[arg(long, value_enum, default_value_t = CompressionArg::None)]
     pub compression: CompressionArg,
     /// How long a batch waits for more records
-    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = arguments::duration)]
+    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = units::parse_duration)]
     pub linger: Duration,
 }
 
@@ -77,10 +77,10 @@ pub struct ConsumeBench {
     #[arg(default_value = "ottla-bench")]
     pub topic: String,
     /// Maximum number of records
-    #[arg(short = 'n', long, value_name = "COUNT", value_parser = arguments::count)]
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = units::parse_count)]
     pub records: Option<u64>,
     /// Time limit
-    #[arg(short, long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(short, long, value_name = "TIME", value_parser = units::parse_duration)]
     pub duration: Option<Duration>,
 }
 

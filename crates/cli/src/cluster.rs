@@ -1,40 +1,31 @@
 //! `ottla cluster` and `ottla health`: the state of brokers, metadata quorum and partitions.
 
 mod balance;
-mod planner;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use futures_util::future::{select_ok, try_join_all};
-use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{
-    Admin, Broker, ClientOptions, ClusterInfo, Error, ErrorCode, LogDirectory, Probe, Quorum, QuorumNode,
-    Topic, Uuid,
-};
+use futures_util::future::try_join_all;
+use ottla_admin::brokers::{self, quorum_leader};
+use ottla_admin::error::is_unreachable;
+use ottla_admin::health::{self, Health, Trouble, Troubled};
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::reach::{Reach, UnreachableBroker};
+use ottla_client_sdk::{Error, ErrorCode, LogDirectory, QuorumNode, Uuid};
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
 
-use crate::failure::{DOCTOR_HINT, NotFound, UNHEALTHY, is_unreachable, without_advice};
+use crate::failure::{DOCTOR_HINT, NotFound, UNHEALTHY};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
-use crate::topic;
 
 /// The feature whose level determines what Ottla's nodes may write. Kafka has no feature with this name.
 const OTTLA_FEATURE: &str = "ottla.version";
 
 /// How long to look for a controller. If one has died, another is elected within this time.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
-const VOTER_SILENT_MS_MAX: i64 = 5_000;
-/// Most brokers whose advertised addresses are tried at once.
-pub const PROBES_MAX: usize = 64;
-/// For how long an address is tried again, and after which pause.
-const PROBE_RETRIES_MAX: Duration = Duration::from_secs(1);
-const PROBE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Arguments of `cluster`.
 #[derive(Debug, Args)]
@@ -224,28 +215,6 @@ async fn upgrade(name: &str, dry_run: bool, yes: bool, session: &mut Session) ->
     Ok(())
 }
 
-/// The leader of the quorum. One that most voters no longer follow may not have noticed yet, but cannot decide
-/// anything.
-fn leader(quorum: &Quorum) -> Option<i32> {
-    let heard = quorum.voters.iter().map(|voter| voter.last_fetch_ms);
-    // The leader counts as seen at the time of its answer.
-    let now = heard.clone().max()?;
-    let followed_by = heard.filter(|heard| now - heard <= VOTER_SILENT_MS_MAX).count();
-    quorum.leader.filter(|_id| 2 * followed_by > quorum.voters.len())
-}
-
-/// The controller, which is the leader of the metadata quorum. `told` is the controller according to a broker, which
-/// may name any broker if there is a quorum.
-async fn controller(admin: &Admin, told: Option<i32>) -> Option<i32> {
-    match timeout(CONTROLLER_WAIT_MAX, admin.describe_quorum()).await {
-        Ok(Ok(quorum)) => leader(&quorum),
-        // Kafka with ZooKeeper has no quorum, and not every user is authorized to see it.
-        Ok(Err(Error::Unsupported { .. })) => told,
-        Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => told,
-        Ok(Err(_)) | Err(_) => None,
-    }
-}
-
 fn name_of(controller: Option<i32>) -> String {
     controller.map_or("none".to_owned(), |id| id.to_string())
 }
@@ -258,37 +227,31 @@ struct BrokerRow {
     rack: Option<String>,
     is_controller: bool,
     is_fenced: bool,
-    leads: usize,
-    holds: usize,
-    in_sync: usize,
+    leads: i64,
+    holds: i64,
+    in_sync: i64,
 }
 
 async fn brokers(session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let cluster = admin.describe_cluster().await?;
-    let fenced = match admin.list_fenced_brokers().await {
-        // Older brokers only report those that are online.
-        Err(Error::Unsupported { .. }) => Vec::new(),
-        fenced => fenced?,
-    };
-    let topics = admin.list_topics().await?;
-    let controller = controller(&admin, cluster.controller).await;
-    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-    let serves = |id: i32| cluster.brokers.iter().any(|broker| broker.id == id);
-    let away = fenced.iter().filter(|broker| !serves(broker.id));
-    let mut rows: Vec<BrokerRow> = cluster
-        .brokers
-        .iter()
-        .chain(away)
-        .map(|broker| BrokerRow {
-            broker: broker.id,
-            address: broker.address(),
-            rack: broker.rack.clone(),
-            is_controller: controller == Some(broker.id),
-            is_fenced: !serves(broker.id),
-            leads: partitions().filter(|partition| partition.leader == Some(broker.id)).count(),
-            holds: partitions().filter(|partition| partition.replicas.contains(&broker.id)).count(),
-            in_sync: partitions().filter(|partition| partition.in_sync_replicas.contains(&broker.id)).count(),
+    let offline = brokers::offline(&admin, &cluster).await?;
+    let loads = brokers::loads(&admin.list_topics().await?, &[]);
+    let controller = brokers::controller(&admin, &cluster, CONTROLLER_WAIT_MAX).await;
+    let all = cluster.brokers.iter().chain(&offline).enumerate();
+    let mut rows: Vec<BrokerRow> = all
+        .map(|(index, broker)| {
+            let load = loads.get(&broker.id).copied().unwrap_or_default();
+            BrokerRow {
+                broker: broker.id,
+                address: broker.address(),
+                rack: broker.rack.clone(),
+                is_controller: controller == Some(broker.id),
+                is_fenced: index >= cluster.brokers.len(),
+                leads: load.leaders,
+                holds: load.replicas,
+                in_sync: load.in_sync,
+            }
         })
         .collect();
     rows.sort_by_key(|row| row.broker);
@@ -329,7 +292,7 @@ async fn quorum(session: &mut Session) -> Result<ExitCode> {
         }
         described => described.context("cannot describe the metadata quorum")?,
     };
-    let leader = leader(&quorum);
+    let leader = quorum_leader(&quorum);
     let end = quorum.voters.iter().chain(&quorum.observers).map(|node| node.log_end).max().unwrap_or(0);
     let row = |node: &ottla_client_sdk::QuorumNode, role| NodeRow {
         node: node.id,
@@ -371,100 +334,27 @@ struct UnhealthyPartition<'a> {
     leader: Option<i32>,
     replicas: &'a [i32],
     in_sync_replicas: &'a [i32],
+    min_isr: Option<usize>,
+    is_under_min_isr: bool,
 }
 
-fn unhealthy_partitions(topics: &[Topic]) -> Vec<UnhealthyPartition<'_>> {
-    let mut rows = Vec::new();
-    for topic in topics {
-        for partition in &topic.partitions {
-            let trouble = if partition.leader.is_none() {
-                "offline"
-            } else if partition.in_sync_replicas.len() < partition.replicas.len() {
-                "under-replicated"
-            } else {
-                continue;
-            };
-            rows.push(UnhealthyPartition {
-                topic: topic.name.as_str(),
-                partition: partition.index,
-                trouble,
-                leader: partition.leader,
-                replicas: &partition.replicas,
-                in_sync_replicas: &partition.in_sync_replicas,
-            });
-        }
-    }
-    rows
-}
-
-/// All topics, without the replicas that are being added by reassignments: those lack records, but nothing is wrong
-/// with them.
-async fn topics_as_meant(admin: &Admin) -> Result<Vec<Topic>> {
-    let mut topics = admin.list_topics().await?;
-    if topics.iter().all(|topic| topic::count_unhealthy(topic).0 == 0) {
-        return Ok(topics);
-    }
-    // Without authorization, the partitions are left as they are.
-    let moves = admin.list_reassignments().await.unwrap_or_default();
-    for topic in &mut topics {
-        for partition in &mut topic.partitions {
-            let adding =
-                moves.iter().filter(|m| m.place.topic == topic.name && m.place.partition == partition.index);
-            let adding: Vec<i32> = adding.flat_map(|m| m.adding.iter().copied()).collect();
-            partition.replicas.retain(|id| !adding.contains(id) || partition.in_sync_replicas.contains(id));
-        }
-    }
-    Ok(topics)
-}
-
-/// A broker that does not answer at its advertised address.
-#[derive(Serialize)]
-struct UnreachableBroker {
-    broker: i32,
-    address: String,
-    reason: String,
-}
-
-/// The cluster, as far as it can be reached from here.
-struct Reach {
-    cluster: ClusterInfo,
-    unreachable: Vec<UnreachableBroker>,
-    /// Stays with a bootstrap address if any broker is unreachable, so that the rest can still be found out.
-    admin: Admin,
-}
-
-impl Reach {
-    async fn of(session: &Session) -> Result<Reach> {
-        let options = &session.options;
-        let probes = options.addresses()?.iter().map(|address| {
-            Box::pin(async move {
-                let admin = probe(options, address).await?.admin();
-                Ok::<_, Error>((admin.describe_cluster().await?, admin))
-            })
-        });
-        let ((cluster, direct), _slower) = select_ok(probes).await?;
-        let anonymous = &options.clone().without_login();
-        let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
-            let address = broker.address();
-            let error = probe(anonymous, &address).await.err()?;
-            Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
-        });
-        let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
-        let unreachable: Vec<_> = tried.into_iter().flatten().collect();
-        let admin = if unreachable.is_empty() { session.admin() } else { direct };
-        Ok(Reach { cluster, unreachable, admin })
-    }
-}
-
-/// Connects to one address. A single connection that is dropped does not make a cluster unhealthy.
-async fn probe(options: &ClientOptions, address: &str) -> Result<Probe, Error> {
-    let began = Instant::now();
-    loop {
-        match options.probe(address).await {
-            Err(error) if error.is_retriable() && began.elapsed() < PROBE_RETRIES_MAX => {}
-            done => return done,
-        }
-        sleep(PROBE_PAUSE).await;
+impl<'a> UnhealthyPartition<'a> {
+    fn of(one: &'a Troubled<'_>) -> Option<UnhealthyPartition<'a>> {
+        let trouble = match one.trouble {
+            Trouble::NoLeader => "offline",
+            Trouble::UnderMinIsr | Trouble::UnderReplicated => "under-replicated",
+            Trouble::BeingMoved => return None,
+        };
+        Some(UnhealthyPartition {
+            topic: one.topic,
+            partition: one.partition.index,
+            trouble,
+            leader: one.partition.leader,
+            replicas: &one.replicas,
+            in_sync_replicas: &one.partition.in_sync_replicas,
+            min_isr: one.min_isr,
+            is_under_min_isr: one.trouble == Trouble::UnderMinIsr,
+        })
     }
 }
 
@@ -478,9 +368,10 @@ fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
 }
 
 async fn health(session: &mut Session) -> Result<ExitCode> {
-    let Reach { unreachable, admin, .. } = Reach::of(session).await?;
-    let topics = topics_as_meant(&admin).await?;
-    let rows = unhealthy_partitions(&topics);
+    let Reach { unreachable, admin, .. } = Reach::of(&session.options, session.admin()).await?;
+    let topics = admin.list_topics().await?;
+    let troubled = health::troubled(&admin, &topics, CONTROLLER_WAIT_MAX).await;
+    let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
     let columns = [
         Column::new("topic", "TOPIC"),
         Column::new("partition", "PARTITION"),
@@ -489,6 +380,7 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         Column::new("leader", "LEADER"),
         Column::new("replicas", "REPLICAS"),
         Column::new("in_sync_replicas", "IN SYNC"),
+        Column::new("min_isr", "MIN ISR"),
     ];
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let but = if unreachable.is_empty() { "" } else { ", but not every broker can be reached" };
@@ -499,17 +391,14 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let directories = timeout(DIRECTORIES_MAX, session.admin().describe_log_directories()).await;
-    let offline = remark_on_offline(&directories.ok().and_then(Result::ok).unwrap_or_default());
+    let directories = briefly(PATIENCE, session.admin().describe_log_directories()).await;
+    let offline = remark_on_offline(&directories.unwrap_or_default());
     Ok(code(rows.is_empty() && offline == 0))
 }
 
-/// How long `cluster health` waits for the brokers' log directories.
-const DIRECTORIES_MAX: Duration = Duration::from_secs(3);
-
 /// Names the directories that are offline, and returns their number.
 pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
-    let offline: Vec<_> = directories.iter().filter(|directory| directory.error.is_some()).collect();
+    let offline: Vec<_> = health::offline_directories(directories).collect();
     for LogDirectory { broker, path, .. } in &offline {
         remark(&format!("broker {broker}: the log directory {path} is offline: the broker's log says why"));
     }
@@ -521,14 +410,13 @@ pub fn remark_on_offline(directories: &[LogDirectory]) -> usize {
 /// # Errors
 /// Errors that keep the cluster from answering.
 pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
-    let Reach { cluster, unreachable, admin } = Reach::of(session).await?;
-    let topics = topics_as_meant(&admin).await?;
-    let controller = controller(&admin, cluster.controller).await;
-    let sum = |of: fn((usize, usize)) -> usize| -> usize {
-        topics.iter().map(|t| of(topic::count_unhealthy(t))).sum()
-    };
-    let (under_replicated, offline) = (sum(|troubles| troubles.0), sum(|troubles| troubles.1));
-    let is_healthy = under_replicated == 0 && offline == 0 && controller.is_some() && unreachable.is_empty();
+    let Reach { cluster, unreachable, admin } = Reach::of(&session.options, session.admin()).await?;
+    let topics = admin.list_topics().await?;
+    let health = Health::of(&admin, &cluster, &topics, CONTROLLER_WAIT_MAX).await;
+    let (controller, offline) = (health.controller, health.count(Trouble::NoLeader));
+    let under_min_isr = health.count(Trouble::UnderMinIsr);
+    let under_replicated = under_min_isr + health.count(Trouble::UnderReplicated);
+    let is_healthy = health.is_healthy() && unreachable.is_empty();
     let word = if is_healthy { "healthy" } else { "unhealthy" };
     let brokers = cluster.brokers.len();
     let row = json!({
@@ -539,6 +427,9 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "offline": offline,
         "under_replicated": under_replicated,
         "unreachable": unreachable,
+        "under_min_isr": under_min_isr,
+        "being_moved": health.count(Trouble::BeingMoved),
+        "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
     });
     let away: Vec<String> = unreachable
         .iter()
@@ -560,30 +451,4 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
 
 fn code(is_healthy: bool) -> ExitCode {
     if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_whom_most_voters_have_left_does_not_lead() {
-        let now = 1_800_000_000_000;
-        let cases = [
-            (vec![now], Some(1)),
-            (vec![now, now - 300, -1], Some(1)),
-            (vec![now, now - 60_000, -1], None),
-            // Kafka before 3.3 does not report the times.
-            (vec![-1, -1, -1], Some(1)),
-        ];
-        for (heard, expected) in cases {
-            let mut quorum = Quorum::default();
-            quorum.leader = Some(1);
-            quorum.voters.resize(heard.len(), QuorumNode::default());
-            for (voter, heard) in quorum.voters.iter_mut().zip(&heard) {
-                voter.last_fetch_ms = *heard;
-            }
-            assert_eq!(leader(&quorum), expected, "{heard:?}");
-        }
-    }
 }

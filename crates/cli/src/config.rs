@@ -1,7 +1,5 @@
 //! `ottla config`: shows and changes settings.
 
-pub mod units;
-
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -10,6 +8,7 @@ use ottla_client_sdk::{Admin, ConfigChange, ConfigEntry, Resource};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::arguments;
 use crate::failure::NotFound;
 use crate::output::{Column, remark};
 use crate::session::Session;
@@ -47,7 +46,7 @@ pub enum ConfigCommand {
         #[command(flatten)]
         of: ResourceArgs,
         /// The settings; durations and sizes may have a unit, as in 7d or 1GiB
-        #[arg(required = true, value_name = "KEY=VALUE", value_parser = units::setting)]
+        #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::config)]
         settings: Vec<(String, String)>,
     },
     /// Resets settings of a topic, a broker or a group to their defaults

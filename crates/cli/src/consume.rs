@@ -12,14 +12,17 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
+use ottla_admin::lookups::{End, ends};
+use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
+use ottla_admin::times;
+use ottla_admin::units;
 use ottla_client_sdk::{
     Admin, Consumer, ConsumerRecord, Error, FoundOffset, Isolation, Position, StartAt, Str, Topic,
     TopicPartition,
 };
 use tokio::time::Instant;
 
-use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
-use crate::ends::{End, ends};
+use crate::arguments::{self, Partitions};
 use crate::failure::NotFound;
 use crate::output::{OutputWriter, remark};
 use crate::patterns;
@@ -53,10 +56,10 @@ pub struct ConsumeArgs {
     regex: bool,
     /// Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for
     /// partitions without a committed offset
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = arguments::offset_spec, long_help = format!("Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for partitions without a committed offset. A place is {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to begin; by default at the beginning. With --group, this can be beginning or end, and only counts for partitions without a committed offset. A place is {OFFSET_SPEC_FORMS}"))]
     from: Option<OffsetSpec>,
     /// Where to end: the last record is the one before this place; by default the current end
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = arguments::offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to end: the last record is the one before this place; by default the current end. A place is {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to end: the last record is the one before this place; by default the current end. A place is {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
     /// Waits for new records, until Ctrl-C
     #[arg(short, long)]
@@ -75,10 +78,10 @@ pub struct ConsumeArgs {
     #[arg(short, long, value_parser = arguments::partitions, conflicts_with = "group")]
     partitions: Option<Partitions>,
     /// Ends after this many records
-    #[arg(short = 'n', long, value_parser = arguments::count)]
+    #[arg(short = 'n', long, value_parser = units::parse_count)]
     count: Option<u64>,
     /// Ends when no record has arrived for this time; in a group, the time begins with the first assignment
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     idle_exit: Option<Duration>,
     /// Format of a line: text with {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by
     /// default
@@ -317,7 +320,7 @@ async fn ranges(
     let ranges = ranges.collect();
     // An offset that is not there yet may be meant as the limit, or be waited for.
     let is_like_time =
-        |spec| matches!(spec, OffsetSpec::Offset(offset) if arguments::likely_time(offset).is_some());
+        |spec| matches!(spec, OffsetSpec::Offset(offset) if times::likely_time(offset).is_some());
     for (option, spec, is_odd) in
         [("--from", from, !args.follow || is_like_time(from)), ("--to", to, is_like_time(to))]
     {

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use ottla_admin::moves::{Throttle, parse_throttle};
+use ottla_admin::units;
 use ottla_client_sdk::Client;
 use ottla_copy::{Error, Options, Pattern, Selection};
 
-use crate::arguments;
 use crate::failure::{NOT_FOUND, REFUSED, UNHEALTHY, UNREACHABLE};
-use crate::moves::{self, Throttle};
 use crate::output::remark;
 use crate::patterns::Patterns;
 use crate::session;
@@ -89,7 +89,7 @@ fn rate(text: &str) -> Result<Throttle, String> {
         Ok(number @ 1..1024) => {
             Err(format!("{text} needs a unit: say {number}MiB, or {number}B for so many bytes per second"))
         }
-        _ => moves::throttle(text),
+        _ => parse_throttle(text),
     }
 }
 
@@ -97,7 +97,7 @@ fn rate(text: &str) -> Result<Throttle, String> {
 #[derive(Debug, Args)]
 pub struct WaitArgs {
     /// How long to wait for the outcome of a transaction that is open at the end [default: 2m]
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     wait: Option<Duration>,
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, ErrorKind};
 
+use ottla_admin::error::{PlanError, is_unreachable};
 use ottla_client_sdk::{ClientError, Error, ErrorCode};
 
 use crate::output::remark;
@@ -75,32 +76,22 @@ pub fn shell_word(name: &str) -> String {
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
-/// The text of a connection's error without the client's general advice, for callers that have better.
-pub fn without_advice(error: &Error) -> String {
-    match error {
-        Error::Connection { source, .. } => source.to_string(),
-        Error::TimedOut { last, .. } | Error::Bootstrap { last, .. } => without_advice(last),
-        other => other.to_string(),
-    }
-}
-
 /// The exit code of an error.
 pub fn exit_code(error: &anyhow::Error) -> u8 {
-    if error.is::<NotFound>() {
+    if error.is::<NotFound>() || matches!(error.downcast_ref(), Some(PlanError::NotFound(_))) {
         return NOT_FOUND;
     }
     if error.is::<Denied>() {
         return REFUSED;
     }
-    error.chain().find_map(|cause| cause.downcast_ref::<Error>()).map_or(MISUSED, of_cluster)
+    error.chain().find_map(of_client).map_or(MISUSED, of_cluster)
 }
 
-/// Whether the error means that no broker could be reached.
-pub fn is_unreachable(error: &Error) -> bool {
-    match error {
-        Error::Bootstrap { .. } | Error::Connection { .. } => true,
-        Error::TimedOut { last, .. } => is_unreachable(last),
-        _ => false,
+/// The client's error, if this cause is one.
+fn of_client<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a Error> {
+    match cause.downcast_ref() {
+        Some(PlanError::Client(error)) => Some(error),
+        _ => cause.downcast_ref(),
     }
 }
 
@@ -141,8 +132,7 @@ pub fn tell(error: &anyhow::Error) {
     if let Some(hint) = hint(error) {
         remark(&format!("  hint: {hint}"));
     }
-    let of_client = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
-    if of_client.is_some_and(|error| {
+    if error.chain().find_map(of_client).is_some_and(|error| {
         is_unreachable(error) || matches!(error, Error::Login { .. } | Error::Token { .. })
     }) {
         remark(DOCTOR_HINT);
@@ -154,7 +144,7 @@ fn with_causes(error: &anyhow::Error) -> String {
     let mut texts = Vec::new();
     for cause in error.chain() {
         texts.push(cause.to_string());
-        if cause.is::<Error>() {
+        if of_client(cause).is_some() {
             break;
         }
     }
@@ -194,7 +184,7 @@ pub fn unreadable(name: impl fmt::Display) -> String {
 
 /// A command or option that helps, if there is one.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
-    of_error(error.chain().find_map(|cause| cause.downcast_ref::<Error>())?)
+    of_error(error.chain().find_map(of_client)?)
 }
 
 /// A hint for connections that fail because of the listener's security protocol.
@@ -304,7 +294,10 @@ mod tests {
         ];
         for (error, code) in cases {
             assert_eq!(exit_code(&anyhow::Error::new(error.clone()).context("more")), code, "{error}");
+            assert_eq!(exit_code(&PlanError::Client(error.clone()).into()), code, "{error}");
         }
+        assert_eq!(exit_code(&PlanError::Invalid("own".to_owned()).into()), MISUSED);
+        assert_eq!(exit_code(&PlanError::NotFound("none".to_owned()).into()), NOT_FOUND);
         assert_eq!(exit_code(&anyhow::anyhow!("own")), MISUSED);
         assert_eq!(exit_code(&NotFound("none".to_owned()).into()), NOT_FOUND);
     }

@@ -1,27 +1,29 @@
 //! `ottla group`: lists, describes, explains, resets and deletes groups of every type.
 
 mod delete_offsets;
-mod lag;
 mod reset;
 mod why;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, ErrorCode, GroupMember, GroupType, Isolation, TopicPartition,
-};
+use ottla_admin::lag::{self, Lag};
+use ottla_admin::lookups::Lookups;
+use ottla_admin::units::duration_text;
+use ottla_client_sdk::{DescribedGroup, GroupMember, GroupType, TopicPartition};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::ends::End;
-use crate::output::{Column, Highlight};
+use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 use delete_offsets::DeleteOffsetsArgs;
-use lag::Lag;
 use reset::ResetArgs;
+
+/// When no lookup of lags has ended for this long, the rest is given up: a list is also wanted from a cluster that is in trouble.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Arguments of `group`.
 #[derive(Debug, Args)]
@@ -47,6 +49,9 @@ pub enum GroupCommand {
     Describe {
         /// The group's id
         group: String,
+        /// Also shows the lag in time, which is the age of the first unread record; needs the right to read the topics
+        #[arg(long)]
+        time_lag: bool,
     },
     /// Explains the state of a group: shows its last rebalances, and why partitions make no progress
     Why {
@@ -80,7 +85,7 @@ pub enum GroupCommand {
 pub async fn run(command: GroupCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
         GroupCommand::List { group_type, no_lag } => list(group_type.as_deref(), !no_lag, session).await?,
-        GroupCommand::Describe { group } => describe(&group, session).await?,
+        GroupCommand::Describe { group, time_lag } => describe(&group, time_lag, session).await?,
         GroupCommand::Why { group } => why::run(&group, session).await?,
         GroupCommand::Reset(args) => reset::run(args, session).await?,
         GroupCommand::DeleteOffsets(args) => delete_offsets::run(args, session).await?,
@@ -123,11 +128,16 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         .iter()
         .filter(|group| group_type.is_none_or(|wanted| wanted == group.group_type.name()))
         .collect();
-    let lags = if with_lag { lag::of_groups(&admin, &wanted).await } else { BTreeMap::new() };
+    let mut lookups = Lookups::partial(&admin, SILENCE_MAX);
+    let listed = if with_lag { lag::of_groups(&mut lookups, &wanted).await? } else { BTreeMap::new() };
+    for (what, why) in lookups.gaps {
+        remark(&format!("ottla: the lag of some {what} is unknown: {why}"));
+    }
     let rows: Vec<GroupRow> = wanted
         .iter()
         .map(|group| {
-            let lag = lags.get(&group.id).copied().unwrap_or_default();
+            let lag =
+                listed.get(&group.id).map(|group| Lag::in_records(&group.partitions)).unwrap_or_default();
             GroupRow {
                 group: &group.id,
                 state: group.state.as_deref(),
@@ -158,105 +168,6 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
     Ok(())
 }
 
-/// A partition of a group.
-#[derive(Clone, Debug)]
-struct ConsumedPartition {
-    place: TopicPartition,
-    /// In a share group the start offset.
-    committed: Option<i64>,
-    /// In a share group the lag, which leaves out records after the start offset that are done with.
-    share_lag: Option<i64>,
-    /// `None` if the topic does not exist any more or may not be described, or the partition has no leader.
-    end: Option<i64>,
-    /// The end including open transactions.
-    log_end: Option<i64>,
-    /// Whether an open transaction begins at `end`.
-    is_held_back: bool,
-    member: Option<GroupMember>,
-}
-
-impl ConsumedPartition {
-    /// Whether the offset is one that the log has not reached. Nobody can tell what the group has read of such a log.
-    fn is_beyond_end(&self) -> bool {
-        self.committed.zip(self.log_end).is_some_and(|(committed, end)| committed > end)
-    }
-
-    /// `None` if it is unknown.
-    fn lag(&self) -> Option<i64> {
-        let lag = self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)));
-        lag.filter(|_| !self.is_beyond_end())
-    }
-}
-
-/// The committed offsets of a group, or the start offsets and lags of a share group.
-type Committed = BTreeMap<TopicPartition, (i64, Option<i64>)>;
-
-async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
-    Ok(if group.group_type == GroupType::Share {
-        let offsets = admin.share_offsets(&group.id).await?.into_iter();
-        offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
-    } else {
-        let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
-        offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
-    })
-}
-
-/// The partitions of a group: those assigned to its members, and those with a committed offset.
-fn places<'a>(group: &'a DescribedGroup, committed: &'a Committed) -> BTreeSet<&'a TopicPartition> {
-    committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).collect()
-}
-
-async fn consumed_partitions(admin: &Admin, group: &DescribedGroup) -> Result<Vec<ConsumedPartition>, Error> {
-    let committed = committed(admin, group).await?;
-    let ends = ends(admin, places(group, &committed).into_iter()).await?;
-    Ok(with_ends(group, &committed, &ends))
-}
-
-fn with_ends(
-    group: &DescribedGroup,
-    committed: &Committed,
-    ends: &BTreeMap<TopicPartition, End>,
-) -> Vec<ConsumedPartition> {
-    let mut owners: BTreeMap<&TopicPartition, &GroupMember> = BTreeMap::new();
-    for member in &group.members {
-        owners.extend(member.partitions.iter().map(|place| (place, member)));
-    }
-    let consumed_partitions = places(group, committed).into_iter().map(|place| ConsumedPartition {
-        place: place.clone(),
-        committed: committed.get(place).map(|(offset, _)| *offset),
-        share_lag: committed.get(place).and_then(|(_, lag)| *lag),
-        end: ends.get(place).map(|end| end.offset),
-        log_end: ends.get(place).map(|end| end.log_end),
-        is_held_back: ends.get(place).is_some_and(|end| end.is_held_back),
-        member: owners.get(place).map(|member| (*member).clone()),
-    });
-    consumed_partitions.collect()
-}
-
-/// The end offsets of those partitions that exist, may be described and have a leader.
-async fn ends<'a>(
-    admin: &Admin,
-    places: impl Iterator<Item = &'a TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, End>, Error> {
-    let mut wanted: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for place in places {
-        wanted.entry(&place.topic).or_default().push(place.partition);
-    }
-    let mut found = BTreeMap::new();
-    for (name, indexes) in wanted {
-        let topic = match admin.describe_topic(name).await {
-            Ok(topic) => topic,
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => continue,
-            Err(error) => return Err(error),
-        };
-        let led = indexes.into_iter().filter(|i| topic.partition(*i).is_some_and(|p| p.leader.is_some()));
-        let places: Vec<_> = led.map(|index| TopicPartition::new(name, index)).collect();
-        found.extend(crate::ends::ends(admin, &places, Isolation::Committed).await?);
-    }
-    Ok(found)
-}
-
 /// A partition of a group, described.
 #[derive(Default, Serialize)]
 struct PartitionRow<'a> {
@@ -268,6 +179,7 @@ struct PartitionRow<'a> {
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    lag_ms: Option<i64>,
     member_id: Option<&'a str>,
     instance_id: Option<&'a str>,
     client_id: Option<&'a str>,
@@ -296,10 +208,13 @@ impl<'a> PartitionRow<'a> {
     }
 }
 
-async fn describe(id: &str, session: &mut Session) -> Result<()> {
+async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let group = admin.describe_group(id).await?;
-    let consumed_partitions = consumed_partitions(&admin, &group).await?;
+    let mut consumed_partitions = lag::of_group(&mut Lookups::complete(&admin), &group).await?;
+    if with_time {
+        lag::measure_time(&session.client, &mut consumed_partitions).await;
+    }
     let mut readers: BTreeMap<&TopicPartition, Vec<&str>> = BTreeMap::new();
     for member in &group.members {
         member.partitions.iter().for_each(|place| readers.entry(place).or_default().push(&member.id));
@@ -312,8 +227,9 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
             committed: partition.committed,
             end: partition.end,
             lag: partition.lag(),
+            lag_ms: partition.lag_ms,
             member_ids: readers.remove(&partition.place).unwrap_or_default(),
-            ..PartitionRow::of(&group, partition.member.as_ref())
+            ..PartitionRow::of(&group, partition.member.as_deref())
         })
         .collect();
     if session.out.is_json() {
@@ -323,7 +239,10 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
             rows.push(PartitionRow::of(&group, None));
         }
     }
-    let lag = Lag::of(&consumed_partitions);
+    let mut lag = Lag::in_records(&consumed_partitions).text(|lag| lag.to_string());
+    if with_time {
+        lag += &format!(", lag in time {}", Lag::in_time(&consumed_partitions).text(duration_text));
+    }
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
     let of_type =
         group.epoch.map(|epoch| format!(", type {}, epoch {epoch}", group.group_type)).unwrap_or_default();
@@ -354,6 +273,7 @@ async fn describe(id: &str, session: &mut Session) -> Result<()> {
             if lag.as_i64().is_some_and(|lag| lag > 0) { Highlight::Doubtful } else { Highlight::Plain }
         }),
     ];
+    columns.extend(with_time.then_some(Column::new("lag_ms", "TIME LAG").duration()));
     if is_share {
         columns.push(Column::new("member_ids", "MEMBERS"));
     } else {

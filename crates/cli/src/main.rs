@@ -10,7 +10,6 @@ mod consume;
 mod copy;
 mod doctor;
 mod dump;
-mod ends;
 mod failure;
 mod group;
 mod login;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use ottla_admin::units;
 
 use crate::acl::AclArgs;
-use crate::arguments;
 use crate::bench::BenchArgs;
 use crate::cluster::ClusterArgs;
 use crate::config::ConfigArgs;
@@ -71,7 +71,7 @@ pub struct GlobalArgs {
     #[arg(short, long, global = true, value_enum, hide_possible_values = true)]
     pub output: Option<OutputFormat>,
     /// How long the cluster may take to answer, for example 500ms, 10s or 2m [default: 15s, for health 5s, for a step of doctor 3s, during a copy 5m]
-    #[arg(long, global = true, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, global = true, value_name = "TIME", value_parser = units::parse_duration)]
     pub timeout: Option<Duration>,
     /// Colours: auto (on a terminal), always or never
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, hide_possible_values = true)]

@@ -3,11 +3,12 @@
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color as Shade, ContentArrangement, Table, presets};
+use ottla_admin::times::time_text;
+use ottla_admin::units::duration_text;
 use ottla_protocol::text::{escaped, is_unprintable, printable};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::arguments::duration_text;
 use crate::options::{Color, OutputFormat};
 use crate::platform;
 
@@ -81,6 +82,14 @@ impl Column {
         self.highlight = highlight;
         self
     }
+}
+
+/// A row of JSON, with what kind it is.
+#[derive(Serialize)]
+pub struct OfKind<T> {
+    pub kind: &'static str,
+    #[serde(flatten)]
+    pub row: T,
 }
 
 impl Color {
@@ -157,10 +166,9 @@ impl OutputWriter {
         for row in rows {
             table.add_row(columns.iter().map(|column| {
                 let value = row.get(column.key).unwrap_or(&Value::Null);
-                let time = value.as_i64().filter(|_| column.is_time);
-                let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+                let time = value.as_i64().filter(|_| column.is_time).and_then(time_text);
                 let duration = value.as_u64().filter(|_| column.is_duration).map(duration_text);
-                let text = time.map(|time| format!("{time:.3}")).or(duration).unwrap_or_else(|| shown(value));
+                let text = time.or(duration).unwrap_or_else(|| shown(value));
                 let cell = Cell::new(if column.is_brief { shortened(text) } else { text });
                 match (column.highlight)(value) {
                     Highlight::Plain => cell,

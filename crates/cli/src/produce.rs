@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
+use ottla_admin::times;
+use ottla_admin::units;
 use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Receipt, Record};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -77,10 +79,10 @@ pub struct ProduceArgs {
     #[arg(short, long)]
     partition: Option<i32>,
     /// The timestamp of all records, in milliseconds since 1970 or as a time such as 2026-01-31T12:00:00Z; now by default
-    #[arg(long, value_name = "TIME", value_parser = arguments::timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = times::parse_timestamp)]
     timestamp: Option<i64>,
     /// Maximum number of records per second
-    #[arg(long, value_name = "COUNT", value_parser = arguments::rate)]
+    #[arg(long, value_name = "COUNT", value_parser = units::parse_rate)]
     rate: Option<u64>,
     /// Which replicas must have a record before it is acknowledged
     #[arg(long, value_enum, default_value_t = AcksArg::All)]

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
+use ottla_admin::units::{self, per_second};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 use serde_json::{Value, json};
 
-use crate::arguments::{self, per_second};
 use crate::failure::NotFound;
 use crate::output::Column;
 use crate::session::Session;
@@ -147,7 +147,7 @@ fn user_name(text: &str) -> Result<String, String> {
 }
 
 fn byte_rate(text: &str) -> Result<f64, String> {
-    match arguments::bytes(per_second(text))? {
+    match units::parse_bytes(per_second(text))? {
         0 => Err("say 1 or more".to_owned()),
         bytes => Ok(bytes as f64),
     }
@@ -313,10 +313,7 @@ fn in_words(key: QuotaKey, value: f64) -> (String, String) {
     let kind = kind.and_then(ValueEnum::to_possible_value);
     let limit = match key {
         QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => {
-            let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-            let exact = units.into_iter().find(|(_, size)| value % f64::from(*size) == 0.0);
-            let (unit, size) = exact.unwrap_or(("B", 1));
-            format!("{}{unit}/s", value / f64::from(size))
+            format!("{}/s", units::exact_bytes_text(value).unwrap_or_else(|| format!("{value}B")))
         }
         QuotaKey::RequestPercentage => format!("{value}%"),
         _ => format!("{value}/s"),

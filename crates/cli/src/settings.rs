@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
+use ottla_admin::units;
 use ottla_client_sdk::{Client, ClientOptions, SaslLogin, Tls};
 use ottla_protocol::settings::{properties, typed};
 use serde::{Deserialize, Serialize};
 
-use crate::arguments;
 use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
 use crate::oauth::{ClientCredentials, TokenSource};
@@ -379,7 +379,7 @@ impl Settings {
             environment,
             is_near: global.profile.is_some(),
         };
-        let of_profile = profile.timeout.as_deref().map(typed::plain).map(arguments::duration).transpose();
+        let of_profile = profile.timeout.as_deref().map(typed::plain).map(units::parse_duration).transpose();
         let of_profile = of_profile.map_err(|error| anyhow!("profile: timeout: {error}"))?;
         let own_timeout = global.timeout.or(of_profile);
         let properties = global.security.command_config.as_ref().or(profile.command_config.as_ref());

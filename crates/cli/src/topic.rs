@@ -8,16 +8,19 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use ottla_admin::health::Trouble;
+use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
+use ottla_admin::placement::place_new_partitions;
 use ottla_client_sdk::{
-    Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Partition,
-    Position, Resource, Topic, TopicPartition,
+    Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
+    Resource, Topic, TopicPartition,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
-use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
-use crate::config::{check_unset, units};
+use crate::arguments::{self, Partitions};
+use crate::config::check_unset;
 use crate::failure::Failures;
 use crate::output::{Column, Highlight, remark};
 use crate::patterns::{self, Patterns};
@@ -98,7 +101,7 @@ pub struct CreateArgs {
     #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// A topic setting, such as retention.ms=7d or retention.bytes=1GiB; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::config)]
     config: Vec<(String, String)>,
     /// Succeeds if the topic already exists
     #[arg(long)]
@@ -120,7 +123,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "BROKERS", value_parser = brokers, requires = "partitions")]
     to: Option<Partitions>,
     /// A topic setting; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::config)]
     config: Vec<(String, String)>,
     /// A topic setting to reset to its default; may be repeated
     #[arg(long, value_name = "KEY")]
@@ -156,7 +159,7 @@ pub struct PurgeArgs {
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
     /// Deletes only the records before this place; by default all
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = arguments::offset_spec, long_help = format!("Deletes only the records before this place; by default all. A place is {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Deletes only the records before this place; by default all. A place is {OFFSET_SPEC_FORMS}"))]
     before: Option<OffsetSpec>,
     /// Does not ask for confirmation
     #[arg(short, long)]
@@ -222,15 +225,6 @@ struct TopicRow<'a> {
     is_internal: bool,
 }
 
-/// How many partitions have a leader but not all replicas in sync, and how many have no leader.
-pub fn count_unhealthy(topic: &Topic) -> (usize, usize) {
-    let lacking = |partition: &&Partition| {
-        partition.leader.is_some() && partition.in_sync_replicas.len() < partition.replicas.len()
-    };
-    let under_replicated = topic.partitions.iter().filter(lacking).count();
-    (under_replicated, topic.partitions.iter().filter(|partition| partition.leader.is_none()).count())
-}
-
 /// Highlights every number except zero.
 pub fn bad_if_any(value: &Value) -> Highlight {
     if value.as_u64().is_some_and(|count| count > 0) { Highlight::Bad } else { Highlight::Plain }
@@ -252,7 +246,9 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
         .iter()
         .filter(is_wanted)
         .map(|topic| {
-            let (under_replicated, offline) = count_unhealthy(topic);
+            let count =
+                |trouble| topic.partitions.iter().filter(|it| Trouble::of(it) == Some(trouble)).count();
+            let (under_replicated, offline) = (count(Trouble::UnderReplicated), count(Trouble::NoLeader));
             TopicRow {
                 topic: topic.name.as_str(),
                 partitions: topic.partitions_count(),
@@ -455,11 +451,8 @@ async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
     if let Some(count) = partitions {
         let mut new = NewPartitions::up_to(&topic, count).validate_only(dry_run);
         if let Some(Partitions(brokers)) = &to {
-            new = new.assignments(replicas::place_new_partitions(
-                &admin.describe_topic(&topic).await?,
-                count,
-                brokers,
-            )?);
+            new =
+                new.assignments(place_new_partitions(&admin.describe_topic(&topic).await?, count, brokers)?);
         }
         admin.add_partitions(&new).await?;
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
+use ottla_admin::times::now_ms;
+use ottla_admin::units;
 use ottla_client_sdk::{Admin, DescribedTransaction, OpenTransaction, TopicPartition};
 use ottla_protocol::text::is_unprintable;
 use serde::Serialize;
@@ -81,7 +82,7 @@ pub struct ListArgs {
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = PossibleValuesParser::new(STATES))]
     state: Vec<String>,
     /// Only transactions that have been open for this time, for example 30s or 5m
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     older_than: Option<Duration>,
     /// Only transactions that are open in this topic
     #[arg(short, long)]
@@ -150,7 +151,7 @@ impl<'a> TransactionRow<'a> {
         let place =
             |place: &TopicPartition| json!({"topic": place.topic.as_str(), "partition": place.partition});
         // The coordinator's clock may be ahead.
-        let age = |start_ms: i64| u64::try_from(Timestamp::now().as_millisecond() - start_ms).unwrap_or(0);
+        let age = |start_ms: i64| u64::try_from(now_ms() - start_ms).unwrap_or(0);
         TransactionRow {
             transactional_id: &transaction.id,
             state: &transaction.state,
@@ -230,11 +231,11 @@ async fn list(args: &ListArgs, session: &mut Session) -> Result<ExitCode> {
 async fn describe(id: &str, session: &mut Session) -> Result<ExitCode> {
     let transaction = session.admin().describe_transaction(id).await?;
     let row = TransactionRow::of(&transaction);
-    let age = row.age_ms.map_or(String::new(), |ms| format!(", open for {}", arguments::duration_text(ms)));
+    let age = row.age_ms.map_or(String::new(), |ms| format!(", open for {}", units::duration_text(ms)));
     let sentence = format!(
         "transaction {id}: {}{age}, timeout {}, producer {} epoch {}, coordinator {}",
         row.state,
-        arguments::duration_text(row.timeout_ms),
+        units::duration_text(row.timeout_ms),
         row.producer_id,
         row.producer_epoch,
         row.coordinator

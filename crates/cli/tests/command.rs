@@ -278,6 +278,25 @@ fn a_cluster_is_well_only_while_most_voters_follow_a_leader() {
 }
 
 #[test]
+fn partitions_under_min_isr_are_named_and_still_count_as_under_replicated() {
+    let cluster = mock_cluster::start_with_topic([NOW; 3], &[&[1, 2, 3], &[1, 2], &[1]]);
+    let fields = |command: &[&str], names: [&str; 3]| -> Vec<String> {
+        let output = run(&[command, &["-b", &cluster, "--output", "json"]].concat(), "");
+        assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
+        let row = |line: &str| serde_json::from_str::<Value>(line).unwrap();
+        text(&output.stdout)
+            .lines()
+            .map(|line| names.map(|name| row(line)[name].to_string()).join(" "))
+            .collect()
+    };
+    assert_eq!(fields(&["health"], ["is_healthy", "under_replicated", "under_min_isr"]), ["false 2 1"]);
+    assert_eq!(
+        fields(&["cluster", "health"], ["trouble", "min_isr", "is_under_min_isr"]),
+        [r#""under-replicated" 2 false"#, r#""under-replicated" 2 true"#]
+    );
+}
+
+#[test]
 fn doctor_finds_a_wrong_clock_and_brokers_that_share_an_address() {
     let cluster = mock_cluster::start([1_000_000_000_000; 3]);
     let output = run(&["doctor", "-b", &cluster, "--timeout", "20s"], "");

@@ -1,6 +1,7 @@
 //! Line charts as SVG. Labels are placed in percent and only the lines are stretched, so that text keeps its size at any width.
 
 use maud::{Markup, html};
+use ottla_admin::units::{bytes_text, compact_text, duration_text};
 
 use crate::format;
 
@@ -25,9 +26,9 @@ pub(crate) enum Unit {
 impl Unit {
     fn text(self, value: f64) -> String {
         match self {
-            Unit::Count => format::compact(value),
-            Unit::Bytes => format::bytes(value as i64),
-            Unit::Millis => format::duration(value as i64),
+            Unit::Count => compact_text(value),
+            Unit::Bytes => bytes_text(value as i64),
+            Unit::Millis => duration_text(value as i64),
         }
     }
 

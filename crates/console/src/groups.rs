@@ -1,23 +1,21 @@
 //! The list of groups of every type, and deleting one.
 
 mod detail;
-mod lag;
 mod reset;
 
 use axum::Router;
 use axum::response::Response;
 use axum::routing::{get, post};
-use futures_util::future::join_all;
 use maud::{Markup, html};
-use ottla_client_sdk::{Admin, GroupType};
-use tokio::time::timeout;
+use ottla_admin::lag::{self, ConsumedPartition, Lag};
+use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::units::count_text;
+use ottla_client_sdk::GroupType;
 
 use crate::format;
-use crate::leaders::PATIENCE;
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::Visit;
-use lag::{Partitions, Total};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -37,19 +35,18 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
             .map(|group| format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())),
     );
     let shown: Vec<_> = listing.shown().iter().map(|index| &groups[*index]).collect();
-    let asked = shown.iter().map(|group| timeout(PATIENCE, members_and_partitions(&admin, &group.id)));
-    let mut details: Vec<_> = join_all(asked).await.into_iter().map(Result::unwrap_or_default).collect();
-    let mut measured: Vec<_> = details.iter_mut().map(|(_, partitions)| partitions).collect();
-    lag::measure(&admin, &mut measured).await;
+    let listed = lag::of_groups(&mut Lookups::partial(&admin, PATIENCE), &shown).await?;
     let rows = html! {
-        @for (group, (members, partitions)) in shown.iter().zip(&details) {
+        @for group in &shown {
+            @let known = listed.get(&group.id);
+            @let partitions = known.map_or(&[][..], |known| &known.partitions[..]);
             tr {
                 td { (visit.group_link(&group.id)) }
                 td { (state_badge(group.state.as_deref().unwrap_or("unknown"))) }
                 td { (type_name(group.group_type, &group.protocol_type)) }
                 td { (topic_links(&visit, partitions)) }
-                td.num { @if let Some(count) = members { (count) } @else { (format::UNKNOWN) } }
-                td.num { (Total::records(partitions).text(format::count)) }
+                td.num { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
+                td.num { (Lag::in_records(partitions).text(count_text)) }
             }
         }
     };
@@ -66,12 +63,6 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
         }
     };
     Ok(Page::new(Section::Groups, "Groups", body))
-}
-
-/// As far as the visitor may describe them.
-async fn members_and_partitions(admin: &Admin, id: &str) -> (Option<usize>, Partitions) {
-    let Ok(group) = admin.describe_group(id).await else { return Default::default() };
-    (Some(group.members.len()), lag::partitions(admin, &group).await.unwrap_or_default())
 }
 
 async fn delete(visit: Visit) -> Result<Response, Failure> {
@@ -100,15 +91,10 @@ fn type_name(group_type: GroupType, protocol_type: &str) -> String {
     }
 }
 
-fn topic_names(partitions: &Partitions) -> Vec<&str> {
-    let mut names: Vec<&str> = partitions.keys().map(|place| place.topic.as_str()).collect();
-    names.dedup();
-    names
-}
-
-fn topic_links(visit: &Visit, partitions: &Partitions) -> Markup {
+fn topic_links(visit: &Visit, partitions: &[ConsumedPartition]) -> Markup {
     const LINKS_MAX: usize = 2;
-    let names = topic_names(partitions);
+    let mut names: Vec<&str> = partitions.iter().map(|partition| partition.place.topic.as_str()).collect();
+    names.dedup();
     html! {
         @for (index, name) in names.iter().take(LINKS_MAX).enumerate() { @if index > 0 { ", " } (visit.topic_link(name)) }
         @if names.len() > LINKS_MAX { span.muted { " and " (names.len() - LINKS_MAX) " more" } }

@@ -12,7 +12,6 @@ mod guard;
 mod history;
 mod icons;
 mod layout;
-mod leaders;
 mod listing;
 mod login;
 mod overview;

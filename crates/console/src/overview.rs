@@ -11,17 +11,18 @@ use axum::Router;
 use axum::routing::get;
 
 use maud::{Markup, html};
-use ottla_client_sdk::{
-    Admin, Broker, ClusterInfo, Error, ErrorCode, Isolation, LogDirectory, Position, Topic, TopicPartition,
-};
+use ottla_admin::brokers::{Load, loads};
+use ottla_admin::health::Health;
+use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
+use ottla_admin::times;
+use ottla_admin::units::{bytes_text, count_text};
+use ottla_client_sdk::{Broker, Error, Isolation, LogDirectory, Position, Topic, TopicPartition};
 use tokio::time::timeout;
 
 use crate::chart::{self, Unit};
 use crate::format;
-use crate::leaders::{Leaders, PATIENCE};
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::Visit;
-use attention::{Trouble, Troubled};
 use throughput::{Counters, Rate};
 
 const REFRESH_SECONDS: u32 = 3;
@@ -60,19 +61,14 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let topics = admin.list_topics().await?;
     let cluster = admin.describe_cluster().await?;
     let sampled = Sampled::of(&topics);
-    let at_ms = format::now_ms();
-    let (ends, directories, controller, fenced, moves) = tokio::join!(
-        sampled.leaders.offsets(&admin, Position::End, Isolation::Uncommitted),
+    let at_ms = times::now_ms();
+    let mut lookups = Lookups::partial(&admin, PATIENCE);
+    let (ends, directories, health) = tokio::join!(
+        lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
         timeout(PATIENCE, admin.describe_log_directories()),
-        controller(&admin, &cluster),
-        timeout(PATIENCE, admin.list_fenced_brokers()),
-        timeout(PATIENCE, admin.list_reassignments()),
+        Health::of(&admin, &cluster, &topics, PATIENCE),
     );
-    // Older brokers do not report these, and not every visitor may see them.
-    let mut fenced = fenced.ok().and_then(Result::ok).unwrap_or_default();
-    fenced.retain(|broker| cluster.brokers.iter().all(|online| online.id != broker.id));
-    let moves = moves.ok().and_then(Result::ok).unwrap_or_default();
-    let troubled = attention::find(&admin, &topics, &moves).await;
+    let (ends, controller) = (ends?, health.controller);
     let directories = match directories {
         Ok(described) => described.map_err(|error| page::error(&error)),
         Err(_elapsed) => {
@@ -83,7 +79,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
 
     let is_silent = ends.len() < sampled.keys.len();
     let records: Counters =
-        ends.iter().filter_map(|(place, end)| Some((sampled.keys.get(place)?.0, *end))).collect();
+        ends.iter().filter_map(|(place, end)| Some((sampled.keys.get(place)?.0, end.offset))).collect();
     let bytes = sampled.sizes(known_directories);
     let (records, bytes) = visit.remember(|memory: &mut Memory| {
         if !(is_silent && records.is_empty()) {
@@ -95,8 +91,8 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         (memory.records.history.clone(), memory.bytes.history.clone())
     });
 
-    let complaints = complaints(controller, &fenced, known_directories, &troubled, is_silent);
-    let (tone, health) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
+    let complaints = health.complaints(known_directories, is_silent);
+    let (tone, word) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
         None => (Tone::Ok, "Healthy"),
         Some(false) => (Tone::Warn, "Degraded"),
         Some(true) => (Tone::Bad, "Unhealthy"),
@@ -107,7 +103,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let size = loads.values().filter_map(|load| load.bytes).reduce(i64::saturating_add);
     let body = html! {
         (page::notice(tone, html! {
-            strong { (health) } ": "
+            strong { (word) } ": "
             @if complaints.is_empty() { "all brokers answer, and all partitions are in sync" }
             @for (index, (_, text)) in complaints.iter().enumerate() { @if index > 0 { "; " } (text) }
             "."
@@ -115,9 +111,9 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         div.stats {
             (page::stat("Brokers online", &cluster.brokers.len().to_string()))
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))
-            (page::stat("Topics", &format::count(of_users().count() as i64)))
-            (page::stat("Partitions", &format::count(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
-            (page::stat("Size of all replicas", &size.map_or(format::UNKNOWN.to_owned(), format::bytes)))
+            (page::stat("Topics", &count_text(of_users().count() as i64)))
+            (page::stat("Partitions", &count_text(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
+            (page::stat("Size of all replicas", &size.map_or(format::UNKNOWN.to_owned(), bytes_text)))
         }
         div.grid {
             (page::card("Records per second", chart::lines("Records per second", Unit::Count, &records.series("Written"))))
@@ -126,13 +122,13 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
                 Err(notice) => notice.clone(),
             }))
         }
-        (brokers(&cluster.brokers, &fenced, controller, &loads))
-        (attention::card(visit, &troubled))
+        (brokers(&cluster.brokers, &health.offline_brokers, controller, &loads))
+        (attention::card(visit, &health.troubled))
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
             (format::time(at_ms)) " UTC, for the topics that you may describe. Throughput is measured while this page is open"
             @if sampled.keys.len() == SAMPLED_PARTITIONS_MAX {
-                ", in up to " (format::count(SAMPLED_PARTITIONS_MAX as i64)) " partitions"
+                ", in up to " (count_text(SAMPLED_PARTITIONS_MAX as i64)) " partitions"
             }
             "."
         }
@@ -142,17 +138,6 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let rest = REST_PER_PARTITION.saturating_mul(if is_first { 0 } else { partitions as u32 }).min(REST_MAX);
     visit.remember(|memory: &mut Memory| memory.shown = Some((Instant::now() + rest, body.clone())));
     Ok(body)
-}
-
-/// The leader of the metadata quorum. Where there is a quorum, metadata may name any broker as the controller.
-async fn controller(admin: &Admin, cluster: &ClusterInfo) -> Option<i32> {
-    match timeout(PATIENCE, admin.describe_quorum()).await.ok()? {
-        Ok(quorum) => quorum.leader,
-        Err(Error::Unsupported { .. }) => cluster.controller,
-        Err(error) => {
-            cluster.controller.filter(|_| error.code() == Some(ErrorCode::ClusterAuthorizationFailed))
-        }
-    }
 }
 
 /// The partitions whose throughput is measured.
@@ -193,68 +178,6 @@ impl Sampled {
     }
 }
 
-/// What is wrong, each with whether it keeps clients from working.
-fn complaints(
-    controller: Option<i32>,
-    fenced: &[Broker],
-    directories: &[LogDirectory],
-    troubled: &[Troubled],
-    is_silent: bool,
-) -> Vec<(bool, String)> {
-    let mut complaints = Vec::new();
-    if controller.is_none() {
-        complaints.push((true, "no controller answers".to_owned()));
-    }
-    if is_silent {
-        complaints.push((false, "a leader does not answer in time at its advertised address".to_owned()));
-    }
-    for (trouble, is_grave, text) in [
-        (Trouble::NoLeader, true, "without a leader"),
-        (Trouble::UnderMinIsr, true, "with too few replicas in sync for acks=all"),
-        (Trouble::UnderReplicated, false, "under-replicated"),
-    ] {
-        match troubled.iter().filter(|(found, ..)| *found == trouble).count() {
-            0 => {}
-            1 => complaints.push((is_grave, format!("1 partition {text}"))),
-            count => {
-                complaints.push((is_grave, format!("{} partitions {text}", format::count(count as i64))))
-            }
-        }
-    }
-    for broker in fenced {
-        complaints.push((false, format!("broker {} is offline", broker.id)));
-    }
-    for LogDirectory { broker, path, .. } in directories.iter().filter(|directory| directory.error.is_some())
-    {
-        complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
-    }
-    complaints
-}
-
-/// What a broker carries.
-#[derive(Clone, Copy, Default)]
-struct Load {
-    replicas: i64,
-    leaders: i64,
-    bytes: Option<i64>,
-}
-
-fn loads(topics: &[Topic], directories: &[LogDirectory]) -> BTreeMap<i32, Load> {
-    let mut loads: BTreeMap<i32, Load> = BTreeMap::new();
-    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
-        for id in &partition.replicas {
-            let load = loads.entry(*id).or_default();
-            load.replicas += 1;
-            load.leaders += i64::from(partition.leader == Some(*id));
-        }
-    }
-    for directory in directories {
-        let bytes = loads.entry(directory.broker).or_default().bytes.get_or_insert(0);
-        *bytes = directory.replicas.iter().fold(*bytes, |sum, (_, bytes)| sum.saturating_add(*bytes));
-    }
-    loads
-}
-
 fn brokers(
     online: &[Broker],
     fenced: &[Broker],
@@ -272,9 +195,9 @@ fn brokers(
                 }
                 td.mono { (broker.address()) }
                 td { (broker.rack.as_deref().unwrap_or(format::UNKNOWN)) }
-                td.num { (format::count(load.replicas)) }
-                td.num { (format::count(load.leaders)) }
-                td.num { (load.bytes.map_or(format::UNKNOWN.to_owned(), format::bytes)) }
+                td.num { (count_text(load.replicas)) }
+                td.num { (count_text(load.leaders)) }
+                td.num { (load.bytes.map_or(format::UNKNOWN.to_owned(), bytes_text)) }
             }
         }
     };

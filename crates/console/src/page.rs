@@ -6,9 +6,10 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use ottla_admin::error::PlanError;
+use ottla_admin::units::count_text;
 use ottla_client_sdk::{Error, ErrorCode};
 
-use crate::format;
 use crate::icons::Icon;
 use crate::visit::Visit;
 
@@ -122,6 +123,16 @@ impl Failure {
     pub(crate) fn notice(&self) -> Markup {
         let tone = if self.status == StatusCode::FORBIDDEN { Tone::Warn } else { Tone::Bad };
         notice(tone, html! { strong { (self.title) ". " } (self.text) })
+    }
+}
+
+impl From<PlanError> for Failure {
+    fn from(error: PlanError) -> Failure {
+        match error {
+            PlanError::NotFound(text) => Failure::not_found(text),
+            PlanError::Invalid(text) => Failure::bad_request(text),
+            PlanError::Client(error) => error.into(),
+        }
     }
 }
 
@@ -277,7 +288,7 @@ impl Paging {
     pub(crate) fn links(&self, visit: &Visit) -> Markup {
         let (start, end) = self.bounds(self.total);
         let to = |number: usize| visit.link_with(&[("page", &number.to_string())]);
-        let count = |count: usize| format::count(count as i64);
+        let count = |count: usize| count_text(count as i64);
         html! {
             @if self.total > ROWS_PER_PAGE {
                 nav.paging aria-label="Pages" {

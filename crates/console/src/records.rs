@@ -15,7 +15,6 @@ use ottla_client_sdk::Topic;
 use crate::format;
 use crate::page::Failure;
 use crate::visit::Fields;
-pub(crate) use list::parse_time;
 
 pub(crate) fn routes() -> Router {
     Router::new()

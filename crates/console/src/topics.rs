@@ -9,6 +9,7 @@ mod settings;
 use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};
+use ottla_admin::health::Trouble;
 use ottla_client_sdk::{Partition, Topic};
 
 use crate::page::{self, Failure, Page, Section, Tone};
@@ -72,12 +73,10 @@ pub(crate) fn textarea(fields: &Fields, name: &str, rows: u8, placeholder: &str)
 
 /// The worst state among these partitions.
 fn health(partitions: &[Partition]) -> Markup {
-    if partitions.iter().any(|one| one.leader.is_none()) {
-        page::badge(Tone::Bad, "No leader")
-    } else if partitions.iter().any(|one| one.in_sync_replicas.len() < one.replicas.len()) {
-        page::badge(Tone::Warn, "Under-replicated")
-    } else {
-        page::badge(Tone::Ok, "In sync")
+    match partitions.iter().filter_map(Trouble::of).min() {
+        Some(Trouble::NoLeader) => page::badge(Tone::Bad, "No leader"),
+        Some(_) => page::badge(Tone::Warn, "Under-replicated"),
+        None => page::badge(Tone::Ok, "In sync"),
     }
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
+use ottla_admin::times;
+use ottla_admin::units::duration_text;
 use ottla_client_sdk::{DescribedTransaction, Error, ListedTransaction};
 
 use crate::format;
@@ -50,7 +52,7 @@ fn by_id(transactions: Vec<DescribedTransaction>) -> BTreeMap<String, DescribedT
 }
 
 fn table(visit: &Visit, listing: &Listing, shown: &[DescribedTransaction]) -> Markup {
-    let now_ms = format::now_ms();
+    let now_ms = times::now_ms();
     let rows = html! {
         @for one in shown {
             @let tone = match one.state.as_str() {
@@ -61,8 +63,8 @@ fn table(visit: &Visit, listing: &Listing, shown: &[DescribedTransaction]) -> Ma
             tr {
                 td { (one.id) }
                 td { (page::badge(tone, &one.state)) }
-                td.num { (one.start_timestamp_ms.map_or(format::UNKNOWN.to_owned(), |ms| format::duration((now_ms - ms).max(0)))) }
-                td.num { (format::duration(one.timeout.as_millis() as i64)) }
+                td.num { (one.start_timestamp_ms.map_or(format::UNKNOWN.to_owned(), |ms| duration_text((now_ms - ms).max(0)))) }
+                td.num { (duration_text(one.timeout.as_millis() as i64)) }
                 td {
                     @for (index, place) in one.partitions.iter().take(PARTITIONS_MAX).enumerate() {
                         @if index > 0 { ", " }

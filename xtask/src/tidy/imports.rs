@@ -101,6 +101,7 @@ const TABLE: &[Row] = &[
     Row {
         package: "ottla",
         imports: &[
+            "ottla-admin",
             "ottla-client-sdk",
             "ottla-console",
             "ottla-copy",
@@ -119,8 +120,14 @@ const TABLE: &[Row] = &[
         words: &[],
     },
     Row {
+        package: "ottla-admin",
+        imports: &["ottla-client-sdk", "ottla-protocol"],
+        never: &["anyhow", "clap", "indicatif", "maud", "rustix", "socket2"],
+        words: &["std::fs::", "std::io::", "ExitCode"],
+    },
+    Row {
         package: "ottla-console",
-        imports: &["ottla-client-sdk"],
+        imports: &["ottla-admin", "ottla-client-sdk"],
         never: &["rustix", "socket2"],
         words: &["std::fs::"],
     },
@@ -132,10 +139,11 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-integration-tests",
-        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-transport"],
+        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-test-support", "ottla-transport"],
         never: &[],
         words: &[],
     },
+    Row { package: "ottla-test-support", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-test", imports: &["ottla-broker"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
     Row { package: "testcontainers", imports: &[], never: &[], words: &[] },

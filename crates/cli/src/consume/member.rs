@@ -8,13 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
+use ottla_admin::offset_spec::OffsetSpec;
 use ottla_client_sdk::{
     ConsumerOptions, GroupConsumer, GroupHandle, GroupProtocol, RebalanceListener, StartAt, TopicPartition,
 };
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ConsumeArgs, Format, LOOK_EVERY, Protocol, RecordPrinter};
-use crate::arguments::OffsetSpec;
 use crate::output::remark;
 use crate::session::{Session, stopped};
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
-use indicatif::HumanBytes;
+use ottla_admin::units::bytes_text;
 use ottla_copy::{Condition, Listed, Place};
 use serde::Serialize;
 
@@ -140,7 +140,7 @@ async fn verify(place: &Place, backup: Option<u64>, out: &mut OutputWriter) -> R
     drop(reporter);
     match done {
         Some(Ok(listed)) => {
-            let (number, topics, bytes) = (listed.number, listed.topics.len(), HumanBytes(listed.bytes));
+            let (number, topics, bytes) = (listed.number, listed.topics.len(), bytes_text(listed.bytes));
             out.done(&Row::of(&listed), &format!("backup {number} is whole: topics {topics}, {bytes}"))?;
             out.flush()?;
             Ok(ExitCode::SUCCESS)

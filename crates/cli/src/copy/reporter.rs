@@ -8,11 +8,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
+use ottla_admin::units::{bytes_text, duration_text};
 use ottla_copy::{Note, Observer, Progress, Stage, Summary, TopicSummary};
 use serde_json::{Value, json};
 
-use crate::arguments::duration_text;
 use crate::output::{Column, OutputWriter, remark};
 
 const JSON_INTERVAL: Duration = Duration::from_secs(2);
@@ -93,7 +93,7 @@ impl<'a> Reporter<'a> {
         let sentence = format!(
             "topics {topics}, partitions {partitions}, offsets {offsets} ({}), groups {groups}, access control entries {acls}, \
              quotas {quotas}",
-            bytes.map_or_else(|| "size unknown".to_owned(), |bytes| HumanBytes(bytes).to_string())
+            bytes.map_or_else(|| "size unknown".to_owned(), bytes_text)
         );
         out.done(&totals, &sentence)?;
         let outcome = if is_dry_run { "nothing was changed; leave --dry-run out to do it" } else { outcome };
@@ -176,7 +176,7 @@ fn name(stage: Stage) -> &'static str {
 }
 
 fn text(progress: &Progress) -> String {
-    let (bytes, left) = (HumanBytes(progress.bytes), progress.offsets_left);
+    let (bytes, left) = (bytes_text(progress.bytes), progress.offsets_left);
     let state = match progress.stage {
         Stage::Waiting => return "waiting for open transactions to end".to_owned(),
         Stage::Following => format!("lag {left} offsets, {bytes} copied"),
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn progress_shows_the_time_left_and_following_the_lag() {
-        assert_eq!(text(&at(Stage::Copying, 7)), "copying: 3.00 MiB done, 7 offsets left, about 3m left");
-        assert_eq!(text(&at(Stage::Following, 0)), "following: lag 0 offsets, 3.00 MiB copied");
+        assert_eq!(text(&at(Stage::Copying, 7)), "copying: 3 MiB done, 7 offsets left, about 3m20s left");
+        assert_eq!(text(&at(Stage::Following, 0)), "following: lag 0 offsets, 3 MiB copied");
     }
 
     #[test]

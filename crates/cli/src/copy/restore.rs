@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use ottla_admin::times;
 use ottla_copy::{Condition, Listed, Note, Place, Restore, Summary};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, connect, failed, until_stopped};
 use crate::arguments;
-use crate::config::units;
 use crate::failure::NotFound;
 use crate::output::OutputWriter;
 use crate::patterns::Patterns;
@@ -32,13 +32,13 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
     /// Only records up to a date (2026-01-31, at 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)
-    #[arg(long, value_name = "TIME", value_parser = arguments::time)]
+    #[arg(long, value_name = "TIME", value_parser = times::parse_time)]
     until: Option<i64>,
     /// Restores a topic under another name; may be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
     rename: Vec<(String, String)>,
     /// Sets this on all restored topics, instead of what the backup has, for example retention.ms=-1; may be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = arguments::config)]
     config: Vec<(String, String)>,
     /// Compares only the ends of the logs, not all that an interrupted run has copied
     #[arg(long)]

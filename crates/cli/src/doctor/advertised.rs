@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_admin::error::without_advice;
+use ottla_admin::reach::PROBES_MAX;
 use ottla_client_sdk::{Broker, ClientOptions, Error};
 
 use super::check::{Check, Status, Step};
 use super::connection::{self, Reached, host_of};
-use crate::cluster::PROBES_MAX;
-use crate::failure::{UNREACHABLE, without_advice};
+use crate::failure::UNREACHABLE;
 
 /// A check for each broker that `bootstrap` names.
 ///

@@ -3,20 +3,20 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use ottla_admin::error::without_advice;
+use ottla_admin::times::{now_ms, time_text};
+use ottla_admin::units::duration_text;
 use ottla_client_sdk::{Error, ErrorCode};
 
 use super::check::{Check, Step};
 use super::connection::Reached;
-use crate::arguments::duration_text;
-use crate::failure::without_advice;
 
 /// Clocks that are set over the network differ by far less.
 const SKEW_MAX: Duration = Duration::from_secs(2);
 
 pub async fn check(reached: &Reached) -> Check {
     let step = Step::Clock.at(&reached.address);
-    let asked_ms = Timestamp::now().as_millisecond();
+    let asked_ms = now_ms();
     let quorum = match reached.probe.admin().describe_quorum().await {
         Ok(quorum) => quorum,
         Err(Error::Unsupported { .. }) => return step.skipped("the broker has no API that shows a clock"),
@@ -29,7 +29,7 @@ pub async fn check(reached: &Reached) -> Check {
                 .evidence(without_advice(&error));
         }
     };
-    let answered_ms = Timestamp::now().as_millisecond();
+    let answered_ms = now_ms();
     let leader = quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader);
     let Some(leader) = leader.filter(|leader| leader.last_fetch_ms > 0) else {
         return step.skipped("the controller does not tell its time");
@@ -41,8 +41,7 @@ pub async fn check(reached: &Reached) -> Check {
         return step.ok(format!("{whose} agrees with this machine's"));
     }
     let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
-    let shown =
-        |ms| Timestamp::from_millisecond(ms).map_or_else(|_| format!("{ms} ms"), |time| format!("{time:.3}"));
+    let shown = |ms| time_text(ms).unwrap_or_else(|| format!("{ms} ms"));
     step.warning(format!("{whose} is {} {way} this machine's", duration_text(ahead_ms.unsigned_abs())))
         .evidence(format!("there it is {}, here {}", shown(leader.last_fetch_ms), shown(answered_ms)))
         .remedy("set both by NTP: records' timestamps, retention, tokens and certificates depend on them")

@@ -5,13 +5,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_admin::error::without_advice;
 use ottla_client_sdk::{Client, ClientError, ClientOptions, ClusterInfo, Error, Probe, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::check::{Check, Step};
-use crate::failure::{self, REFUSED, UNREACHABLE, without_advice};
+use crate::failure::{self, REFUSED, UNREACHABLE};
 
 const STEPS: [Step; 5] = [Step::Name, Step::Port, Step::Tls, Step::Protocol, Step::Login];
 /// Most IP addresses of a name that are tried.

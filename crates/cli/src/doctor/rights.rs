@@ -1,10 +1,11 @@
 //! The user's rights for a topic and a group, as the brokers report them (KIP-430). Nothing is read or written.
 
+use ottla_admin::error::without_advice;
 use ottla_client_sdk::{ClientOptions, Error, ErrorCode, Operation};
 
 use super::check::{Check, Step};
 use super::connection::Reached;
-use crate::failure::{self, NOT_FOUND, REFUSED, grant, shell_word, without_advice};
+use crate::failure::{self, NOT_FOUND, REFUSED, grant, shell_word};
 
 /// The topic that holds the groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";

@@ -2,10 +2,10 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use ottla_admin::lag::committed;
 use ottla_client_sdk::{GroupType, TopicPartition};
 use serde_json::json;
 
-use super::committed;
 use crate::failure::{Failures, NotFound};
 use crate::session::Session;
 

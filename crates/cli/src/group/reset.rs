@@ -1,14 +1,19 @@
 //! `ottla group reset`: sets committed offsets, or the start offsets of a share group.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_client_sdk::{Admin, GroupType, Isolation, Position, TopicPartition};
+use ottla_admin::error::PlanError;
+use ottla_admin::lag::{self, Committed};
+use ottla_admin::lookups::Lookups;
+use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
+use ottla_admin::reset::{self, Outcome, Target};
+use ottla_client_sdk::{Admin, DescribedGroup, ErrorCode, GroupType, TopicPartition};
 use ottla_protocol::settings::typed;
 use serde::Serialize;
 
-use crate::arguments::{self, OFFSET_SPEC_FORMS, OffsetSpec, Partitions};
+use crate::arguments::{self, Partitions};
 use crate::failure::NotFound;
 use crate::output::{Column, remark};
 use crate::session::Session;
@@ -30,7 +35,7 @@ pub struct ResetArgs {
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
     /// The place in the log to which the offsets are set
-    #[arg(long, value_name = "PLACE", group = "where", allow_hyphen_values = true, value_parser = arguments::offset_spec, long_help = format!("The place in the log to which the offsets are set. A place is {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "PLACE", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The place in the log to which the offsets are set. A place is {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
     /// Moves the offset by this number of records, forward or (with a minus) back
     #[arg(long, value_name = "COUNT", group = "where", allow_hyphen_values = true)]
@@ -62,52 +67,62 @@ struct Row<'a> {
 /// When the group has members, or a topic does not exist; errors that the cluster returns.
 pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
-    // Checked before the offsets are fetched, since they may not be stable while members commit.
-    let group_type = refuse_members(&args.group, &admin).await?;
-    let committed = match group_type {
-        Some(GroupType::Share) => {
-            let offsets = admin.share_offsets(&args.group).await?.into_iter();
-            offsets.filter_map(|(place, offset)| Some((place, offset.start_offset?))).collect()
+    let (group, is_new_group) = match admin.describe_group(&args.group).await {
+        // A group is created by its first offset.
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            let mut group = DescribedGroup::default();
+            group.id.clone_from(&args.group);
+            group.group_type = if args.share { GroupType::Share } else { GroupType::Classic };
+            (group, true)
         }
-        Some(other) if args.share => bail!("group {} is a {other} group: leave --share out", args.group),
-        None if args.share => BTreeMap::new(),
-        _ => admin.committed_offsets(&args.group).await?,
+        described => (described?, false),
     };
+    // Checked before the offsets are fetched, since they may not be stable while members commit.
+    reset::refuse_members(&group)?;
+    if args.share && group.group_type != GroupType::Share {
+        bail!("group {} is a {} group: leave --share out", args.group, group.group_type);
+    }
+    let committed =
+        if is_new_group && args.share { Committed::new() } else { lag::committed(&admin, &group).await? };
     let places = places(&args, &admin, &committed).await?;
     if places.is_empty() {
         bail!("group {} has committed nothing: name topics with --topic", args.group);
     }
-    let targets = targets(&args, &admin, &places, &committed).await?;
-    // Before the group is among those that exist.
-    let creation = match group_type {
-        None => Some(creation(&args, &admin).await),
-        Some(_) => None,
+    let target =
+        args.to.map(Target::To).or(args.shift.map(Target::Shift)).expect("clap requires one of them");
+    let plan = match reset::plan(&mut Lookups::complete(&admin), &places, &committed, target).await {
+        Err(PlanError::Invalid(why)) => bail!("{why}. Nothing was changed; --to end skips all records"),
+        plan => plan?,
     };
     let result = if args.dry_run { "would be set" } else { "set" };
+    let mut rows = Vec::new();
+    for (place, committed, outcome) in &plan.partitions {
+        let (new, lag) = match *outcome {
+            Outcome::Set { offset, lag } => (offset, lag),
+            Outcome::NothingToShift => bail!("{place}: there is no committed offset to shift: say --to"),
+            Outcome::Unanswered => continue,
+        };
+        let (topic, partition) = (place.topic.to_string(), place.partition);
+        rows.push(Row {
+            group: &args.group,
+            topic,
+            partition,
+            committed: *committed,
+            new,
+            lag,
+            result,
+            is_new_group,
+        });
+    }
+    plan.remarks.iter().for_each(|text| remark(&format!("ottla: {text}")));
+    // Before the group is among those that exist.
+    let creation = if is_new_group { Some(creation(&args, &admin).await) } else { None };
     if !args.dry_run {
-        let offsets: Vec<_> = targets.iter().map(|(place, (offset, _))| (place.clone(), *offset)).collect();
-        if args.share || group_type == Some(GroupType::Share) {
-            admin.set_share_offsets(&args.group, &offsets).await?;
-        } else {
-            admin.set_committed_offsets(&args.group, &offsets).await?;
-        }
+        reset::apply(&admin, &group, &plan.offsets()).await?;
     }
     if let Some(creation) = creation {
         remark(&creation);
     }
-    let rows: Vec<Row> = targets
-        .into_iter()
-        .map(|(place, (new, end))| Row {
-            group: &args.group,
-            topic: place.topic.to_string(),
-            partition: place.partition,
-            committed: committed.get(&place).copied(),
-            new,
-            lag: end - new,
-            result,
-            is_new_group: group_type.is_none(),
-        })
-        .collect();
     let columns = [
         Column::new("topic", "TOPIC"),
         Column::new("partition", "PARTITION"),
@@ -134,28 +149,8 @@ async fn creation(args: &ResetArgs, admin: &Admin) -> String {
     format!("ottla: group {:?} {what}{}", args.group, meant.unwrap_or_default())
 }
 
-/// Refuses groups with members: these would continue from their own positions, and overwrite the new offsets. Returns the
-/// type of a group that exists.
-async fn refuse_members(group: &str, admin: &Admin) -> Result<Option<GroupType>> {
-    match admin.describe_group(group).await {
-        Ok(described) if !described.members.is_empty() => {
-            let clients: Vec<&str> =
-                described.members.iter().map(|member| member.client_id.as_str()).collect();
-            bail!("group {group} has members ({}): stop them first", clients.join(", "))
-        }
-        Ok(described) => Ok(Some(described.group_type)),
-        // A group is created by its first offset.
-        Err(error) if error.code() == Some(ottla_client_sdk::ErrorCode::GroupIdNotFound) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
-}
-
-async fn places(
-    args: &ResetArgs,
-    admin: &Admin,
-    committed: &BTreeMap<TopicPartition, i64>,
-) -> Result<Vec<TopicPartition>> {
-    let mut places = Vec::new();
+async fn places(args: &ResetArgs, admin: &Admin, committed: &Committed) -> Result<BTreeSet<TopicPartition>> {
+    let mut places = BTreeSet::new();
     if args.all_topics {
         places.extend(committed.keys().cloned());
         if let Some(Partitions(indexes)) = args.partitions.as_ref().filter(|_| !places.is_empty()) {
@@ -176,57 +171,4 @@ async fn places(
         places.extend(indexes.into_iter().map(|index| TopicPartition::new(name, index)));
     }
     Ok(places)
-}
-
-/// The new offset and the end of each partition. New offsets are kept within the log, with a remark, as by Kafka's tool.
-async fn targets(
-    args: &ResetArgs,
-    admin: &Admin,
-    places: &[TopicPartition],
-    committed: &BTreeMap<TopicPartition, i64>,
-) -> Result<BTreeMap<TopicPartition, (i64, i64)>> {
-    let wanted =
-        |position: Position| places.iter().map(|place| (place.clone(), position)).collect::<Vec<_>>();
-    let beginnings = admin.find_offsets(&wanted(Position::Beginning), Isolation::Committed).await?;
-    let ends = admin.find_offsets(&wanted(Position::End), Isolation::Committed).await?;
-    let found = match args.to {
-        Some(spec) => admin.find_offsets(&wanted(spec.position()), Isolation::Committed).await?,
-        None => BTreeMap::new(),
-    };
-    if let Some(to @ OffsetSpec::Offset(offset)) = args.to
-        && arguments::likely_time(offset).is_some()
-        && let Some(beyond) = to.beyond(ends.values().map(|end| end.offset))
-    {
-        bail!("{beyond}. Nothing was changed; --to end skips all records");
-    }
-    // As with Kafka's tool, this leads to the end.
-    if let Some(ahead) = args.to.and_then(|to| to.ahead(found.values().map(|found| found.timestamp_ms))) {
-        remark(&format!("ottla: {ahead}, so all records are skipped"));
-    }
-    let (mut targets, mut outside) = (BTreeMap::new(), Vec::new());
-    for place in places {
-        let (Some(beginning), Some(end)) = (beginnings.get(place), ends.get(place)) else { continue };
-        let (beginning, end) = (beginning.offset, end.offset);
-        let target = match (args.to, found.get(place), args.shift) {
-            (Some(to), Some(found), _) => to.offset(found.offset, beginning),
-            (_, _, Some(shift)) => {
-                let Some(committed) = committed.get(place) else {
-                    bail!("{place}: there is no committed offset to shift: say --to");
-                };
-                committed.saturating_add(shift)
-            }
-            _ => continue,
-        };
-        let within = target.clamp(beginning, end.max(beginning));
-        if within != target && !matches!(args.to, Some(OffsetSpec::Time(_) | OffsetSpec::End)) {
-            outside.push(format!("{place} has no offset {target}, and gets the nearest, {within}"));
-        }
-        targets.insert(place.clone(), (within, end));
-    }
-    match &outside[..] {
-        [] => {}
-        [only] => remark(&format!("ottla: {only}")),
-        [first, others @ ..] => remark(&format!("ottla: {first}; likewise {} more partitions", others.len())),
-    }
-    Ok(targets)
 }

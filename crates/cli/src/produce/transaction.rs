@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::Result;
 use futures_util::FutureExt as _;
 use futures_util::future::FusedFuture as _;
+use ottla_admin::units::duration_text;
 use ottla_client_sdk::{Error, ProducerOptions, Record, Transaction};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{Deliveries, LAST_ACKS_MAX, ProduceArgs, input, report, send_all};
-use crate::arguments::duration_text;
 use crate::failure::{self, UNHEALTHY};
 use crate::output::remark;
 use crate::session::{Session, interrupted, stopped};

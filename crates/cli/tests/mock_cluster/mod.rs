@@ -22,7 +22,9 @@ use ottla_protocol::generated::describe_user_scram_credentials::{
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
-use ottla_protocol::generated::metadata::{MetadataResponse, MetadataResponseBroker};
+use ottla_protocol::generated::metadata::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::wire::{Reader, Writer};
 
@@ -42,17 +44,22 @@ const SERVED: [(ApiKey, i16); 9] = [
 /// Starts a cluster of two brokers, and returns its address. Node 2 leads the quorum, and last heard from its three
 /// voters at these times.
 pub fn start(heard_ms: [i64; 3]) -> String {
+    start_with_topic(heard_ms, &[])
+}
+
+/// With a topic `t`, if there are `in_sync` replicas for any partition. All are on brokers 1 to 3, and need two in sync.
+pub fn start_with_topic(heard_ms: [i64; 3], in_sync: &'static [&[i32]]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
-            std::thread::spawn(move || serve(stream, address, heard_ms));
+            std::thread::spawn(move || serve(stream, address, heard_ms, in_sync));
         }
     });
     address.to_string()
 }
 
-fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3]) {
+fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3], in_sync: &[&[i32]]) {
     let mut length = [0; 4];
     // Until the command has ended.
     while stream.read_exact(&mut length).is_ok() {
@@ -67,7 +74,7 @@ fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3]) {
         header.write(&mut writer, api.response_header_version(version));
         match api {
             ApiKey::ApiVersions => versions().write(&mut writer, version),
-            ApiKey::Metadata => brokers(address).write(&mut writer, version),
+            ApiKey::Metadata => metadata(address, in_sync).write(&mut writer, version),
             ApiKey::DescribeQuorum => quorum(heard_ms).write(&mut writer, version),
             ApiKey::DeleteTopics => {
                 deleted(&DeleteTopicsRequest::read(&mut reader, version)).write(&mut writer, version);
@@ -102,14 +109,27 @@ fn versions() -> ApiVersionsResponse {
 }
 
 /// Like any broker of a cluster with a quorum, it names itself as the controller.
-fn brokers(address: SocketAddr) -> MetadataResponse {
+fn metadata(address: SocketAddr, in_sync: &[&[i32]]) -> MetadataResponse {
     let broker = |node_id| MetadataResponseBroker {
         node_id,
         host: address.ip().to_string().into(),
         port: address.port().into(),
         ..Default::default()
     };
-    MetadataResponse { brokers: vec![broker(1), broker(2)], controller_id: 1, ..Default::default() }
+    let partitions = (0..).zip(in_sync).map(|(partition_index, in_sync)| MetadataResponsePartition {
+        partition_index,
+        leader_id: 1,
+        replica_nodes: vec![1, 2, 3],
+        isr_nodes: in_sync.to_vec(),
+        ..Default::default()
+    });
+    let topic = MetadataResponseTopic {
+        name: Some("t".into()),
+        partitions: partitions.collect(),
+        ..Default::default()
+    };
+    let topics = if in_sync.is_empty() { Vec::new() } else { vec![topic] };
+    MetadataResponse { brokers: vec![broker(1), broker(2)], topics, controller_id: 1, ..Default::default() }
 }
 
 fn quorum(heard_ms: [i64; 3]) -> DescribeQuorumResponse {
@@ -143,7 +163,12 @@ fn directories() -> DescribeLogDirsResponse {
 
 fn settings() -> DescribeConfigsResponse {
     let retention = DescribeConfigsResourceResult { name: "retention.ms".into(), ..Default::default() };
-    let result = DescribeConfigsResult { configs: vec![retention], ..Default::default() };
+    let min_isr = DescribeConfigsResourceResult {
+        name: "min.insync.replicas".into(),
+        value: Some("2".into()),
+        ..Default::default()
+    };
+    let result = DescribeConfigsResult { configs: vec![retention, min_isr], ..Default::default() };
     DescribeConfigsResponse { results: vec![result], ..Default::default() }
 }
 

@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 
 use super::{delete_cell, panel, select_field, text_field};
@@ -73,7 +74,7 @@ fn row(visit: &Visit, quota: &Quota) -> Markup {
             td.mono { (key.name()) }
             td.num {
                 @match key {
-                    QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => { (format::bytes(*value as i64)) "/s" },
+                    QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => { (bytes_text(*value as i64)) "/s" },
                     QuotaKey::RequestPercentage => { (value) " %" },
                     _ => { (value) "/s" },
                 }

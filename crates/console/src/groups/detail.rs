@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use ottla_admin::lag::{self, ConsumedPartition, Lag, TIMED_PARTITIONS_MAX};
+use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::times;
+use ottla_admin::units::{count_text, duration_text};
+use ottla_admin::why;
 use ottla_client_sdk::{DescribedGroup, Error, ErrorCode, Finding, GroupMember, GroupType, TopicPartition};
 
-use super::lag::{self, Partitions, TIMED_PARTITIONS_MAX, Total};
 use super::type_name;
 use crate::chart::{self, Unit};
 use crate::format;
@@ -24,11 +28,11 @@ const MEMBERS_MAX: usize = 200;
 struct Memory(Vec<(String, [History; 2])>);
 
 impl Memory {
-    fn add(&mut self, id: &str, at_ms: i64, totals: [Total; 2]) -> [History; 2] {
+    fn add(&mut self, id: &str, at_ms: i64, totals: [Lag; 2]) -> [History; 2] {
         let index = self.0.iter().position(|(known, _)| known == id);
         let mut histories = index.map(|index| self.0.remove(index).1).unwrap_or_default();
         for (history, total) in histories.iter_mut().zip(totals) {
-            history.add(at_ms, total.value().map(|value| value as f64));
+            history.add(at_ms, total.least().map(|value| value as f64));
         }
         if self.0.len() == REMEMBERED_GROUPS_MAX {
             self.0.remove(0);
@@ -46,7 +50,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         let details = details(&visit, &group).await;
         Ok::<_, Error>(details)
     };
-    let (findings, described) = tokio::join!(admin.diagnose_group(name), described);
+    let (findings, described) = tokio::join!(why::findings(&admin, name), described);
     let body = html! {
         div.stack #findings data-live {
             @match &findings {
@@ -100,22 +104,21 @@ fn with_code(text: &str) -> Markup {
 
 async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
     let admin = visit.admin();
-    let mut partitions = match lag::partitions(&admin, group).await {
+    let mut partitions = match lag::of_group(&mut Lookups::partial(&admin, PATIENCE), group).await {
         Ok(partitions) => partitions,
         Err(error) => return html! { (page::error(&error)) (members(visit, group)) },
     };
-    lag::measure(&admin, &mut [&mut partitions]).await;
     lag::measure_time(&visit.client, &mut partitions).await;
-    let (records, time) = (Total::records(&partitions), Total::time(&partitions));
+    let (records, time) = (Lag::in_records(&partitions), Lag::in_time(&partitions));
     let histories =
-        visit.remember(|memory: &mut Memory| memory.add(&group.id, format::now_ms(), [records, time]));
-    let chart = |title: &str, unit, total: Total, history: &History, name: &str, why: &str| {
+        visit.remember(|memory: &mut Memory| memory.add(&group.id, times::now_ms(), [records, time]));
+    let chart = |title: &str, unit, total: Lag, history: &History, name: &str, why: &str| {
         let content = match total {
-            Total::Unknown => page::empty("Unknown", why),
-            Total::AtLeast(_) => {
+            Lag::Unknown => page::empty("Unknown", why),
+            Lag::AtLeast(_) => {
                 chart::lines(title, unit, &history.series(&format!("{name}, as far as known")))
             }
-            Total::Exactly(_) => chart::lines(title, unit, &history.series(name)),
+            Lag::Exactly(_) => chart::lines(title, unit, &history.series(name)),
         };
         page::card(title, content)
     };
@@ -123,8 +126,8 @@ async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
         div.stats {
             (page::stat("State", &group.state))
             (page::stat("Members", &group.members.len().to_string()))
-            (page::stat("Lag in records", &records.text(format::count)))
-            (page::stat("Lag in time", &time.text(format::duration)))
+            (page::stat("Lag in records", &records.text(count_text)))
+            (page::stat("Lag in time", &time.text(duration_text)))
         }
         div.grid {
             (chart("Lag in records", Unit::Count, records, &histories[0], "All partitions",
@@ -191,7 +194,7 @@ fn ranges(mut indexes: Vec<i32>) -> String {
     runs.collect::<Vec<_>>().join(", ")
 }
 
-fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) -> Markup {
+fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &[ConsumedPartition]) -> Markup {
     if partitions.is_empty() {
         return page::card("Partitions", page::empty("No partitions", "Nothing is assigned or committed."));
     }
@@ -201,10 +204,9 @@ fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &Partition
             readers.entry(place).or_insert((&member.client_id, 0)).1 += 1;
         }
     }
-    let all: Vec<_> = partitions.iter().collect();
-    let paging = Paging::new(visit, all.len());
-    let lag_max = partitions.values().filter_map(|progress| progress.lag).max();
-    let lag_ms_max = partitions.values().filter_map(|progress| progress.lag_ms).max();
+    let paging = Paging::new(visit, partitions.len());
+    let lag_max = partitions.iter().filter_map(ConsumedPartition::lag).max();
+    let lag_ms_max = partitions.iter().filter_map(|progress| progress.lag_ms).max();
     let bar = |value: Option<i64>, max: Option<i64>, format: fn(i64) -> String| {
         html! {
             td.num.nowrap {
@@ -214,9 +216,10 @@ fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &Partition
             }
         }
     };
-    let offset = |offset: Option<i64>| offset.map_or(format::UNKNOWN.to_owned(), format::count);
+    let offset = |offset: Option<i64>| offset.map_or(format::UNKNOWN.to_owned(), count_text);
     let rows = html! {
-        @for (place, progress) in paging.of(&all) {
+        @for progress in paging.of(partitions) {
+            @let place = &progress.place;
             tr {
                 td { (visit.topic_link(&place.topic)) }
                 td.num { (place.partition) }
@@ -229,8 +232,8 @@ fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &Partition
                 }
                 td.num { (offset(progress.committed)) }
                 td.num { (offset(progress.end)) }
-                (bar(progress.lag, lag_max, format::count))
-                (bar(progress.lag_ms, lag_ms_max, format::duration))
+                (bar(progress.lag(), lag_max, count_text))
+                (bar(progress.lag_ms, lag_ms_max, duration_text))
             }
         }
     };
@@ -256,7 +259,7 @@ mod tests {
     #[test]
     fn a_session_forgets_the_group_that_was_looked_at_longest_ago() {
         let mut memory = Memory::default();
-        let totals = [Total::Exactly(1), Total::Unknown];
+        let totals = [Lag::Exactly(1), Lag::Unknown];
         for at_ms in 0..20 {
             memory.add(&at_ms.to_string(), at_ms, totals);
             memory.add("watched", at_ms, totals);

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use ottla_client_sdk::{DescribedGroup, GroupType, Isolation, Position, TopicPartition};
+use ottla_admin::lag::{self, Committed};
+use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::offset_spec::OffsetSpec;
+use ottla_admin::reset::{self, Outcome, Target};
+use ottla_admin::times::parse_timestamp_in_utc;
+use ottla_admin::units::count_text;
+use ottla_client_sdk::{DescribedGroup, TopicPartition};
 
-use super::lag::{self, Partitions};
-use super::topic_names;
 use crate::format;
-use crate::leaders::{Leaders, Offsets};
 use crate::page::{self, Failure, Page, Section, Tone};
-use crate::records::parse_time;
 use crate::visit::Visit;
 
 /// The most partitions in one reset. The preview shows all of them.
@@ -24,44 +26,31 @@ const TARGETS: [(&str, &str); 5] = [
     ("shift", "Shifted by a number"),
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    At(Position),
-    Shift(i64),
-}
-
-impl Target {
-    fn parse(to: &str, value: &str) -> Result<Target, Failure> {
-        let number = value.trim().parse::<i64>().ok();
-        let (target, advice) = match to {
-            "earliest" => return Ok(Target::At(Position::Beginning)),
-            "latest" => return Ok(Target::At(Position::End)),
-            "time" => return Ok(Target::At(Position::Timestamp(parse_time(value)?))),
-            "offset" => (
-                number.filter(|offset| *offset >= 0).map(|offset| Target::At(Position::Offset(offset))),
-                "Enter an offset of 0 or more.",
-            ),
-            "shift" => (number.map(Target::Shift), "Enter a whole number, with a minus to go back."),
-            _ => (None, "Choose where to reset the offsets to."),
-        };
-        target.ok_or_else(|| Failure::bad_request(advice))
-    }
-
-    /// The new offset, within the log. `found` is the offset of the position.
-    fn offset(self, committed: Option<i64>, found: Option<i64>, beginning: i64, end: i64) -> Option<i64> {
-        let wanted = match self {
-            Target::At(_) => found?,
-            Target::Shift(count) => committed?.saturating_add(count),
-        };
-        Some(wanted.clamp(beginning, end.max(beginning)))
-    }
+fn parse_target(to: &str, value: &str) -> Result<Target, Failure> {
+    let number = value.trim().parse::<i64>().ok();
+    let (target, advice) = match to {
+        "earliest" => return Ok(Target::To(OffsetSpec::Beginning)),
+        "latest" => return Ok(Target::To(OffsetSpec::End)),
+        "time" => {
+            let ms = parse_timestamp_in_utc(value).map_err(Failure::bad_request)?;
+            return Ok(Target::To(OffsetSpec::Time(ms)));
+        }
+        "offset" => (
+            number.filter(|offset| *offset >= 0).map(|offset| Target::To(OffsetSpec::Offset(offset))),
+            "Enter an offset of 0 or more.",
+        ),
+        "shift" => (number.map(Target::Shift), "Enter a whole number, with a minus to go back."),
+        _ => (None, "Choose where to reset the offsets to."),
+    };
+    target.ok_or_else(|| Failure::bad_request(advice))
 }
 
 pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
     let group = admin.describe_group(name).await?;
-    let partitions = lag::partitions(&admin, &group).await?;
+    let committed = lag::committed(&admin, &group).await?;
+    let topics: BTreeSet<&str> = committed.keys().map(|place| place.topic.as_str()).collect();
     let (topic, to) = (visit.query.text("topic"), visit.query.text("to"));
     let form = html! {
         form.toolbar method="get" action=(visit.link("/group/reset", &[])) {
@@ -69,7 +58,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
             (page::field("Topic", "", html! {
                 select name="topic" {
                     option value="" { "All topics of the group" }
-                    @for known in topic_names(&partitions) { option value=(known) selected[known == topic] { (known) } }
+                    @for known in &topics { option value=(known) selected[*known == topic] { (known) } }
                 }
             }))
             (page::field("Reset to", "", html! {
@@ -83,10 +72,10 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     };
     let plan = match to {
         "" => Ok(html! {}),
-        _ => plan(&visit, &group, &partitions).await,
+        _ => plan(&visit, &group, &committed).await,
     };
     let body = html! {
-        @if let Some(refusal) = refusal(&group) { (page::notice(Tone::Warn, html! { (refusal) })) }
+        @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) })) }
         (page::card("", form))
         (plan.unwrap_or_else(|failure| failure.notice()))
     };
@@ -96,8 +85,8 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
         .parent(name, visit.link("/group", &[("name", name)])))
 }
 
-async fn plan(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) -> Result<Markup, Failure> {
-    let target = Target::parse(visit.query.text("to"), visit.query.text("value"))?;
+async fn plan(visit: &Visit, group: &DescribedGroup, committed: &Committed) -> Result<Markup, Failure> {
+    let target = parse_target(visit.query.text("to"), visit.query.text("value"))?;
     let admin = visit.admin();
     let mut places = BTreeSet::new();
     match visit.query.get("topic") {
@@ -105,7 +94,7 @@ async fn plan(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) ->
             let count = admin.describe_topic(topic).await?.partitions_count();
             places.extend((0..count).map(|index| TopicPartition::new(topic, index)));
         }
-        None => places.extend(partitions.keys().cloned()),
+        None => places.extend(committed.keys().cloned()),
     }
     if places.is_empty() {
         return Err(Failure::bad_request("The group has no offsets to reset."));
@@ -116,48 +105,33 @@ async fn plan(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) ->
         );
         return Err(Failure::bad_request(text));
     }
-    let leaders = Leaders::of(&admin, &places).await;
-    let found = match target {
-        Target::At(position) => leaders.offsets(&admin, position, Isolation::Committed).await,
-        Target::Shift(_) => Offsets::new(),
-    };
-    let beginnings = leaders.offsets(&admin, Position::Beginning, Isolation::Committed).await;
-    let ends = leaders.offsets(&admin, Position::End, Isolation::Committed).await;
-    let (mut rows, mut offsets) = (Vec::new(), String::new());
-    for place in &places {
-        let committed = partitions.get(place).and_then(|progress| progress.committed);
-        let new = match beginnings.get(place).zip(ends.get(place)) {
-            Some((beginning, end)) => {
-                match target.offset(committed, found.get(place).copied(), *beginning, *end) {
-                    Some(new) => Ok((new, (end - new).max(0))),
-                    None if matches!(target, Target::Shift(_)) => Err("there is no offset to shift"),
-                    None => Err("its leader does not answer"),
-                }
-            }
-            None => Err("it has no leader that answers, or is deleted"),
-        };
-        if let Ok((new, _)) = new {
-            offsets.push_str(&format!("{}:{}:{new} ", place.topic, place.partition));
-        }
-        rows.push(html! {
+    let plan = reset::plan(&mut Lookups::partial(&admin, PATIENCE), &places, committed, target).await?;
+    let offsets = plan.offsets().into_iter();
+    let offsets: String =
+        offsets.map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
+    let stays = |why: &str| html! { td.muted colspan="3" { "Left as it is: " (why) } };
+    let rows = html! {
+        @for (place, committed, outcome) in &plan.partitions {
             tr {
                 td { (visit.topic_link(&place.topic)) }
                 td.num { (place.partition) }
-                td.num { (committed.map_or(format::UNKNOWN.to_owned(), format::count)) }
-                @match new {
-                    Ok((new, lag)) => {
-                        td.num { strong { (format::count(new)) } }
-                        td { (committed.map(|committed| effect(new - committed)).unwrap_or_default()) }
-                        td.num { (format::count(lag)) }
+                td.num { (committed.map_or(format::UNKNOWN.to_owned(), count_text)) }
+                @match outcome {
+                    Outcome::Set { offset, lag } => {
+                        td.num { strong { (count_text(*offset)) } }
+                        td { (committed.map(|committed| effect(*offset - committed)).unwrap_or_default()) }
+                        td.num { (count_text(*lag)) }
                     },
-                    Err(why) => td.muted colspan="3" { "Left as it is: " (why) },
+                    Outcome::NothingToShift => (stays("there is no offset to shift")),
+                    Outcome::Unanswered => (stays("it has no leader that answers, or is deleted")),
                 }
             }
-        });
-    }
+        }
+    };
     let headers = ["Topic", "#Partition", "#Now", "#New", "Effect", "#Lag then"];
     Ok(html! {
-        (page::card("Preview", page::table(&headers, html! { @for row in rows { (row) } })))
+        @for remark in &plan.remarks { (page::notice(Tone::Warn, html! { (remark) })) }
+        (page::card("Preview", page::table(&headers, rows)))
         @if group.members.is_empty() && !offsets.is_empty() {
             (visit.post("/group/reset", html! {
                 input type="hidden" name="name" value=(group.id);
@@ -174,18 +148,9 @@ async fn plan(visit: &Visit, group: &DescribedGroup, partitions: &Partitions) ->
 fn effect(change: i64) -> String {
     match change {
         0 => "unchanged".to_owned(),
-        1.. => format!("skips {}", format::count(change)),
-        _ => format!("goes back by {}", format::count(-change)),
+        1.. => format!("skips {}", count_text(change)),
+        _ => format!("goes back by {}", count_text(-change)),
     }
-}
-
-/// Members would continue from their own positions, and overwrite the new offsets.
-fn refusal(group: &DescribedGroup) -> Option<String> {
-    let (first, count) = (&group.members.first()?.client_id, group.members.len());
-    let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-    Some(format!(
-        "The group has active members ({first}{others}), which would overwrite new offsets: stop them first."
-    ))
 }
 
 pub(super) async fn apply(visit: Visit) -> Result<Response, Failure> {
@@ -194,13 +159,8 @@ pub(super) async fn apply(visit: Visit) -> Result<Response, Failure> {
         .ok_or_else(|| Failure::bad_request("These are not the offsets of a preview: make a new one."))?;
     let admin = visit.admin();
     let group = admin.describe_group(name).await?;
-    if let Some(refusal) = refusal(&group) {
-        return Err(Failure::bad_request(refusal));
-    }
-    match group.group_type {
-        GroupType::Share => admin.set_share_offsets(name, &offsets).await?,
-        _ => admin.set_committed_offsets(name, &offsets).await?,
-    }
+    reset::refuse_members(&group)?;
+    reset::apply(&admin, &group, &offsets).await?;
     Ok(visit.done("The offsets are reset.", &visit.link("/group", &[("name", name)])))
 }
 
@@ -223,17 +183,8 @@ mod tests {
     #[test]
     fn values_that_do_not_fit_the_target_are_refused() {
         for (to, value) in [("time", ""), ("offset", "-1"), ("shift", "1.5"), ("x", "1")] {
-            assert!(Target::parse(to, value).is_err(), "{to} {value}");
+            assert!(parse_target(to, value).is_err(), "{to} {value}");
         }
-    }
-
-    #[test]
-    fn new_offsets_stay_within_the_log() {
-        assert_eq!(Target::Shift(-3).offset(Some(15), None, 10, 20), Some(12));
-        assert_eq!(Target::Shift(-9).offset(Some(15), None, 10, 20), Some(10));
-        assert_eq!(Target::Shift(i64::MAX).offset(Some(15), None, 10, 20), Some(20));
-        assert_eq!(Target::Shift(1).offset(None, None, 10, 20), None);
-        assert_eq!(Target::At(Position::Offset(99)).offset(None, Some(99), 10, 20), Some(20));
     }
 
     #[test]

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use ottla_admin::times::parse_timestamp_in_utc;
+use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Isolation, Position, Topic};
 
 use super::read::{Reader, Reading};
 use super::scan::{Direction, Ranges, Row};
 use super::{chosen_partition, partition_input, time};
-use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
 use crate::topics::{Tab, frame};
@@ -63,7 +64,7 @@ pub(super) async fn news(visit: Visit) -> Result<Markup, Failure> {
             (rows(&visit, &topic, &reading.rows))
             @if !reading.left.is_empty() {
                 tr { td.muted colspan=(COLUMNS.len()) {
-                    "Skipped up to " (format::count(offsets_count(&reading.left))) " records to keep up."
+                    "Skipped up to " (count_text(offsets_count(&reading.left))) " records to keep up."
                 } }
             }
         }
@@ -76,7 +77,12 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     let direction = if from == "newest" { Direction::Backward } else { Direction::Forward };
     let (start, offset_min) = match from {
         "newest" | "start" => (Position::Beginning, 0),
-        "time" => (Position::Timestamp(parse_time(visit.query.text("at"))?), 0),
+        "time" => (
+            Position::Timestamp(
+                parse_timestamp_in_utc(visit.query.text("at")).map_err(Failure::bad_request)?,
+            ),
+            0,
+        ),
         "offset" => {
             let offset = visit.query.number("at")?.filter(|offset| *offset >= 0);
             (
@@ -220,7 +226,7 @@ fn rows(visit: &Visit, topic: &Topic, rows: &[Row]) -> Markup {
                 td.mono.record-value { a href=(link) tabindex="-1" { (row.value) } }
                 td.num.nowrap.muted {
                     @if row.headers_count > 0 { span.payload-tag { (counted(row.headers_count, "header", "headers")) } " " }
-                    (format::bytes(row.size_bytes as i64))
+                    (bytes_text(row.size_bytes as i64))
                 }
             }
         }
@@ -234,19 +240,19 @@ fn progress(reading: &Reading, is_search: bool) -> String {
             "{} after searching {} ({})",
             counted(reading.rows.len(), "match", "matches"),
             counted(reading.records_count, "record", "records"),
-            format::bytes(reading.bytes as i64)
+            bytes_text(reading.bytes as i64)
         ),
         false => counted(reading.rows.len(), "record", "records"),
     };
     let limit = if reading.is_cut_short { " Stopped at the limit for one request." } else { "" };
     match offsets_count(&reading.left) {
         0 => format!("{shown}. No more are left."),
-        left => format!("{shown}.{limit} Up to {} more are left.", format::count(left)),
+        left => format!("{shown}.{limit} Up to {} more are left.", count_text(left)),
     }
 }
 
 fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{} {}", format::count(count as i64), if count == 1 { one } else { many })
+    format!("{} {}", count_text(count as i64), if count == 1 { one } else { many })
 }
 
 fn offsets_count(ranges: &Ranges) -> i64 {
@@ -284,25 +290,6 @@ fn parse_cursor(text: &str) -> Result<Cursor, Failure> {
     })
 }
 
-/// Milliseconds since 1970, or a date with an optional time, which is in UTC unless it names an offset.
-pub(crate) fn parse_time(text: &str) -> Result<i64, Failure> {
-    let text = text.trim();
-    // Ten digits would be in January 1970, and a reset to then rewinds everything.
-    if text.parse().is_ok_and(|number: i64| number.checked_ilog10() == Some(9)) {
-        return Err(Failure::bad_request(format!(
-            "{text} looks like seconds since 1970. Enter milliseconds: {text}000."
-        )));
-    }
-    let civil = || jiff::tz::Offset::UTC.to_timestamp(text.parse().ok()?).ok();
-    let written = || text.parse::<jiff::Timestamp>().ok().or_else(civil).map(jiff::Timestamp::as_millisecond);
-    // On the wire, negative times have other meanings.
-    text.parse().ok().or_else(written).map(|ms: i64| ms.max(0)).ok_or_else(|| {
-        Failure::bad_request(
-            "Enter a time such as 2026-01-31 or 2026-01-31 12:00:00, or milliseconds since 1970.",
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -316,15 +303,5 @@ mod tests {
             assert_eq!(ranges, Ranges::from([(0, 0..0), (1, left)]));
         }
         assert!(["1", "1--2", "a-1", "1-2..3-4"].iter().all(|text| parse_cursor(text).is_err()));
-    }
-
-    #[test]
-    fn times_are_in_utc_unless_they_say_otherwise() {
-        for text in ["1970-01-02", " 1970-01-02 00:00", "1970-01-02T01:00:00+01:00", "86400000"] {
-            assert_eq!(parse_time(text).ok(), Some(86_400_000), "{text}");
-        }
-        assert_eq!(parse_time("-2").ok(), Some(0));
-        assert!(parse_time("1769860800").is_err() && parse_time("1769860800000").is_ok());
-        assert!(parse_time("").is_err() && parse_time("1970-13-01").is_err());
     }
 }

@@ -3,11 +3,11 @@
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, PreEscaped, html};
+use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
 use super::read::{Reader, size_bytes};
 use super::{chosen_partition, payload, time};
-use crate::format;
 use crate::page::{self, Failure, Page, Section};
 use crate::visit::Visit;
 
@@ -69,7 +69,7 @@ fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
             dt { "Time (UTC)" }
             dd { (time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
             dt { "Size" }
-            dd { (format::bytes(size_bytes(record) as i64)) }
+            dd { (bytes_text(size_bytes(record) as i64)) }
         }
     };
     let header = |bytes: Option<&[u8]>| match bytes {
@@ -103,8 +103,8 @@ fn part(visit: &Visit, record: &ConsumerRecord, name: &str, bytes: Option<&[u8]>
         div.stack {
             div.row {
                 span.muted {
-                    (kind) " · " (format::bytes(bytes.len() as i64))
-                    @if bytes.len() > SHOWN_BYTES_MAX { ", of which " (format::bytes(SHOWN_BYTES_MAX as i64)) " are shown" }
+                    (kind) " · " (bytes_text(bytes.len() as i64))
+                    @if bytes.len() > SHOWN_BYTES_MAX { ", of which " (bytes_text(SHOWN_BYTES_MAX as i64)) " are shown" }
                 }
                 span.spacer {}
                 a.button.small href=(visit.link("/record/download", &query)) { "Download " (name) }

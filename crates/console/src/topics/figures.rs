@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
 use maud::{Markup, html};
+use ottla_admin::lookups::PATIENCE;
+use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Admin, Error, ErrorCode, Isolation, Partition, Position, Topic, TopicPartition};
 use tokio::time::timeout;
 
 use crate::format;
 
-/// How long a page waits for its figures.
-const WAIT_MAX: Duration = Duration::from_secs(3);
 /// For how many partitions a page looks up offsets.
 const PARTITIONS_MAX: usize = 5000;
 
@@ -38,8 +37,8 @@ impl Figures {
         }
         let places: Vec<_> = leaders.keys().take(PARTITIONS_MAX).cloned().collect();
         let (offsets, directories) = tokio::join!(
-            timeout(WAIT_MAX, offsets(admin, &places)),
-            timeout(WAIT_MAX, admin.describe_log_directories())
+            timeout(PATIENCE, offsets(admin, &places)),
+            timeout(PATIENCE, admin.describe_log_directories())
         );
         match offsets {
             Ok(Ok(offsets)) => figures.offsets = offsets,
@@ -67,12 +66,12 @@ impl Figures {
     pub fn records(&self, topic: &Topic, partitions: &[Partition]) -> String {
         let counts =
             partitions.iter().map(|one| self.offsets(topic, one).map(|range| range.end - range.start));
-        or_unknown(counts.sum::<Option<i64>>().map(format::count))
+        or_unknown(counts.sum::<Option<i64>>().map(count_text))
     }
 
     pub fn size(&self, topic: &Topic, partitions: &[Partition]) -> String {
         let sizes = partitions.iter().map(|one| self.sizes.get(&place(topic, one)).copied());
-        or_unknown(sizes.sum::<Option<i64>>().map(format::bytes))
+        or_unknown(sizes.sum::<Option<i64>>().map(bytes_text))
     }
 
     /// What the figures mean, and why some are missing.
@@ -135,7 +134,7 @@ mod tests {
             gaps: Vec::new(),
         };
         assert_eq!(figures.records(&topic, &topic.partitions[..1]), "7");
-        assert_eq!(figures.size(&topic, &topic.partitions[..1]), format::bytes(0));
+        assert_eq!(figures.size(&topic, &topic.partitions[..1]), bytes_text(0));
         assert_eq!(figures.records(&topic, &topic.partitions), format::UNKNOWN);
         assert_eq!(figures.size(&topic, &topic.partitions), format::UNKNOWN);
     }

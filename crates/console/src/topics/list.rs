@@ -1,11 +1,11 @@
 //! The list of topics.
 
 use maud::html;
+use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 use super::figures::Figures;
 use super::{health, replication_factor};
-use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Paging, Section, Tone};
 use crate::visit::Visit;
@@ -31,7 +31,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                     @if topic.is_internal { " " (page::badge(Tone::Neutral, "Internal")) }
                 }
                 td { (health(&topic.partitions)) }
-                td.num { (format::count(topic.partitions_count().into())) }
+                td.num { (count_text(topic.partitions_count().into())) }
                 td.num { (replication_factor(topic)) }
                 td.num { a href=(visit.link("/records", &[("topic", &topic.name)])) title="Show the records" {
                     (figures.records(topic, &topic.partitions))

@@ -4,11 +4,11 @@ use std::slice;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::units::count_text;
 use ottla_client_sdk::Partition;
 
 use super::figures::{Figures, or_unknown};
 use super::{Tab, frame, health, positive, replication_factor};
-use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
 use crate::visit::Visit;
 
@@ -55,7 +55,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     };
     let body = html! {
         div.stats {
-            (page::stat("Partitions", &format::count(topic.partitions_count().into())))
+            (page::stat("Partitions", &count_text(topic.partitions_count().into())))
             (page::stat("Replicas", &replication_factor(&topic).to_string()))
             (page::stat("Records", &figures.records(&topic, &topic.partitions)))
             (page::stat("Size", &figures.size(&topic, &topic.partitions)))

@@ -2,10 +2,10 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::units::{bytes_text, duration_text};
 use ottla_client_sdk::{ConfigChange, ConfigEntry, ConfigSource, Error, Resource};
 
 use super::{Tab, frame};
-use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
 use crate::visit::Visit;
@@ -128,8 +128,8 @@ fn meaning(entry: &ConfigEntry) -> Option<String> {
     match (entry.key.rsplit('.').next()?, number) {
         ("ms" | "bytes", i64::MAX) => Some("no limit".to_owned()),
         ("ms" | "bytes", -1) if entry.key.starts_with("retention.") => Some("no limit".to_owned()),
-        ("ms", 1000..) => Some(format::duration(number)),
-        ("bytes", 1024..) => Some(format::bytes(number)),
+        ("ms", 1000..) => Some(duration_text(number)),
+        ("bytes", 1024..) => Some(bytes_text(number)),
         _ => None,
     }
 }

@@ -1,10 +1,7 @@
 //! Plans in the JSON of `kafka-reassign-partitions`: reading, writing, and checking them against a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
-use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail};
 use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
 use ottla_protocol::settings::typed;
 use serde::de::IgnoredAny;
@@ -12,9 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directories::Directories;
 use super::{ANY_DIRECTORY, Move, describe_topics, in_progress};
-use crate::failure::NotFound;
-use crate::output::remark;
-use crate::settings::read_text;
+use crate::error::PlanError;
 
 const VERSION: i32 = 1;
 const FORM: &str = r#"{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
@@ -61,60 +56,52 @@ impl PlanFile {
         }
     }
 
-    /// Reads a file, or standard input for `-`.
-    ///
     /// # Errors
-    /// When it cannot be read, or is not a plan.
-    pub fn read(path: &Path) -> Result<PlanFile> {
-        if path != Path::new("-") {
-            return PlanFile::parse(&read_text(path)?).with_context(|| path.display().to_string());
-        }
-        let read = || {
-            let mut bytes = Vec::new();
-            std::io::stdin().read_to_end(&mut bytes)?;
-            PlanFile::parse(&ottla_protocol::text::decode(&bytes)?)
-        };
-        read().context("standard input")
-    }
-
-    fn parse(text: &str) -> Result<PlanFile> {
+    /// When the text is not a plan.
+    pub fn parse(text: &str) -> Result<PlanFile, PlanError> {
         let plan: PlanFile = serde_json::from_str(text).map_err(|wrong| {
-            match text.contains("Current partition replica assignment") {
-                true => anyhow!("this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean"),
-                false => anyhow!("{wrong}: a plan looks like {FORM}"),
-            }
+            PlanError::Invalid(match text.contains("Current partition replica assignment") {
+                true => "this is all that kafka-reassign-partitions has printed: keep only the line of JSON that you mean".to_owned(),
+                false => format!("{wrong}: a plan looks like {FORM}"),
+            })
         })?;
         if let Some(version) = plan.version.filter(|version| *version != VERSION) {
-            bail!("the plan has version {version}, but only version {VERSION} is known");
+            return Err(PlanError::Invalid(format!(
+                "the plan has version {version}, but only version {VERSION} is known"
+            )));
         }
         let mut seen = BTreeSet::new();
         for Entry { topic, partition, replicas, log_dirs, others } in &plan.partitions {
             let place = format!("{topic}-{partition}");
             let is_misspelled = |field: &&String| typed::misspelled(field, &["log_dirs"]).is_some();
             if let Some(field) = others.keys().find(is_misspelled).filter(|_| log_dirs.is_none()) {
-                bail!("{place} has the unknown field `{field}`: did you mean `log_dirs`?");
+                return Err(PlanError::Invalid(format!(
+                    "{place} has the unknown field `{field}`: did you mean `log_dirs`?"
+                )));
             }
             if !seen.insert((topic, partition)) {
-                bail!("{place} is in the plan twice: keep one");
+                return Err(PlanError::Invalid(format!("{place} is in the plan twice: keep one")));
             }
             if replicas.is_empty() {
-                bail!("{place} has no replicas: name at least one broker");
+                return Err(PlanError::Invalid(format!("{place} has no replicas: name at least one broker")));
             }
             let mut brokers = BTreeSet::new();
             if let Some(twice) = replicas.iter().find(|id| !brokers.insert(*id)) {
-                bail!("{place} has broker {twice} twice among its replicas");
+                return Err(PlanError::Invalid(format!(
+                    "{place} has broker {twice} twice among its replicas"
+                )));
             }
             if let Some(paths) = log_dirs.as_ref().filter(|paths| paths.len() != replicas.len()) {
                 let (replicas, paths) = (replicas.len(), paths.len());
-                bail!(
+                return Err(PlanError::Invalid(format!(
                     "{place} has {replicas} replicas, but {paths} log_dirs: give a path or \"any\" for each"
-                );
+                )));
             }
         }
         Ok(plan)
     }
 
-    fn ignored_fields(&self) -> Vec<&str> {
+    pub fn ignored_fields(&self) -> Vec<&str> {
         let of_entries = self.partitions.iter().flat_map(|entry| entry.others.keys());
         let fields: BTreeSet<&str> = self.others.keys().chain(of_entries).map(String::as_str).collect();
         fields.into_iter().collect()
@@ -124,10 +111,7 @@ impl PlanFile {
     ///
     /// # Errors
     /// For the first partition, broker or directory that does not exist, or is offline.
-    pub async fn moves(self, admin: &Admin) -> Result<Vec<Move>> {
-        if let fields @ [_, ..] = &self.ignored_fields()[..] {
-            remark(&format!("ottla: these fields of the plan are ignored: {}", fields.join(", ")));
-        }
+    pub async fn moves(self, admin: &Admin) -> Result<Vec<Move>, PlanError> {
         let online = admin.describe_cluster().await?.brokers.iter().map(|broker| broker.id).collect();
         let fenced = match admin.list_fenced_brokers().await {
             Err(Error::Unsupported { .. }) => None,
@@ -154,31 +138,33 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn check(&self, entry: Entry) -> Result<Move> {
+    fn check(&self, entry: Entry) -> Result<Move, PlanError> {
         let Entry { topic: name, partition, replicas, log_dirs, .. } = entry;
         let Some(topic) = self.topics.get(&name) else {
-            bail!(NotFound(format!(
+            return Err(PlanError::NotFound(format!(
                 "there is no topic {name}: `ottla topic list` shows the topics there are"
             )));
         };
         let place = TopicPartition::new(&name, partition);
         let Some(present) = topic.partition(partition) else {
             let last = topic.partitions_count() - 1;
-            bail!(NotFound(format!("there is no partition {place}: {name} has partitions 0 to {last}")));
+            return Err(PlanError::NotFound(format!(
+                "there is no partition {place}: {name} has partitions 0 to {last}"
+            )));
         };
         let from = self.ongoing.get(&place).map_or(&present.replicas, |one| &one.from);
         let mut one = Move::new(&place, from.clone(), replicas);
         for id in one.to.iter().filter(|id| one.from != one.to && !self.online.contains(id)) {
             let is_present = present.replicas.contains(id);
             if !self.fenced.as_ref().map_or(is_present, |fenced| fenced.contains(id)) {
-                bail!(NotFound(format!(
+                return Err(PlanError::NotFound(format!(
                     "{place}: there is no broker {id}: `ottla cluster` shows all brokers"
                 )));
             }
             if !is_present {
-                bail!(
+                return Err(PlanError::Invalid(format!(
                     "{place}: broker {id} is offline, so it cannot get a replica: start it, or name another"
-                );
+                )));
             }
         }
         for (broker, path) in one.to.clone().into_iter().zip(log_dirs.unwrap_or_default()) {
@@ -194,22 +180,31 @@ impl Cluster {
 ///
 /// # Errors
 /// When the broker has no such directory, or either is offline.
-pub fn aim_at_directory(one: &mut Move, broker: i32, path: &str, directories: &Directories) -> Result<()> {
+pub(super) fn aim_at_directory(
+    one: &mut Move,
+    broker: i32,
+    path: &str,
+    directories: &Directories,
+) -> Result<(), PlanError> {
     let place = one.place();
     let of_broker = || directories.all.iter().filter(|directory| directory.broker == broker);
     let plain = |path: &'_ str| path.trim_end_matches(['/', '\\']).to_owned();
     let Some(target) = of_broker().find(|directory| plain(&directory.path) == plain(path)) else {
         let paths: Vec<&str> = of_broker().map(|directory| directory.path.as_str()).collect();
         if paths.is_empty() {
-            bail!("{place}: broker {broker} is offline, so no log directory of it can be named");
+            return Err(PlanError::Invalid(format!(
+                "{place}: broker {broker} is offline, so no log directory of it can be named"
+            )));
         }
-        bail!(NotFound(format!(
+        return Err(PlanError::NotFound(format!(
             "{place}: broker {broker} has no log directory {path}, only {}",
             paths.join(", ")
         )));
     };
     if target.error.is_some() {
-        bail!("{place}: the log directory {path} of broker {broker} is offline: name another");
+        return Err(PlanError::Invalid(format!(
+            "{place}: the log directory {path} of broker {broker} is offline: name another"
+        )));
     }
     let is_there = directories.replica(&place, broker).is_some_and(|replica| replica.path == target.path);
     if !is_there || directories.future(&place, broker).is_some() {
@@ -223,7 +218,6 @@ mod tests {
     use ottla_client_sdk::{ErrorCode, LogDirectory, Partition};
 
     use super::*;
-    use crate::failure::{MISUSED, NOT_FOUND, exit_code};
 
     /// `t-0` is on brokers 1 and 3, of which 3 is fenced, as is 4.
     fn cluster() -> Cluster {
@@ -245,7 +239,7 @@ mod tests {
         }
     }
 
-    fn moves(text: &str) -> Result<Vec<Move>> {
+    fn moves(text: &str) -> Result<Vec<Move>, PlanError> {
         PlanFile::parse(text)?.partitions.into_iter().map(|entry| cluster().check(entry)).collect()
     }
 
@@ -279,27 +273,29 @@ mod tests {
     #[test]
     fn what_is_wrong_with_a_plan_is_named() {
         let twice = r#""replicas":[1]},{"topic":"t","partition":0,"replicas":[2]"#;
+        let (invalid, not_found) = (false, true);
         let cases = [
-            (String::new(), MISUSED, "a plan looks like"),
-            (format!("Current partition replica assignment\n{FORM}"), MISUSED, "keep only the line"),
-            (r#"{"version":2,"partitions":[]}"#.to_owned(), MISUSED, "version 2"),
-            (plan(r#""replicas":[1],"logdirs":["/b"]"#), MISUSED, "unknown field `logdirs`"),
-            (plan(r#""replicas":["1"]"#), MISUSED, "line 1 column"),
-            (plan(twice), MISUSED, "t-0 is in the plan twice"),
-            (plan(r#""replicas":[]"#), MISUSED, "no replicas"),
-            (plan(r#""replicas":[1,2,1]"#), MISUSED, "broker 1 twice"),
-            (plan(r#""replicas":[1,2],"log_dirs":["any"]"#), MISUSED, "2 replicas, but 1 log_dirs"),
-            (FORM.to_owned(), NOT_FOUND, "no topic orders"),
-            (plan(r#""replicas":[1]"#).replace(":0", ":-1"), NOT_FOUND, "partitions 0 to 0"),
-            (plan(r#""replicas":[9]"#), NOT_FOUND, "no broker 9"),
-            (plan(r#""replicas":[4]"#), MISUSED, "broker 4 is offline"),
-            (plan(r#""replicas":[3],"log_dirs":["/a"]"#), MISUSED, "broker 3 is offline"),
-            (plan(r#""replicas":[1],"log_dirs":["/c"]"#), NOT_FOUND, "only /a, /b"),
-            (plan(r#""replicas":[1],"log_dirs":["/broken"]"#), MISUSED, "/broken of broker 1 is offline"),
+            (String::new(), invalid, "a plan looks like"),
+            (format!("Current partition replica assignment\n{FORM}"), invalid, "keep only the line"),
+            (r#"{"version":2,"partitions":[]}"#.to_owned(), invalid, "version 2"),
+            (plan(r#""replicas":[1],"logdirs":["/b"]"#), invalid, "unknown field `logdirs`"),
+            (plan(r#""replicas":["1"]"#), invalid, "line 1 column"),
+            (plan(twice), invalid, "t-0 is in the plan twice"),
+            (plan(r#""replicas":[]"#), invalid, "no replicas"),
+            (plan(r#""replicas":[1,2,1]"#), invalid, "broker 1 twice"),
+            (plan(r#""replicas":[1,2],"log_dirs":["any"]"#), invalid, "2 replicas, but 1 log_dirs"),
+            (FORM.to_owned(), not_found, "no topic orders"),
+            (plan(r#""replicas":[1]"#).replace(":0", ":-1"), not_found, "partitions 0 to 0"),
+            (plan(r#""replicas":[9]"#), not_found, "no broker 9"),
+            (plan(r#""replicas":[4]"#), invalid, "broker 4 is offline"),
+            (plan(r#""replicas":[3],"log_dirs":["/a"]"#), invalid, "broker 3 is offline"),
+            (plan(r#""replicas":[1],"log_dirs":["/c"]"#), not_found, "only /a, /b"),
+            (plan(r#""replicas":[1],"log_dirs":["/broken"]"#), invalid, "/broken of broker 1 is offline"),
         ];
-        for (text, code, said) in cases {
+        for (text, is_not_found, said) in cases {
             let error = moves(&text).unwrap_err();
-            assert!(exit_code(&error) == code && format!("{error:#}").contains(said), "{text}: {error:#}");
+            assert_eq!(matches!(error, PlanError::NotFound(_)), is_not_found, "{text}: {error}");
+            assert!(error.to_string().contains(said), "{text}: {error}");
         }
     }
 }

@@ -1,20 +1,14 @@
-//! The progress of moves on standard error: a bar on a terminal, and JSON lines otherwise.
+//! How far moves have got, and how long the rest will take.
 
 use std::collections::VecDeque;
-use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use ottla_client_sdk::Admin;
 use serde::Serialize;
 
-use super::Move;
 use super::directories::Directories;
-use crate::arguments::duration_text;
-use crate::output::remark;
+use super::{Event, Move, Observer};
 
-const BAR_INTERVAL: Duration = Duration::from_secs(1);
-const LINE_INTERVAL: Duration = Duration::from_secs(2);
 /// Brokers list all of their replicas for each report. At most one part in this many of the time is spent on that.
 const ASKING_PARTS: u32 = 10;
 /// The rate is that of this time.
@@ -24,19 +18,17 @@ const STALL: Duration = Duration::from_secs(60);
 
 /// Bytes are unknown while a broker does not answer, or if the user may not describe log directories.
 #[derive(Serialize)]
-struct Report {
-    kind: &'static str,
-    partitions: usize,
-    partitions_done: usize,
-    bytes_left: Option<u64>,
+pub struct Report {
+    pub partitions: usize,
+    pub partitions_done: usize,
+    pub bytes_left: Option<u64>,
     /// How fast the bytes left shrink: what is copied, less what is written meanwhile.
-    bytes_per_second: Option<u64>,
-    seconds_left: Option<u64>,
+    pub bytes_per_second: Option<u64>,
+    pub seconds_left: Option<u64>,
 }
 
-/// Dropping this removes the bar.
 pub struct Progress {
-    bar: Option<ProgressBar>,
+    interval: Duration,
     partitions: usize,
     done: usize,
     due: Instant,
@@ -48,10 +40,9 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new<'a>(moves: impl Iterator<Item = &'a Move>) -> Progress {
-        let style = ProgressStyle::with_template("{bar:30} {wide_msg}").expect("a template of ours");
+    pub fn new<'a>(moves: impl Iterator<Item = &'a Move>, interval: Duration) -> Progress {
         Progress {
-            bar: io::stderr().is_terminal().then(|| ProgressBar::new(0).with_style(style)),
+            interval,
             partitions: moves.filter(|one| one.changes_anything()).count(),
             done: 0,
             due: Instant::now(),
@@ -69,46 +60,30 @@ impl Progress {
     }
 
     /// Reports, if it is time to.
-    pub async fn update<'a>(&mut self, admin: &Admin, left: impl Iterator<Item = &'a Move>) {
+    pub async fn update<'a>(
+        &mut self,
+        admin: &Admin,
+        left: impl Iterator<Item = &'a Move>,
+        observer: Observer<'_>,
+    ) {
         let asked = Instant::now();
         if asked < self.due || self.done == self.partitions {
             return;
         }
         let directories = Directories::ask_briefly(admin).await;
         let bytes = directories.map(|directories| left.map(|one| bytes_left(one, &directories)).sum());
-        let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
-        self.due = asked + interval.max(asked.elapsed() * ASKING_PARTS);
-        let report = self.report(Instant::now(), bytes);
-        self.show(&report);
+        self.due = asked + self.interval.max(asked.elapsed() * ASKING_PARTS);
+        observer(Event::Progress(self.report(Instant::now(), bytes)));
         if bytes.is_some() && self.advanced.take_if(|since| since.elapsed() >= STALL).is_some() {
-            self.remark(
-                "the moves get no further: a broker may be offline (`ottla cluster health`), or more is written than the \
-                 throttle lets through: then interrupt this command, and run it with a higher --throttle",
-            );
+            let text = "the moves get no further: a broker may be offline (`ottla cluster health`), or more is written than the \
+                throttle lets through: then interrupt this command, and run it with a higher --throttle";
+            observer(Event::Remark(text.to_owned()));
         }
     }
 
-    pub fn end(&mut self) {
-        if self.partitions == 0 {
-            return;
-        }
-        match self.bar.take() {
-            Some(bar) => {
-                bar.finish_and_clear();
-                remark(&format!("{} partitions have moved", self.partitions));
-            }
-            None => {
-                let report = self.report(Instant::now(), Some(0));
-                self.show(&report);
-            }
-        }
-    }
-
-    /// Prints a message above the bar.
-    pub fn remark(&self, text: &str) {
-        match &self.bar {
-            Some(bar) => bar.suspend(|| remark(text)),
-            None => remark(text),
+    pub fn end(&mut self, observer: Observer<'_>) {
+        if self.partitions > 0 {
+            observer(Event::Done(self.report(Instant::now(), Some(0))));
         }
     }
 
@@ -127,31 +102,12 @@ impl Progress {
             }
         }
         Report {
-            kind: "progress",
             partitions: self.partitions,
             partitions_done: self.done,
             bytes_left,
             bytes_per_second,
             seconds_left: bytes_left.zip(bytes_per_second).and_then(|(left, rate)| left.checked_div(rate)),
         }
-    }
-
-    fn show(&self, report: &Report) {
-        let Some(bar) = &self.bar else {
-            return remark(&serde_json::to_string(report).expect("numbers are JSON"));
-        };
-        let parts = [
-            Some(format!("{}/{} partitions", report.partitions_done, report.partitions)),
-            report.bytes_left.map(|bytes| format!("{} left", HumanBytes(bytes))),
-            report.bytes_per_second.map(|bytes| format!("{}/s", HumanBytes(bytes))),
-            report.seconds_left.map(|seconds| duration_text(seconds.max(2).saturating_mul(1000))),
-        ];
-        if let Some(left) = report.bytes_left {
-            let total = bar.length().unwrap_or(0).max(left);
-            bar.set_length(total);
-            bar.set_position(total - left);
-        }
-        bar.set_message(parts.into_iter().flatten().collect::<Vec<_>>().join(", "));
     }
 }
 
@@ -193,7 +149,7 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_the_recent_rate() {
-        let (mut progress, start) = (Progress::new([].iter()), Instant::now());
+        let (mut progress, start) = (Progress::new([].iter(), Duration::ZERO), Instant::now());
         let mut at = |seconds, left| {
             let report = progress.report(start + Duration::from_secs(seconds), left);
             (report.bytes_per_second, report.seconds_left)

@@ -1,13 +1,10 @@
 //! The log directories of the online brokers, arranged for looking up replicas.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use ottla_client_sdk::{Admin, Error, LogDirectory, TopicPartition};
-use tokio::time::timeout;
 
-/// How long to wait for directories that are not essential: a broker may hang.
-const WAIT_MAX: Duration = Duration::from_secs(3);
+use crate::lookups::{PATIENCE, briefly};
 
 #[derive(Default)]
 pub struct Directories {
@@ -45,7 +42,7 @@ impl Directories {
 
     /// `None` if the user may not see them, or a broker does not answer soon.
     pub async fn ask_briefly(admin: &Admin) -> Option<Directories> {
-        timeout(WAIT_MAX, Directories::ask(admin)).await.ok()?.ok()
+        briefly(PATIENCE, Directories::ask(admin)).await
     }
 
     /// The size of a partition's largest replica.

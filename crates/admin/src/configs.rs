@@ -1,6 +1,6 @@
 //! Durations and sizes in settings: `7d` and `1GiB` become numbers in the unit of their key, since brokers take only those.
 
-use crate::arguments::{self, Amount, DURATION_UNITS, SIZE_UNITS};
+use crate::units::{self, Amount, SIZE_UNITS};
 
 /// The last words of keys that are durations, with their milliseconds.
 const DURATION_KEYS: [(&str, u64); 4] =
@@ -8,34 +8,28 @@ const DURATION_KEYS: [(&str, u64); 4] =
 /// The ends of keys that count bytes without saying so. Other keys that end in `size` count threads or members.
 const SIZE_KEYS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.rate"];
 
-/// `KEY=VALUE`. The value is changed only if it is a number with a unit that fits the key.
+/// The value to set for a key. It is changed only if it is a number with a unit that fits the key.
 ///
 /// # Errors
 /// A text that says what is wrong.
-pub fn setting(text: &str) -> Result<(String, String), String> {
-    let (key, value) = arguments::setting(text)?;
-    let number = in_unit_of(&key, &value)?;
-    Ok((key, number.map_or(value, |number| number.to_string())))
-}
-
-fn in_unit_of(key: &str, value: &str) -> Result<Option<i64>, String> {
+pub fn in_unit_of(key: &str, value: &str) -> Result<String, String> {
     let last = key.rsplit('.').next().unwrap_or(key);
-    let (units, (own_name, own)) = match DURATION_KEYS.into_iter().find(|(word, _)| *word == last) {
-        Some(own) => (DURATION_UNITS, own),
-        None if is_size(key) => (SIZE_UNITS, ("bytes", 1)),
-        None => return Ok(None),
-    };
     let is_rate = key.ends_with(".rate") || key.ends_with(".per.second");
-    let number = if is_rate { arguments::per_second(value) } else { value };
-    let Some(Amount { whole: amount, is_exact }) = arguments::with_unit(number, units) else {
-        return Ok(None);
+    let number = if is_rate { units::per_second(value) } else { value };
+    let (amount, (own_name, own)) = match DURATION_KEYS.into_iter().find(|(word, _)| *word == last) {
+        Some(own) => (units::milliseconds(number), own),
+        // Sizes are printed rounded.
+        None if is_size(key) => {
+            (units::with_unit(number, SIZE_UNITS).map(|size| Amount { is_exact: true, ..size }), ("bytes", 1))
+        }
+        None => return Ok(value.to_owned()),
     };
+    let Some(Amount { whole: amount, is_exact }) = amount else { return Ok(value.to_owned()) };
     let too_large = || format!("{value} is too large: {key} can be at most {} {own_name}", i64::MAX);
-    // Sizes are printed rounded.
-    if !(is_exact || units == SIZE_UNITS) || !amount.is_multiple_of(own.into()) {
+    if !is_exact || !amount.is_multiple_of(own.into()) {
         return Err(format!("{key} counts whole {own_name}, which {value} is not"));
     }
-    i64::try_from(amount / u128::from(own)).map(Some).map_err(|_error| too_large())
+    i64::try_from(amount / u128::from(own)).map(|number| number.to_string()).map_err(|_error| too_large())
 }
 
 fn is_size(key: &str) -> bool {
@@ -47,13 +41,15 @@ mod tests {
     use super::*;
 
     fn value(text: &str) -> Result<String, String> {
-        setting(text).map(|(_, value)| value)
+        let (key, value) = text.split_once('=').unwrap();
+        in_unit_of(key, value)
     }
 
     #[test]
     fn durations_and_sizes_become_numbers_in_the_unit_of_their_key() {
         for (text, number) in [
             ("retention.ms=7d", "604800000"),
+            ("retention.ms=2d12h", "216000000"),
             ("log.retention.hours=7d", "168"),
             ("offsets.retention.minutes=2h", "120"),
             ("quota.window.size.seconds=1m", "60"),
@@ -80,7 +76,7 @@ mod tests {
             "ssl.key.password=7d",
             "sasl.enabled.mechanisms=7d",
         ] {
-            assert_eq!(setting(text), arguments::setting(text));
+            assert_eq!(value(text).ok().as_deref(), text.split('=').nth(1));
         }
     }
 

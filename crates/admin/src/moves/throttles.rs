@@ -9,14 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use indicatif::HumanBytes;
 use ottla_client_sdk::{
     Admin, ConfigChange, ConfigEntry, ConfigSource, Error, ErrorCode, Resource, TopicPartition,
 };
 
 use super::directories::Directories;
-use super::{Move, Throttle, for_all, in_progress, unless_deleted};
-use crate::output::remark;
+use super::{Event, Move, Observer, Throttle, for_all, in_progress, unless_deleted};
+use crate::units::bytes_text;
 
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// A list that means all replicas, and cannot have other entries.
@@ -42,8 +41,9 @@ struct List {
 }
 
 /// The throttles of one run.
-pub struct Throttles {
+pub struct Throttles<'a> {
     admin: Admin,
+    observer: Observer<'a>,
     rate: Option<i64>,
     /// The rates that this run has dealt with, and the operator's value of each.
     before: BTreeMap<RateKey, Option<String>>,
@@ -53,10 +53,11 @@ pub struct Throttles {
     noted: BTreeMap<RateKey, i64>,
 }
 
-impl Throttles {
-    pub fn new(admin: &Admin, throttle: Throttle) -> Throttles {
+impl<'a> Throttles<'a> {
+    pub fn new(admin: &Admin, throttle: Throttle, observer: Observer<'a>) -> Throttles<'a> {
         Throttles {
             admin: admin.clone(),
+            observer,
             rate: throttle.0,
             before: BTreeMap::new(),
             taken: BTreeSet::new(),
@@ -138,9 +139,9 @@ impl Throttles {
             _ => {}
         }
         if is_first && value != Some(rate) {
-            let value =
-                value.map_or("secret".to_owned(), |value| format!("{}/s", HumanBytes(value.unsigned_abs())));
-            remark(&format!("broker {} keeps the {} that is set for it: {value}", key.0, RATES[key.1]));
+            let value = value.map_or("secret".to_owned(), |value| format!("{}/s", bytes_text(value)));
+            let text = format!("broker {} keeps the {} that is set for it: {value}", key.0, RATES[key.1]);
+            (self.observer)(Event::Remark(text));
         }
         Ok(false)
     }
@@ -164,11 +165,11 @@ impl Throttles {
     pub async fn release(&mut self) -> Result<(), Error> {
         let staying: Vec<String> = self.tidy().await?.iter().map(ToString::to_string).collect();
         if !staying.is_empty() {
-            remark(&format!(
+            (self.observer)(Event::Remark(format!(
                 "brokers {} stay throttled, since they are offline or other moves are in progress: `ottla topic move --wait` \
                  removes that later",
                 staying.join(",")
-            ));
+            )));
         }
         Ok(())
     }

@@ -1,0 +1,226 @@
+//! Balancing and draining: describes the cluster to the planner, and turns its plan into moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_sdk::{Admin, Error, TopicPartition};
+use serde::Serialize;
+
+use crate::brokers;
+use crate::error::PlanError;
+use crate::moves::Move;
+use crate::moves::directories::Directories;
+use crate::planner::{self, Broker, Partition, Plan, Role, TooFewBrokers};
+
+/// Evens out the cluster, or, if brokers are `drained`, only empties those. It is out of date if partitions are being moved.
+///
+/// # Errors
+/// When a broker cannot be drained, and errors that the cluster returns.
+pub async fn propose(admin: &Admin, drained: &[i32]) -> Result<Proposal, PlanError> {
+    Survey::take(admin, drained).await?.propose()
+}
+
+/// How many partitions are still on `drained` brokers, since they could not move or were created meanwhile. Those that have `moved` may
+/// still be listed by a broker that lags.
+///
+/// # Errors
+/// Errors that the cluster returns.
+pub async fn left_to_drain(
+    admin: &Admin,
+    drained: &[i32],
+    moved: &BTreeSet<TopicPartition>,
+) -> Result<usize, Error> {
+    let mut left = 0;
+    for topic in admin.list_topics().await? {
+        let held = topic.partitions.iter().filter(|it| it.replicas.iter().any(|id| drained.contains(id)));
+        left += held.filter(|it| !moved.contains(&TopicPartition::new(&topic.name, it.index))).count();
+    }
+    Ok(left)
+}
+
+/// The cluster as the planner sees it, and what is needed to explain its plan.
+struct Survey {
+    brokers: Vec<Broker>,
+    partitions: Vec<Partition>,
+    /// For each partition its name, its leader, and whether its preferred leader could lead.
+    places: Vec<(TopicPartition, Option<i32>, bool)>,
+    /// Of the brokers that report it.
+    free_bytes: BTreeMap<i32, i64>,
+    notes: Vec<String>,
+}
+
+impl Survey {
+    async fn take(admin: &Admin, drained: &[i32]) -> Result<Survey, PlanError> {
+        let cluster = admin.describe_cluster().await?;
+        let (fenced, online) = (brokers::offline(admin, &cluster).await?, cluster.brokers);
+        let (topics, directories) = (admin.list_topics().await?, Directories::ask(admin).await?);
+        let role = |id: i32, role| if drained.contains(&id) { Role::Draining } else { role };
+        let all = online
+            .into_iter()
+            .map(|it| (it, Role::Online))
+            .chain(fenced.into_iter().map(|it| (it, Role::Offline)));
+        let registered: BTreeMap<i32, Broker> = all
+            .map(|(it, usual)| (it.id, Broker { id: it.id, rack: it.rack, role: role(it.id, usual) }))
+            .collect();
+        let mut brokers = registered.clone();
+        let (mut partitions, mut places, mut leaderless) = (Vec::new(), Vec::new(), Vec::new());
+        for (number, topic) in topics.iter().enumerate() {
+            for partition in topic.partitions.iter().filter(|it| !it.replicas.is_empty()) {
+                let place = TopicPartition { topic: topic.name.clone(), partition: partition.index };
+                let mut is_movable = partition.leader.is_some();
+                if !is_movable {
+                    leaderless.push(place.clone());
+                }
+                for &id in partition.replicas.iter().filter(|id| !registered.contains_key(id)) {
+                    brokers.insert(id, Broker { id, rack: None, role: role(id, Role::Offline) });
+                    // The controller refuses an assignment that names it.
+                    is_movable &= drained.contains(&id);
+                }
+                let (replicas, bytes) = (partition.replicas.clone(), directories.bytes(&place));
+                places.push((place, partition.leader, partition.in_sync_replicas.contains(&replicas[0])));
+                partitions.push(Partition { topic: number, replicas, bytes, is_movable });
+            }
+        }
+        if let Some(id) = drained.iter().find(|id| !brokers.contains_key(id)) {
+            return Err(PlanError::NotFound(format!(
+                "there is no broker {id}, and no replica on one: `ottla cluster` shows all brokers"
+            )));
+        }
+        let mut notes = Vec::new();
+        for Broker { id, .. } in brokers.values().filter(|broker| broker.role == Role::Offline) {
+            let effect = if registered.contains_key(id) {
+                "it gets no replicas, and keeps its own"
+            } else {
+                "its partitions cannot move"
+            };
+            notes.push(format!("broker {id} is offline, so {effect}: start it, or say --drain {id}"));
+        }
+        if let Some(place) = leaderless.first() {
+            let count = leaderless.len();
+            notes.push(format!(
+                "{count} partitions cannot move, since they have no leader to copy from, for example {place}"
+            ));
+        }
+        if registered.values().any(|it| it.rack.is_some()) && registered.values().any(|it| it.rack.is_none())
+        {
+            notes.push("some brokers have no broker.rack: together they count as one rack".to_owned());
+        }
+        let mut free_bytes = BTreeMap::new();
+        for directory in &directories.all {
+            if let Some(bytes) = directory.usable_bytes {
+                let free: &mut i64 = free_bytes.entry(directory.broker).or_default();
+                *free = free.saturating_add(bytes);
+            }
+        }
+        Ok(Survey { brokers: brokers.into_values().collect(), partitions, places, free_bytes, notes })
+    }
+
+    fn propose(mut self) -> Result<Proposal, PlanError> {
+        let plan = planner::plan(&self.brokers, &self.partitions).map_err(|TooFewBrokers(index)| {
+            let (place, replicas) = (&self.places[index].0, self.partitions[index].replicas.len());
+            let left = self.brokers.iter().filter(|broker| broker.role == Role::Online).count();
+            PlanError::Invalid(format!("{place} has {replicas} replicas, but only {left} online brokers would remain: add a broker, or lower the \
+                 number with `ottla topic move {} --to BROKERS --replicas COUNT`",
+                place.topic))
+        })?;
+        let is_draining = self.brokers.iter().any(|broker| broker.role == Role::Draining);
+        let mut notes = std::mem::take(&mut self.notes);
+        notes.extend(self.shortfalls(&plan, is_draining));
+        let row = |it: &Broker| {
+            (it.id, BrokerChange { broker: it.id, rack: it.rack.clone(), ..BrokerChange::default() })
+        };
+        let mut rows: BTreeMap<i32, BrokerChange> = self.brokers.iter().map(row).collect();
+        let (mut moves, mut elections, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+        for ((partition, (place, leader, may_lead)), to) in
+            self.partitions.iter().zip(&self.places).zip(plan.replicas)
+        {
+            let one = Move::new(place, partition.replicas.clone(), to);
+            let is_elected = one.changes_anything() || (*may_lead && !is_draining);
+            let next_leader = if is_elected { Some(one.to[0]) } else { *leader };
+            for id in &one.from {
+                let row = rows.get_mut(id).expect("all brokers of replicas are known");
+                row.replicas += 1;
+                row.leaders += usize::from(*leader == Some(*id));
+                row.bytes += partition.bytes;
+            }
+            for id in &one.to {
+                let row = rows.get_mut(id).expect("the planner names known brokers");
+                row.replicas_after += 1;
+                row.leaders_after += usize::from(next_leader == Some(*id));
+                row.bytes_after += partition.bytes;
+            }
+            copies += one.adding().count();
+            bytes += one.adding().map(|_| partition.bytes).sum::<i64>();
+            if one.changes_anything() {
+                moves.push(one);
+            } else if next_leader != *leader {
+                elections.push(one);
+            }
+        }
+        let lacks_space = |row: &&BrokerChange| {
+            self.free_bytes.get(&row.broker).is_some_and(|free| row.bytes_after - row.bytes > *free)
+        };
+        let overfull = rows.values().find(lacks_space).map(|row| row.broker);
+        notes.extend(overfull.map(|id| format!("broker {id} would get more bytes than its disks have free")));
+        Ok(Proposal {
+            moves,
+            elections,
+            copies,
+            bytes,
+            brokers: rows.into_values().collect(),
+            overfull,
+            notes,
+        })
+    }
+
+    /// What the plan does not achieve, and why.
+    fn shortfalls(&self, plan: &Plan, is_draining: bool) -> Vec<String> {
+        if is_draining {
+            let count = plan.lose_racks;
+            let note =
+                format!("{count} partitions will span fewer racks, since no broker is left in one of theirs");
+            return (count > 0).then_some(note).into_iter().collect();
+        }
+        let has_racks = self.brokers.iter().any(|broker| broker.rack != self.brokers[0].rack);
+        let why = |usual: &str| match has_racks && !plan.are_replicas_even {
+            true => "each partition has to span as many racks as it can, and racks differ in size".to_owned(),
+            false => usual.to_owned(),
+        };
+        let all = [
+            (plan.are_replicas_even, "replicas", why("some cannot move")),
+            (
+                plan.are_leaders_even,
+                "leaders",
+                "only a broker with a replica can lead, and no replica can be swapped for that".to_owned(),
+            ),
+            (plan.are_bytes_even, "bytes", why("partitions differ too much in size for any swap to help")),
+        ];
+        let uneven = all.into_iter().filter(|(is_even, ..)| !is_even);
+        uneven.map(|(_, what, why)| format!("{what} stay uneven: {why}")).collect()
+    }
+}
+
+/// A broker before and after the plan.
+#[derive(Default, Serialize)]
+pub struct BrokerChange {
+    pub broker: i32,
+    pub rack: Option<String>,
+    pub replicas: usize,
+    pub replicas_after: usize,
+    pub leaders: usize,
+    pub leaders_after: usize,
+    pub bytes: i64,
+    pub bytes_after: i64,
+}
+
+pub struct Proposal {
+    pub moves: Vec<Move>,
+    /// Partitions that stay, but are not led by their preferred replica.
+    pub elections: Vec<Move>,
+    /// How many replicas are copied, and their size.
+    pub copies: usize,
+    pub bytes: i64,
+    pub brokers: Vec<BrokerChange>,
+    /// A broker whose disks are too small for the plan.
+    pub overfull: Option<i32>,
+    pub notes: Vec<String>,
+}

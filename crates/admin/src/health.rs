@@ -1,0 +1,220 @@
+//! What is wrong with a cluster and its partitions.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client_sdk::{Admin, Broker, ClusterInfo, LogDirectory, Partition, Resource, Topic};
+
+use crate::brokers;
+use crate::lookups::briefly;
+use crate::units::count_text;
+
+/// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
+const LOOKED_UP_TOPICS_MAX: usize = 50;
+
+/// The worst comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    NoLeader,
+    UnderMinIsr,
+    UnderReplicated,
+    /// The new replicas of a reassignment lack records, but nothing is wrong with them.
+    BeingMoved,
+}
+
+impl Trouble {
+    /// As far as a partition's metadata shows it. [`troubled`] also knows of moves and of `min.insync.replicas`.
+    pub fn of(partition: &Partition) -> Option<Trouble> {
+        Trouble::among(&partition.replicas, partition)
+    }
+
+    fn among(replicas: &[i32], partition: &Partition) -> Option<Trouble> {
+        let is_behind = |id| !partition.in_sync_replicas.contains(id);
+        match partition.leader {
+            None => Some(Trouble::NoLeader),
+            Some(_) => replicas.iter().any(is_behind).then_some(Trouble::UnderReplicated),
+        }
+    }
+}
+
+/// A partition that needs attention.
+pub struct Troubled<'a> {
+    pub trouble: Trouble,
+    pub topic: &'a str,
+    pub partition: &'a Partition,
+    /// Those that should be in sync, which leaves out what a move is still copying.
+    pub replicas: Vec<i32>,
+    /// `None` if it was not looked up, or may not be seen.
+    pub min_isr: Option<usize>,
+}
+
+impl Troubled<'_> {
+    fn set_min_isr(&mut self, min_isr: Option<usize>) {
+        self.min_isr = min_isr;
+        if self.trouble == Trouble::UnderReplicated && Some(self.partition.in_sync_replicas.len()) < min_isr {
+            self.trouble = Trouble::UnderMinIsr;
+        }
+    }
+}
+
+/// In the order of the topics. It asks the cluster only if replicas are behind, and does without answers that take longer than `patience`.
+pub async fn troubled<'a>(admin: &Admin, topics: &'a [Topic], patience: Duration) -> Vec<Troubled<'a>> {
+    let mut troubled = find(topics, &HashMap::new());
+    if troubled.iter().any(|one| one.trouble == Trouble::UnderReplicated) {
+        let moves = briefly(patience, admin.list_reassignments()).await.unwrap_or_default();
+        let adding =
+            moves.iter().map(|one| ((one.place.topic.as_str(), one.place.partition), &one.adding[..]));
+        troubled = find(topics, &adding.collect());
+    }
+    let mut in_sync_min: BTreeMap<&str, usize> = BTreeMap::new();
+    for one in troubled.iter().filter(|one| one.trouble == Trouble::UnderReplicated) {
+        let least = in_sync_min.entry(one.topic).or_insert(usize::MAX);
+        *least = one.partition.in_sync_replicas.len().min(*least);
+    }
+    let mut suspects: Vec<&str> = in_sync_min.keys().copied().collect();
+    suspects.sort_by_key(|name| in_sync_min[name]);
+    let asked = suspects.iter().take(LOOKED_UP_TOPICS_MAX).map(|name| min_isr(admin, name, patience));
+    let minimums: HashMap<&str, usize> = join_all(asked).await.into_iter().flatten().collect();
+    troubled.iter_mut().for_each(|one| one.set_min_isr(minimums.get(one.topic).copied()));
+    troubled
+}
+
+/// `adding` has the new replicas of partitions that are being moved.
+fn find<'a>(topics: &'a [Topic], adding: &HashMap<(&str, i32), &[i32]>) -> Vec<Troubled<'a>> {
+    let mut troubled = Vec::new();
+    for topic in topics {
+        let name = topic.name.as_str();
+        for partition in topic.partitions.iter().filter(|partition| Trouble::of(partition).is_some()) {
+            let adding = adding.get(&(name, partition.index)).copied().unwrap_or_default();
+            let mut replicas = partition.replicas.clone();
+            replicas.retain(|id| !adding.contains(id) || partition.in_sync_replicas.contains(id));
+            let trouble = Trouble::among(&replicas, partition).unwrap_or(Trouble::BeingMoved);
+            troubled.push(Troubled { trouble, topic: name, partition, replicas, min_isr: None });
+        }
+    }
+    troubled
+}
+
+async fn min_isr<'a>(admin: &Admin, topic: &'a str, patience: Duration) -> Option<(&'a str, usize)> {
+    let resource = Resource::Topic(topic.to_owned());
+    let entries = briefly(patience, admin.describe_configs(&resource)).await?;
+    let entry = entries.into_iter().find(|entry| entry.key == "min.insync.replicas")?;
+    Some((topic, entry.value?.parse().ok()?))
+}
+
+/// The log directories that have failed.
+pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item = &LogDirectory> {
+    directories.iter().filter(|directory| directory.error.is_some())
+}
+
+/// The state of a cluster, as its metadata shows it.
+pub struct Health<'a> {
+    pub controller: Option<i32>,
+    /// Empty, too, if the cluster does not tell.
+    pub offline_brokers: Vec<Broker>,
+    pub troubled: Vec<Troubled<'a>>,
+}
+
+impl<'a> Health<'a> {
+    /// A controller that has not answered after `patience` counts as absent.
+    pub async fn of(
+        admin: &Admin,
+        cluster: &ClusterInfo,
+        topics: &'a [Topic],
+        patience: Duration,
+    ) -> Health<'a> {
+        let (controller, offline_brokers, troubled) = tokio::join!(
+            brokers::controller(admin, cluster, patience),
+            briefly(patience, brokers::offline(admin, cluster)),
+            troubled(admin, topics, patience),
+        );
+        Health { controller, offline_brokers: offline_brokers.unwrap_or_default(), troubled }
+    }
+
+    /// How many partitions have this as their worst trouble.
+    pub fn count(&self, trouble: Trouble) -> usize {
+        self.troubled.iter().filter(|one| one.trouble == trouble).count()
+    }
+
+    /// Whether there is a controller, and every partition has a leader and its replicas in sync. A broker that is offline and has no
+    /// replicas is only a complaint.
+    pub fn is_healthy(&self) -> bool {
+        self.controller.is_some() && self.count(Trouble::BeingMoved) == self.troubled.len()
+    }
+
+    /// What is wrong, each with whether it keeps clients from working. `is_silent` says that a leader has not answered the caller.
+    pub fn complaints(&self, directories: &[LogDirectory], is_silent: bool) -> Vec<(bool, String)> {
+        let mut complaints = Vec::new();
+        if self.controller.is_none() {
+            complaints.push((true, "no controller answers".to_owned()));
+        }
+        if is_silent {
+            complaints.push((false, "a leader does not answer in time at its advertised address".to_owned()));
+        }
+        for (trouble, is_grave, text) in [
+            (Trouble::NoLeader, true, "without a leader"),
+            (Trouble::UnderMinIsr, true, "with too few replicas in sync for acks=all"),
+            (Trouble::UnderReplicated, false, "under-replicated"),
+        ] {
+            match self.count(trouble) {
+                0 => {}
+                1 => complaints.push((is_grave, format!("1 partition {text}"))),
+                count => {
+                    complaints.push((is_grave, format!("{} partitions {text}", count_text(count as i64))))
+                }
+            }
+        }
+        for broker in &self.offline_brokers {
+            complaints.push((false, format!("broker {} is offline", broker.id)));
+        }
+        for LogDirectory { broker, path, .. } in offline_directories(directories) {
+            complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
+        }
+        complaints
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The trouble of a partition on brokers 1 to 3, the replicas that count, and whether its cluster is healthy.
+    fn judged(
+        leader: Option<i32>,
+        in_sync: &[i32],
+        adding: &[i32],
+        min_isr: Option<usize>,
+    ) -> (Option<(Trouble, Vec<i32>)>, bool) {
+        let (mut topic, mut partition) = (Topic::default(), Partition::default());
+        (partition.leader, partition.replicas, partition.in_sync_replicas) =
+            (leader, vec![1, 2, 3], in_sync.to_vec());
+        (topic.name, topic.partitions) = ("t".into(), vec![partition]);
+        let topics = [topic];
+        let mut troubled = find(&topics, &[(("t", 0), adding)].into());
+        troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
+        let health = Health { controller: Some(1), offline_brokers: Vec::new(), troubled };
+        assert_eq!(health.complaints(&[], false).is_empty(), health.is_healthy());
+        (health.troubled.first().map(|one| (one.trouble, one.replicas.clone())), health.is_healthy())
+    }
+
+    #[test]
+    fn a_partition_shows_its_worst_trouble() {
+        let unhealthy = |trouble| (Some((trouble, vec![1, 2, 3])), false);
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[], Some(4)), (None, true));
+        assert_eq!(judged(None, &[1], &[], Some(2)), unhealthy(Trouble::NoLeader));
+        assert_eq!(judged(Some(1), &[1], &[], Some(2)), unhealthy(Trouble::UnderMinIsr));
+        assert_eq!(judged(Some(1), &[1], &[], None), unhealthy(Trouble::UnderReplicated));
+        assert_eq!(judged(Some(1), &[1, 2], &[], Some(2)), unhealthy(Trouble::UnderReplicated));
+    }
+
+    #[test]
+    fn a_replica_that_a_move_is_copying_does_not_count() {
+        assert_eq!(judged(Some(1), &[1, 2], &[3], Some(3)), (Some((Trouble::BeingMoved, vec![1, 2])), true));
+        assert_eq!(
+            judged(Some(1), &[1], &[3], Some(1)),
+            (Some((Trouble::UnderReplicated, vec![1, 2])), false)
+        );
+        assert_eq!(judged(None, &[1], &[3], Some(2)), (Some((Trouble::NoLeader, vec![1, 2])), false));
+    }
+}

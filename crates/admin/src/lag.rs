@@ -1,0 +1,252 @@
+//! How far groups are behind. What is unknown is never counted as 0.
+
+mod time;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupListing, GroupMember, GroupType, TopicPartition};
+
+pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
+use crate::lookups::{End, Lookups};
+
+/// The lag of all partitions of a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lag {
+    #[default]
+    Unknown,
+    /// Some partitions are behind by this much, and the lag of others is unknown.
+    AtLeast(i64),
+    Exactly(i64),
+}
+
+impl Lag {
+    /// The sum of the lags.
+    pub fn in_records(partitions: &[ConsumedPartition]) -> Lag {
+        Lag::of(partitions, ConsumedPartition::lag, i64::saturating_add)
+    }
+
+    /// The age of the oldest unread record, in milliseconds.
+    pub fn in_time(partitions: &[ConsumedPartition]) -> Lag {
+        Lag::of(partitions, |partition| partition.lag_ms, i64::max)
+    }
+
+    fn of(
+        partitions: &[ConsumedPartition],
+        lag: fn(&ConsumedPartition) -> Option<i64>,
+        combine: fn(i64, i64) -> i64,
+    ) -> Lag {
+        let sum = partitions.iter().filter_map(lag).reduce(combine);
+        // Many clients commit nothing for a partition that never had a record.
+        let is_unused =
+            |partition: &ConsumedPartition| partition.committed.is_none() && partition.log_end == Some(0);
+        let is_complete = partitions.iter().all(|partition| lag(partition).is_some() || is_unused(partition));
+        match sum {
+            Some(sum) if is_complete => Lag::Exactly(sum),
+            Some(sum @ 1..) => Lag::AtLeast(sum),
+            _ => Lag::Unknown,
+        }
+    }
+
+    pub fn exact(self) -> Option<i64> {
+        match self {
+            Lag::Exactly(lag) => Some(lag),
+            Lag::Unknown | Lag::AtLeast(_) => None,
+        }
+    }
+
+    pub fn least(self) -> Option<i64> {
+        match self {
+            Lag::Exactly(lag) | Lag::AtLeast(lag) => Some(lag),
+            Lag::Unknown => None,
+        }
+    }
+
+    /// For a sentence; `write` writes the number.
+    pub fn text(self, write: fn(i64) -> String) -> String {
+        match self {
+            Lag::Unknown => "unknown".to_owned(),
+            Lag::AtLeast(lag) => format!("at least {}", write(lag)),
+            Lag::Exactly(lag) => write(lag),
+        }
+    }
+}
+
+/// A partition of a group.
+#[derive(Clone, Debug)]
+pub struct ConsumedPartition {
+    pub place: TopicPartition,
+    /// In a share group the start offset.
+    pub committed: Option<i64>,
+    /// In a share group the lag, which leaves out records after the start offset that are done with.
+    pub share_lag: Option<i64>,
+    /// `None` if the topic does not exist any more or may not be described, or the partition has no leader.
+    pub end: Option<i64>,
+    /// The end including open transactions.
+    pub log_end: Option<i64>,
+    /// Whether an open transaction begins at `end`.
+    pub is_held_back: bool,
+    /// In a share group one of those that have it.
+    pub member: Option<Arc<GroupMember>>,
+    /// The age of the first unread record, once [`measure_time`] has found it.
+    pub lag_ms: Option<i64>,
+}
+
+impl ConsumedPartition {
+    /// Whether the offset is one that the log has not reached. Nobody can tell what the group has read of such a log.
+    pub fn is_beyond_end(&self) -> bool {
+        self.committed.zip(self.log_end).is_some_and(|(committed, end)| committed > end)
+    }
+
+    /// `None` if it is unknown.
+    pub fn lag(&self) -> Option<i64> {
+        let lag = self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)));
+        lag.filter(|_| !self.is_beyond_end())
+    }
+}
+
+/// The committed offsets of a group, or the start offsets and lags of a share group.
+pub type Committed = BTreeMap<TopicPartition, (i64, Option<i64>)>;
+
+/// # Errors
+/// Errors that keep the coordinator from answering.
+pub async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
+    Ok(if group.group_type == GroupType::Share {
+        let offsets = admin.share_offsets(&group.id).await?.into_iter();
+        offsets.filter_map(|(place, offset)| Some((place, (offset.start_offset?, offset.lag)))).collect()
+    } else {
+        let offsets = admin.describe_committed_offsets(&group.id).await?.into_iter();
+        offsets.map(|(place, committed)| (place, (committed.offset, None))).collect()
+    })
+}
+
+/// The partitions of a group: those assigned to its members, and those with a committed offset.
+fn places(group: &DescribedGroup, committed: &Committed) -> BTreeSet<TopicPartition> {
+    committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).cloned().collect()
+}
+
+/// The partitions of a group, in order.
+///
+/// # Errors
+/// Errors that keep the coordinator from answering, and those of complete lookups.
+pub async fn of_group(
+    lookups: &mut Lookups<'_>,
+    group: &DescribedGroup,
+) -> Result<Vec<ConsumedPartition>, Error> {
+    let committed = committed(lookups.admin, group).await?;
+    let leaders = lookups.leaders(&places(group, &committed)).await?;
+    Ok(with_ends(group, &committed, &lookups.ends(&leaders).await?))
+}
+
+/// A group of a list.
+pub struct ListedGroup {
+    pub members: usize,
+    pub partitions: Vec<ConsumedPartition>,
+}
+
+/// Groups by id. The end of a partition is looked up once, however many groups read it.
+///
+/// # Errors
+/// Those of complete lookups.
+pub async fn of_groups(
+    lookups: &mut Lookups<'_>,
+    groups: &[&GroupListing],
+) -> Result<BTreeMap<String, ListedGroup>, Error> {
+    let asked = groups.iter().map(|group| progress(lookups.admin, group)).collect();
+    let groups = lookups.all("groups", asked).await?;
+    let wanted = groups.iter().flat_map(|(group, committed)| places(group, committed)).collect();
+    let leaders = lookups.leaders(&wanted).await?;
+    let ends = lookups.ends(&leaders).await?;
+    let listed = groups.into_iter().map(|(group, committed)| {
+        let partitions = with_ends(&group, &committed, &ends);
+        (group.id, ListedGroup { members: group.members.len(), partitions })
+    });
+    Ok(listed.collect())
+}
+
+async fn progress(admin: &Admin, listed: &GroupListing) -> Result<(DescribedGroup, Committed), Error> {
+    let mut group = DescribedGroup::default();
+    (group.id, group.group_type) = (listed.id.clone(), listed.group_type);
+    // Members may have partitions for which nothing is committed.
+    if listed.state.as_deref() != Some("Empty") {
+        group = admin.describe_group(&listed.id).await?;
+    }
+    let committed = committed(admin, &group).await?;
+    Ok((group, committed))
+}
+
+fn with_ends(
+    group: &DescribedGroup,
+    committed: &Committed,
+    ends: &BTreeMap<TopicPartition, End>,
+) -> Vec<ConsumedPartition> {
+    let mut owners: BTreeMap<&TopicPartition, Arc<GroupMember>> = BTreeMap::new();
+    for member in &group.members {
+        let shared = Arc::new(member.clone());
+        owners.extend(member.partitions.iter().map(|place| (place, Arc::clone(&shared))));
+    }
+    let consumed_partitions = places(group, committed).into_iter().map(|place| ConsumedPartition {
+        committed: committed.get(&place).map(|(offset, _)| *offset),
+        share_lag: committed.get(&place).and_then(|(_, lag)| *lag),
+        end: ends.get(&place).map(|end| end.offset),
+        log_end: ends.get(&place).map(|end| end.log_end),
+        is_held_back: ends.get(&place).is_some_and(|end| end.is_held_back),
+        member: owners.get(&place).cloned(),
+        lag_ms: None,
+        place,
+    });
+    consumed_partitions.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each partition has a committed offset, and an end for readers with the end of its log.
+    fn consumed(partitions: &[(Option<i64>, Option<[i64; 2]>)]) -> Vec<ConsumedPartition> {
+        let partitions = partitions.iter().map(|&(committed, ends)| ConsumedPartition {
+            place: TopicPartition::new("t", 0),
+            committed,
+            share_lag: None,
+            end: ends.map(|[end, _]| end),
+            log_end: ends.map(|[_, log_end]| log_end),
+            is_held_back: ends.is_some_and(|[end, log_end]| end < log_end),
+            member: None,
+            lag_ms: None,
+        });
+        partitions.collect()
+    }
+
+    fn lag(partitions: &[(Option<i64>, Option<[i64; 2]>)]) -> String {
+        Lag::in_records(&consumed(partitions)).text(|lag| lag.to_string())
+    }
+
+    #[test]
+    fn an_unknown_lag_is_never_0() {
+        let (done, behind) = ((Some(5), Some([5, 5])), (Some(2), Some([5, 5])));
+        let (no_commit, no_end) = ((None, Some([5, 5])), (Some(5), None));
+        for unknown in
+            [no_commit, no_end, (Some(6), Some([5, 5])), (Some(9), Some([5, 8])), (Some(1), Some([0, 0]))]
+        {
+            let lags = [lag(&[unknown]), lag(&[done, unknown]), lag(&[behind, unknown])];
+            assert_eq!(lags, ["unknown", "unknown", "at least 3"], "{unknown:?}");
+        }
+        assert_eq!([lag(&[]), lag(&[done]), lag(&[behind, behind])], ["unknown", "0", "6"]);
+        assert_eq!(lag(&[done, (None, Some([0, 0]))]), "0", "there is nothing to read");
+        assert_eq!(lag(&[(Some(7), Some([5, 8]))]), "0", "it reads open transactions");
+    }
+
+    #[test]
+    fn a_partition_that_was_never_used_has_no_lag_and_hides_none() {
+        let unused = (None, Some([0, 0]));
+        assert_eq!((consumed(&[unused])[0].lag(), lag(&[unused])), (None, "unknown".to_owned()));
+        let mut partitions = consumed(&[unused, (Some(2), Some([5, 5])), (Some(1), Some([5, 5]))]);
+        partitions[1].lag_ms = Some(900);
+        assert_eq!(Lag::in_time(&partitions), Lag::AtLeast(900));
+        partitions[2].lag_ms = Some(700);
+        assert_eq!(
+            (Lag::in_records(&partitions), Lag::in_time(&partitions)),
+            (Lag::Exactly(7), Lag::Exactly(900))
+        );
+    }
+}

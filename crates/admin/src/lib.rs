@@ -1,0 +1,22 @@
+//! Administration above the client crate, for the command `ottla` and the console. This crate has no stable interface.
+//!
+//! What is true of a cluster is decided here, once: its [`health`], a group's [`lag`] and [`why`] it gets no further, what a [`reset`] or a
+//! [`balance`] would change, and how [`moves`] are carried out. So are the forms of [`units`] and [`times`]. Callers only present the
+//! results; nothing here prints. Texts contain names that clients have chosen, which are not escaped for a terminal or a page.
+
+pub mod balance;
+pub mod brokers;
+pub mod configs;
+pub mod error;
+pub mod health;
+pub mod lag;
+pub mod lookups;
+pub mod moves;
+pub mod offset_spec;
+pub mod placement;
+mod planner;
+pub mod reach;
+pub mod reset;
+pub mod times;
+pub mod units;
+pub mod why;

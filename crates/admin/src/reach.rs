@@ -1,0 +1,71 @@
+//! Whether the brokers can be reached from here, at the addresses that they advertise.
+
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use futures_util::{StreamExt, stream};
+use ottla_client_sdk::{Admin, Broker, ClientOptions, ClusterInfo, Error, Probe};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::error::without_advice;
+
+/// Most brokers whose advertised addresses are tried at once.
+pub const PROBES_MAX: usize = 64;
+/// For how long an address is tried again, and after which pause.
+const PROBE_RETRIES_MAX: Duration = Duration::from_secs(1);
+const PROBE_PAUSE: Duration = Duration::from_millis(200);
+
+/// A broker that does not answer at its advertised address.
+#[derive(Serialize)]
+pub struct UnreachableBroker {
+    pub broker: i32,
+    pub address: String,
+    pub reason: String,
+}
+
+/// The cluster, as far as it can be reached from here.
+pub struct Reach {
+    pub cluster: ClusterInfo,
+    pub unreachable: Vec<UnreachableBroker>,
+    /// Stays with a bootstrap address if any broker is unreachable, so that the rest can still be found out.
+    pub admin: Admin,
+}
+
+impl Reach {
+    /// `admin` is that of a client with these options.
+    ///
+    /// # Errors
+    /// When no bootstrap address answers.
+    pub async fn of(options: &ClientOptions, admin: Admin) -> Result<Reach, Error> {
+        let probes = options.addresses()?.iter().map(|address| {
+            Box::pin(async move {
+                let admin = probe(options, address).await?.admin();
+                Ok::<_, Error>((admin.describe_cluster().await?, admin))
+            })
+        });
+        let ((cluster, direct), _slower) = select_ok(probes).await?;
+        let anonymous = &options.clone().without_login();
+        let tried = cluster.brokers.iter().map(|broker: &Broker| async move {
+            let address = broker.address();
+            let error = probe(anonymous, &address).await.err()?;
+            Some(UnreachableBroker { broker: broker.id, address, reason: without_advice(&error) })
+        });
+        let tried: Vec<_> = stream::iter(tried).buffered(PROBES_MAX).collect().await;
+        let unreachable: Vec<_> = tried.into_iter().flatten().collect();
+        let admin = if unreachable.is_empty() { admin } else { direct };
+        Ok(Reach { cluster, unreachable, admin })
+    }
+}
+
+/// Connects to one address. A single connection that is dropped does not make a cluster unhealthy.
+async fn probe(options: &ClientOptions, address: &str) -> Result<Probe, Error> {
+    let began = Instant::now();
+    loop {
+        match options.probe(address).await {
+            Err(error) if error.is_retriable() && began.elapsed() < PROBE_RETRIES_MAX => {}
+            done => return done,
+        }
+        sleep(PROBE_PAUSE).await;
+    }
+}

@@ -1,0 +1,210 @@
+//! Resets committed offsets, or the start offsets of a share group. Planning changes nothing, so that what is set can be shown first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_sdk::{
+    Admin, DescribedGroup, Error, FoundOffset, GroupType, Isolation, Position, TopicPartition,
+};
+
+use crate::error::PlanError;
+use crate::lag::Committed;
+use crate::lookups::Lookups;
+use crate::offset_spec::OffsetSpec;
+use crate::times::likely_time;
+
+type Offsets = BTreeMap<TopicPartition, FoundOffset>;
+
+/// Where the offsets should be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    To(OffsetSpec),
+    /// So many records after the committed offset, or before it.
+    Shift(i64),
+}
+
+/// What becomes of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Set {
+        offset: i64,
+        lag: i64,
+    },
+    /// It stays as it is, since it has no committed offset.
+    NothingToShift,
+    /// It stays as it is, since partial lookups have left it out.
+    Unanswered,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    /// In order, each with its committed offset.
+    pub partitions: Vec<(TopicPartition, Option<i64>, Outcome)>,
+    /// What turns out otherwise than it was asked for.
+    pub remarks: Vec<String>,
+}
+
+impl Plan {
+    /// The offsets to [`apply`].
+    pub fn offsets(&self) -> Vec<(TopicPartition, i64)> {
+        let set = self.partitions.iter().filter_map(|(place, _, outcome)| match outcome {
+            Outcome::Set { offset, .. } => Some((place.clone(), *offset)),
+            Outcome::NothingToShift | Outcome::Unanswered => None,
+        });
+        set.collect()
+    }
+}
+
+/// # Errors
+/// When the group has members: these would continue from their own positions, and overwrite the new offsets.
+pub fn refuse_members(group: &DescribedGroup) -> Result<(), PlanError> {
+    let clients: Vec<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect();
+    if clients.is_empty() {
+        return Ok(());
+    }
+    Err(PlanError::Invalid(format!(
+        "group {} has members ({}): stop them first",
+        group.id,
+        clients.join(", ")
+    )))
+}
+
+/// Works out the new offsets. They are kept within the log, with a remark, as by Kafka's tool.
+///
+/// # Errors
+/// An offset beyond every end that looks like a time; errors of complete lookups.
+pub async fn plan(
+    lookups: &mut Lookups<'_>,
+    places: &BTreeSet<TopicPartition>,
+    committed: &Committed,
+    target: Target,
+) -> Result<Plan, PlanError> {
+    let leaders = lookups.leaders_of_all(places).await?;
+    let beginnings = lookups.offsets(&leaders, Position::Beginning, Isolation::Committed).await?;
+    let ends = lookups.offsets(&leaders, Position::End, Isolation::Committed).await?;
+    let found = match target {
+        Target::To(to) => lookups.offsets(&leaders, to.position(), Isolation::Committed).await?,
+        Target::Shift(_) => Offsets::new(),
+    };
+    decide(places, committed, target, [&beginnings, &ends, &found])
+}
+
+fn decide(
+    places: &BTreeSet<TopicPartition>,
+    committed: &Committed,
+    target: Target,
+    [beginnings, ends, found]: [&Offsets; 3],
+) -> Result<Plan, PlanError> {
+    let (mut partitions, mut remarks, mut outside) = (Vec::new(), Vec::new(), Vec::new());
+    if let Target::To(to @ OffsetSpec::Offset(offset)) = target
+        && likely_time(offset).is_some()
+        && let Some(beyond) = to.beyond(ends.values().map(|end| end.offset))
+    {
+        return Err(PlanError::Invalid(beyond));
+    }
+    // As with Kafka's tool, this leads to the end.
+    if let Target::To(to) = target
+        && let Some(ahead) = to.ahead(found.values().map(|found| found.timestamp_ms))
+    {
+        remarks.push(format!("{ahead}, so all records are skipped"));
+    }
+    for place in places {
+        let committed = committed.get(place).map(|(offset, _)| *offset);
+        let mut outcome = || {
+            let (beginning, end) = (beginnings.get(place)?.offset, ends.get(place)?.offset);
+            let wanted = match (target, committed) {
+                (Target::To(to), _) => to.offset(found.get(place)?.offset, beginning),
+                (Target::Shift(count), Some(committed)) => committed.saturating_add(count),
+                (Target::Shift(_), None) => return Some(Outcome::NothingToShift),
+            };
+            let offset = wanted.clamp(beginning, end.max(beginning));
+            if offset != wanted && !matches!(target, Target::To(OffsetSpec::Time(_) | OffsetSpec::End)) {
+                outside.push(format!("{place} has no offset {wanted}, and gets the nearest, {offset}"));
+            }
+            Some(Outcome::Set { offset, lag: (end - offset).max(0) })
+        };
+        partitions.push((place.clone(), committed, outcome().unwrap_or(Outcome::Unanswered)));
+    }
+    match &outside[..] {
+        [] => {}
+        [only] => remarks.push(only.clone()),
+        [first, others @ ..] => remarks.push(format!("{first}; likewise {} more partitions", others.len())),
+    }
+    Ok(Plan { partitions, remarks })
+}
+
+/// Sets offsets. A group that does not exist is created, with its type.
+///
+/// # Errors
+/// Errors that the cluster returns.
+pub async fn apply(
+    admin: &Admin,
+    group: &DescribedGroup,
+    offsets: &[(TopicPartition, i64)],
+) -> Result<(), Error> {
+    match group.group_type {
+        GroupType::Share => admin.set_share_offsets(&group.id, offsets).await,
+        _ => admin.set_committed_offsets(&group.id, offsets).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `t-0` is committed at 15, and `t-1` not at all. Their logs go from 10 to `end`. The leader of `t-2` does not answer.
+    fn planned(target: Target, end: i64) -> Result<Plan, PlanError> {
+        let place = |index| TopicPartition::new("t", index);
+        let at = |offset| {
+            let mut found = FoundOffset::default();
+            found.offset = offset;
+            Offsets::from([(place(0), found), (place(1), found)])
+        };
+        decide(
+            &[0, 1, 2].map(place).into(),
+            &[(place(0), (15, None))].into(),
+            target,
+            [&at(10), &at(end), &at(end)],
+        )
+    }
+
+    #[test]
+    fn new_offsets_stay_within_the_log_with_a_remark() {
+        for (target, offset, remark) in [
+            (Target::Shift(-3), 12, ""),
+            (Target::Shift(-9), 10, "t-0 has no offset 6, and gets the nearest, 10"),
+            (Target::Shift(i64::MAX), 20, "t-0 has no offset 9223372036854775807, and gets the nearest, 20"),
+            (Target::To(OffsetSpec::BeforeEnd(99)), 10, ""),
+            (
+                Target::To(OffsetSpec::Offset(99)),
+                20,
+                "t-0 has no offset 99, and gets the nearest, 20; likewise 1 more partitions",
+            ),
+        ] {
+            let plan = planned(target, 20).unwrap();
+            let expected = (Outcome::Set { offset, lag: 20 - offset }, remark);
+            assert_eq!((plan.partitions[0].2, plan.remarks.concat().as_str()), expected, "{target:?}");
+        }
+    }
+
+    #[test]
+    fn partitions_without_an_offset_or_an_answer_are_not_set() {
+        let plan = planned(Target::Shift(1), 20).unwrap();
+        assert_eq!(
+            [plan.partitions[1].2, plan.partitions[2].2],
+            [Outcome::NothingToShift, Outcome::Unanswered]
+        );
+        assert_eq!(plan.offsets(), [(TopicPartition::new("t", 0), 16)]);
+    }
+
+    #[test]
+    fn a_time_is_not_taken_for_an_offset() {
+        let refusal = planned(Target::To(OffsetSpec::Offset(1_769_860_800_000)), 20).unwrap_err();
+        assert!(refusal.to_string().contains("for a time, say @1769860800000"), "{refusal}");
+    }
+
+    #[test]
+    fn the_lag_is_0_where_an_open_transaction_begins_before_the_log() {
+        let plan = planned(Target::To(OffsetSpec::End), 8).unwrap();
+        assert_eq!(plan.partitions[0].2, Outcome::Set { offset: 10, lag: 0 });
+    }
+}
