@@ -53,6 +53,14 @@ pub enum Bug {
     AbortedOffsetsKept,
     /// A coordinator that loads its log skips the records of ongoing transactions.
     OngoingForgotten,
+    /// A member of a consumer group gets a partition that another has yet to revoke.
+    AssignedBeforeRevoked,
+    /// A new leader of a share partition takes acknowledged records behind the start offset for available ones.
+    AcknowledgementsForgotten,
+    /// The share coordinator takes writes from a leader that a later one has replaced.
+    ShareLeaderNotFenced,
+    /// A copy that sends batches again is told that they are committed because the leader has them.
+    RepeatedCopyAnsweredEarly,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -6,6 +6,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
 pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
@@ -186,7 +187,8 @@ impl Partition {
         }
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let (log_start_offset, next_offset) = (log.start_offset(), log.end_offset());
-        let is_committed = replica.high_watermark() >= next_offset;
+        let is_committed = replica.high_watermark() >= next_offset
+            || (new.is_empty() && planted(Bug::RepeatedCopyAnsweredEarly));
         Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
     }
 

@@ -33,6 +33,10 @@ pub enum Bug {
     JournalDroppedEarly,
     /// Offsets count as durable before the journal is synced.
     AckBeforeJournalSync,
+    /// A move between log directories does not sync the segments that it copies.
+    MovedUnsynced,
+    /// A log keeps the producers of another cluster when its copy has ended.
+    CopiedProducersKept,
 }
 
 #[cfg(feature = "planted-bugs")]

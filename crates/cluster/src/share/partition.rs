@@ -11,6 +11,7 @@ use ottla_protocol::wire::Str;
 use super::settings::ShareSettings;
 use super::{DeliveryState, ShareState, StateBatch};
 use crate::invariants::ARE_CHECKED;
+use crate::planted::{Bug, planted};
 
 /// Records by which the rest of a batch may exceed the limit of locks. A batch can have any number, and each may become a span.
 const OVERSHOOT_MAX: i64 = 5000;
@@ -139,6 +140,7 @@ impl SharePartition {
             }
             let phase = match batch.state {
                 DeliveryState::Available | DeliveryState::Acquired => Phase::Available,
+                DeliveryState::Acknowledged if planted(Bug::AcknowledgementsForgotten) => Phase::Available,
                 DeliveryState::Acknowledged => Phase::Acknowledged,
                 // The cause is not stored.
                 DeliveryState::Archiving if batch.delivery_count >= settings.delivery_count_limit => {

@@ -14,6 +14,7 @@ use crate::directory::COPY_MARK;
 use crate::files::{Files, Open, copy_part};
 use crate::mending::DAMAGED_EXTENSION;
 use crate::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
+use crate::planted::{Bug, planted};
 use crate::segment::{Segment, segment_path};
 
 /// What may be left to copy while the log is locked.
@@ -239,7 +240,9 @@ impl SegmentCopy {
         let to = self.size_bytes.min(from.saturating_add(bytes_max));
         let target = files.open(&segment_path(dir, self.base_offset, "log"), Open::Create)?;
         copy_part(&*source, from..to, &*target, from)?;
-        target.sync_data()?;
+        if !planted(Bug::MovedUnsynced) {
+            target.sync_data()?;
+        }
         self.copied_bytes = Some(to);
         Ok(to - from)
     }

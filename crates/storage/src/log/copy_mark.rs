@@ -9,6 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::Batch;
 
 use super::{Log, LogConfig};
+use crate::planted::{Bug, planted};
 
 /// In a compacted log, a gap among copied batches allows further ones for this many times the offsets of its append, up to
 /// [`GAPS_AHEAD_MAX`]: recording them takes two syncs. Not in other logs, where recovery could not tell them from a loss after the copy.
@@ -19,7 +20,8 @@ impl Log {
     /// Changes the settings, from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
         let mark = config.copy.mark();
-        if mark != self.config.copy.mark() && mark == self.end_offset() {
+        if mark != self.config.copy.mark() && mark == self.end_offset() && !planted(Bug::CopiedProducersKept)
+        {
             self.producers.clear();
         }
         self.config = config;

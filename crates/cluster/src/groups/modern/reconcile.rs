@@ -7,6 +7,7 @@ use ottla_protocol::wire::Str;
 use super::{Current, GroupType, Member, ModernGroup};
 use crate::groups::context::Context;
 use crate::invariants::ARE_CHECKED;
+use crate::planted::{Bug, planted};
 
 impl<T: GroupType> ModernGroup<T> {
     /// Takes the next step for a member that uses the `owned` items, if it has said so. Returns whether its assigned items have changed.
@@ -45,7 +46,9 @@ impl<T: GroupType> ModernGroup<T> {
                     continue;
                 }
                 let replaced = promotions.get(item).copied();
-                if self.is_free(member, item, |own| Some(own) != replaced && new.assigned.contains_key(own)) {
+                if self.is_free(member, item, |own| Some(own) != replaced && new.assigned.contains_key(own))
+                    || planted(Bug::AssignedBeforeRevoked)
+                {
                     if let Some(replaced) = replaced {
                         new.assigned.remove(replaced);
                     }

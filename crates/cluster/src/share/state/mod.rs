@@ -17,6 +17,7 @@ use ottla_protocol::ids::{ProducerId, Uuid};
 use super::{SharePartitionKey, ShareState, StateBatch};
 use crate::invariants::ARE_CHECKED;
 use crate::machine::{Action, Actions, Client, Machine, Now, Replayed, RequestId, StoreError, StoreId};
+use crate::planted::{Bug, planted};
 use crate::state_record::ReplayError;
 
 /// Batches of one share partition. A snapshot with so many still fits into a record batch of the default size.
@@ -157,7 +158,7 @@ impl ShareStateShard {
                         known.leader_epoch != UNREAD && known.state.state_epoch == changed.state_epoch
                     })
                     .ok_or(ErrorCode::FencedStateEpoch)?;
-                if *leader_epoch < known.leader_epoch {
+                if *leader_epoch < known.leader_epoch && !planted(Bug::ShareLeaderNotFenced) {
                     return Err(ErrorCode::FencedLeaderEpoch);
                 }
                 let state = known.state.merged(changed);
