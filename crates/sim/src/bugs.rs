@@ -1,16 +1,16 @@
 //! Tests the simulation itself: every planted bug must be caught.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ottla_cluster::planted as cluster;
 use ottla_storage::planted as storage;
 
+use self::Planted::{Cluster, Storage};
+use crate::workloads::Workloads;
 use crate::world::{Report, run};
 
-/// Maximum number of seeds for each bug.
-const SEEDS: u64 = 600;
-/// Time limit for catching a bug.
-const CATCH_MAX: Duration = Duration::from_secs(60);
+/// One of the seeds below this must catch each bug.
+const SEEDS: u64 = 2000;
 
 /// A bug that can be planted.
 #[derive(Clone, Copy)]
@@ -19,46 +19,73 @@ enum Planted {
     Cluster(cluster::Bug),
 }
 
-const ALL: &[Planted] = &[
-    Planted::Storage(storage::Bug::AckBeforeSync),
-    Planted::Storage(storage::Bug::RecoveryCuts),
-    Planted::Storage(storage::Bug::ProducersForgotten),
-    Planted::Storage(storage::Bug::EarlierBatchesForgotten),
-    Planted::Storage(storage::Bug::SyncCoversCut),
-    Planted::Storage(storage::Bug::CleanerForgets),
-    Planted::Storage(storage::Bug::DeletedProducersUnknown),
-    Planted::Storage(storage::Bug::StableIgnoresOpen),
-    Planted::Storage(storage::Bug::StablePassesMarker),
-    Planted::Storage(storage::Bug::AbortForgotten),
-    Planted::Storage(storage::Bug::JournalLeavesGap),
-    Planted::Storage(storage::Bug::ReplayIgnoresVoid),
-    Planted::Storage(storage::Bug::JournalDroppedEarly),
-    Planted::Storage(storage::Bug::AckBeforeJournalSync),
-    Planted::Cluster(cluster::Bug::TruncateToHighWatermark),
-    Planted::Cluster(cluster::Bug::WatermarkOnLeaderChange),
-    Planted::Cluster(cluster::Bug::JoinsBehind),
-    Planted::Cluster(cluster::Bug::ReportBeforeMatch),
-    Planted::Cluster(cluster::Bug::CommittedIsrOnly),
-    Planted::Cluster(cluster::Bug::StaleIsrEpoch),
-    Planted::Cluster(cluster::Bug::WipedReplicaElected),
-    Planted::Cluster(cluster::Bug::ForgetfulReplicaEligible),
-    Planted::Cluster(cluster::Bug::UncleanElection),
-    Planted::Cluster(cluster::Bug::AcknowledgedEarly),
-    Planted::Cluster(cluster::Bug::AnsweredUncommitted),
-    Planted::Cluster(cluster::Bug::ChecksumsIgnored),
-    Planted::Cluster(cluster::Bug::DamageKept),
-    Planted::Cluster(cluster::Bug::DeletedHereOnly),
-    Planted::Cluster(cluster::Bug::CancelDropsEligible),
-    Planted::Cluster(cluster::Bug::TransactionsUnsynced),
-    Planted::Cluster(cluster::Bug::GuardIgnoresMarker),
-    Planted::Cluster(cluster::Bug::MarkersBeforePrepare),
-    Planted::Cluster(cluster::Bug::PrepareNotResumed),
-    Planted::Cluster(cluster::Bug::FailedMarkerIgnored),
-    Planted::Cluster(cluster::Bug::TimeoutNeverAborts),
-    Planted::Cluster(cluster::Bug::EpochNotRaised),
-    Planted::Cluster(cluster::Bug::AbortedOffsetsKept),
-    Planted::Cluster(cluster::Bug::OngoingForgotten),
+/// Whether a seed with these workloads can show a bug.
+type Shows = fn(Workloads) -> bool;
+
+const ALL: &[(Shows, &[Planted])] = &[
+    (
+        |_| true,
+        &[
+            Storage(storage::Bug::AckBeforeSync),
+            Storage(storage::Bug::RecoveryCuts),
+            Storage(storage::Bug::ProducersForgotten),
+            Storage(storage::Bug::EarlierBatchesForgotten),
+            Storage(storage::Bug::SyncCoversCut),
+            Storage(storage::Bug::DeletedProducersUnknown),
+            Storage(storage::Bug::JournalLeavesGap),
+            Storage(storage::Bug::ReplayIgnoresVoid),
+            Storage(storage::Bug::JournalDroppedEarly),
+            Storage(storage::Bug::AckBeforeJournalSync),
+            Cluster(cluster::Bug::TruncateToHighWatermark),
+            Cluster(cluster::Bug::WatermarkOnLeaderChange),
+            Cluster(cluster::Bug::JoinsBehind),
+            Cluster(cluster::Bug::ReportBeforeMatch),
+            Cluster(cluster::Bug::CommittedIsrOnly),
+            Cluster(cluster::Bug::StaleIsrEpoch),
+            Cluster(cluster::Bug::WipedReplicaElected),
+            Cluster(cluster::Bug::ForgetfulReplicaEligible),
+            Cluster(cluster::Bug::UncleanElection),
+            Cluster(cluster::Bug::AcknowledgedEarly),
+            Cluster(cluster::Bug::AnsweredUncommitted),
+            Cluster(cluster::Bug::ChecksumsIgnored),
+            Cluster(cluster::Bug::DamageKept),
+            Cluster(cluster::Bug::DeletedHereOnly),
+            Cluster(cluster::Bug::CancelDropsEligible),
+        ],
+    ),
+    (|it| it.classic_group, &[Storage(storage::Bug::CleanerForgets)]),
+    (
+        |it| it.transactions,
+        &[
+            Storage(storage::Bug::StableIgnoresOpen),
+            Storage(storage::Bug::StablePassesMarker),
+            Storage(storage::Bug::AbortForgotten),
+            Cluster(cluster::Bug::TransactionsUnsynced),
+            Cluster(cluster::Bug::GuardIgnoresMarker),
+            Cluster(cluster::Bug::MarkersBeforePrepare),
+            Cluster(cluster::Bug::PrepareNotResumed),
+            Cluster(cluster::Bug::FailedMarkerIgnored),
+            Cluster(cluster::Bug::TimeoutNeverAborts),
+            Cluster(cluster::Bug::EpochNotRaised),
+            Cluster(cluster::Bug::AbortedOffsetsKept),
+            Cluster(cluster::Bug::OngoingForgotten),
+        ],
+    ),
+    (|it| it.consumer_group, &[Cluster(cluster::Bug::AssignedBeforeRevoked)]),
+    (
+        |it| it.share_group,
+        &[Cluster(cluster::Bug::AcknowledgementsForgotten), Cluster(cluster::Bug::ShareLeaderNotFenced)],
+    ),
+    (
+        |it| it.copy,
+        &[Storage(storage::Bug::CopiedProducersKept), Cluster(cluster::Bug::RepeatedCopyAnsweredEarly)],
+    ),
+    (|it| it.moves, &[Storage(storage::Bug::MovedUnsynced)]),
 ];
+
+fn all() -> impl Iterator<Item = (Shows, Planted)> {
+    ALL.iter().flat_map(|(shows, bugs)| bugs.iter().map(|bug| (*shows, *bug)))
+}
 
 impl Planted {
     fn plant(self) {
@@ -81,16 +108,16 @@ impl Planted {
 /// Plants the bug with this name; false if there is none.
 #[must_use]
 pub fn plant(name: &str) -> bool {
-    ALL.iter().find(|bug| bug.name() == name).map(|bug| bug.plant()).is_some()
+    all().find(|(_, bug)| bug.name() == name).map(|(_, bug)| bug.plant()).is_some()
 }
 
 /// Plants one bug after the other; returns true if all were caught. Passes a line for each to `say`.
 pub fn catch_all(mut say: impl FnMut(&str)) -> bool {
     let mut caught = 0;
-    for bug in ALL {
+    for (shows, bug) in all() {
         bug.plant();
         let started = Instant::now();
-        let seeds = (0..SEEDS).take_while(|_| started.elapsed() < CATCH_MAX);
+        let seeds = (0..SEEDS).filter(|seed| shows(Workloads::of(*seed)));
         let found = seeds.map(|seed| run(seed, false)).find(|report| !report.violations.is_empty());
         let wall_s = started.elapsed().as_secs_f64();
         match found {
@@ -107,6 +134,6 @@ pub fn catch_all(mut say: impl FnMut(&str)) -> bool {
     }
     storage::plant(None);
     cluster::plant(None);
-    say(&format!("caught {caught} of {}", ALL.len()));
-    caught == ALL.len()
+    say(&format!("caught {caught} of {}", all().count()));
+    caught == all().count()
 }

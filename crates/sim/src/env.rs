@@ -77,7 +77,7 @@ pub(crate) const CLIENTS_FROM: Address = 1001;
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
 const LATE_US: u64 = 8_000_000;
-/// One in this many messages about transactions arrives again later, and one in as many of those only then.
+/// One in this many messages about transactions or share state arrives again later, and one in as many of those only then.
 const STRAGGLER_ODDS: u64 = 8;
 
 impl Env {
@@ -170,7 +170,7 @@ impl Env {
             self.trace.count("lost");
             return;
         }
-        if message.is_transactional() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
+        if message.may_straggle() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
             self.straggle(from, to, message.clone());
             if self.random.one_in(STRAGGLER_ODDS) {
                 return;
@@ -190,7 +190,7 @@ impl Env {
             self.push(at_us, to, EventKind::Message { from, message, stream });
         }
         let mut at_us = self.now_us + self.delay_us();
-        if !is_client && message.is_transactional() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
+        if !is_client && message.may_straggle() && !self.is_healed && self.random.one_in(STRAGGLER_ODDS) {
             // Long enough for a transaction to end while a leader waits for its coordinator.
             at_us += self.random.below(200_000);
         }

@@ -15,7 +15,7 @@ use ottla_storage::files::faulty::{DeviceFault, Survival};
 use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
 use crate::disk::Disk;
 use crate::env::Env;
-use crate::message::{Address, ControlRequest};
+use crate::message::{Address, ControlRequest, Timer};
 use crate::quorum::COORDINATORS;
 use crate::world::World;
 
@@ -74,6 +74,9 @@ const SURVIVALS: [Survival; 4] =
 
 /// When records may rot, one in this many faults is rot.
 const ROT_ODDS: u64 = 4;
+
+/// One in this many moves between log directories loses power in its last step.
+const MOVE_CRASH_ODDS: u64 = 8;
 
 impl Faults {
     pub(crate) fn new(env: &mut Env) -> Self {
@@ -134,6 +137,22 @@ impl World {
         let rots = self.may_rot() && self.env.random.one_in(ROT_ODDS);
         let kind = if rots { "rot" } else { self.faults.draw(&mut self.env) };
         self.begin(kind);
+    }
+
+    /// Lets a broker end its move between log directories. The power may fail at any operation of that, before anybody is told.
+    pub(crate) fn end_move(&mut self, victim: Address, life: u64) {
+        let is_allowed = !self.env.is_healed && self.brokers.values().all(|broker| broker.damaged.is_none());
+        let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
+        if !is_allowed || !self.env.random.one_in(MOVE_CRASH_ODDS) {
+            broker.timer(&mut self.env, &mut self.history, life, Timer::EndMove);
+        } else if let Some(process) = broker.process.as_mut().filter(|process| process.life == life) {
+            let first = broker.disk.files.operation_count();
+            process.end_move(&mut self.env);
+            let at = self.env.random.between(first as u64, broker.disk.files.operation_count() as u64);
+            broker.disk.crashes_at = Some(at as usize);
+            self.env.trace.count("crashes in moves");
+            self.crash(victim, true);
+        }
     }
 
     fn any_broker(&mut self) -> Address {
@@ -356,6 +375,7 @@ impl World {
         let disk = &mut self.brokers.get_mut(&victim).expect("brokers do not go").disk;
         if let Some((path, offset)) = disk.rot(&mut self.env.random, is_meant) {
             self.env.trace.count("rotten batches");
+            self.history.rotted = Some(victim);
             self.env.trace.tell(|| format!("a bit flips in {} at {offset}", path.display()));
             if is_read_again {
                 let other = *self.env.random.pick(&others).expect("there are some");

@@ -20,6 +20,7 @@ mod quorum;
 mod random;
 mod small_map;
 mod trace;
+mod workloads;
 mod world;
 
 #[cfg(feature = "planted-bugs")]
@@ -34,3 +35,7 @@ const PARTITIONS: i32 = 2;
 const OFFSETS: &str = "__consumer_offsets";
 /// The topic that stores the transactions. It has one partition.
 const TRANSACTIONS: &str = "__transaction_state";
+/// The topic that stores the state of share partitions. It has one partition.
+const SHARE_STATE: &str = "__share_group_state";
+/// The topic into which another log is copied. It has one partition.
+const COPY: &str = "copied";

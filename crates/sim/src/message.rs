@@ -1,5 +1,6 @@
 //! Messages between nodes, and timers of nodes.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,8 +8,11 @@ use ottla_cluster::controller::DirectoryAssignment;
 use ottla_cluster::groups::{Reply, Request};
 use ottla_cluster::image::MetadataRecord;
 use ottla_cluster::replica::DurableReport;
+use ottla_cluster::share::partition::Acknowledgement;
+use ottla_cluster::share::{SharePartitionKey, state};
 use ottla_cluster::transactions::{self, Marker, Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -67,6 +71,7 @@ pub(crate) enum ControlRequest {
     Elect(ElectLeadersRequest),
     Reassign(AlterPartitionReassignmentsRequest),
     Assign(BrokerId, i64, DirectoryAssignment),
+    Copies(AlterCopiesRequest),
 }
 
 /// An answer of the controller.
@@ -75,6 +80,7 @@ pub(crate) enum ControlAnswer {
     Register(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
     Alter(AlterPartitionResponse),
+    Copies(AlterCopiesResponse),
     Done,
 }
 
@@ -97,11 +103,17 @@ impl Message {
         }
     }
 
-    /// Whether it is a request that may change a transaction, or the answer to one.
-    pub(crate) fn is_transactional(&self) -> bool {
-        use ClientRequest::{Marker, Transaction, Write};
-        matches!(self, Self::Ask(_, Transaction { .. } | Write(_) | Marker { .. }))
-            || matches!(self, Self::Answer(_, ClientAnswer::Transaction(_) | ClientAnswer::Written(_)))
+    /// Whether it is a request that may change a transaction or the state of a share partition, or the answer to one.
+    pub(crate) fn may_straggle(&self) -> bool {
+        use ClientRequest::{Marker, ShareState, Transaction, Write};
+        matches!(self, Self::Ask(_, Transaction { .. } | Write(_) | Marker { .. } | ShareState(_)))
+            || matches!(
+                self,
+                Self::Answer(
+                    _,
+                    ClientAnswer::Transaction(_) | ClientAnswer::Written(_) | ClientAnswer::ShareState(_)
+                )
+            )
     }
 }
 
@@ -128,6 +140,14 @@ pub(crate) enum ClientRequest {
     Write(Box<TransactionalWrite>),
     /// WriteTxnMarkers. Only the history looks at the time.
     Marker { tp: Tp, marker: Marker, sent_us: u64 },
+    /// Applies a member's acknowledgements, or without any locks records for it.
+    Share { tp: Tp, member: &'static str, acknowledgements: Vec<Acknowledgement> },
+    /// A request to the share coordinator.
+    ShareState(Box<(SharePartitionKey, state::Operation)>),
+    /// A request that the broker passes on to the controller.
+    AlterCopies(Box<AlterCopiesRequest>),
+    /// Appends all batches that another log has from an offset on.
+    Copy { tp: Tp, copy_epoch: i32, from: Offset, batches: Bytes },
 }
 
 #[derive(Clone, Debug)]
@@ -176,6 +196,12 @@ pub(crate) enum ClientAnswer {
     Transaction(transactions::Reply),
     /// Whether a transactional batch or a marker is committed.
     Written(Result<(), ErrorCode>),
+    /// The records that are locked for a member; none after acknowledgements.
+    Shared(Result<Vec<Range<i64>>, Failure>),
+    ShareState(Box<state::Reply>),
+    Copies(Box<AlterCopiesResponse>),
+    /// The offset up to which a copy is committed.
+    Copied(Result<Offset, Failure>),
     /// The broker does not have the shard, or has not loaded it.
     NotCoordinator,
 }
@@ -187,6 +213,8 @@ pub(crate) enum Failure {
     Retry,
     /// The high watermark did not get this far in time, or the leadership ended.
     Unknown,
+    /// Another run has taken the copy over.
+    CopyFenced,
     /// A gap in the sequence numbers.
     OutOfOrder,
     /// The offset is not in the log, which begins at this offset.
@@ -216,6 +244,10 @@ pub(crate) enum Timer {
     Journal(usize),
     /// Retire its oldest file.
     Retire(usize),
+    /// Copy the next part of the log that moves to another directory.
+    Move,
+    /// Continue with that copy.
+    EndMove,
     /// Check partitions, parked requests and groups.
     Upkeep,
     /// Write checkpoints.

@@ -416,6 +416,10 @@ fn decide_one(
         ControlRequest::Assign(id, epoch, assignment) => {
             (controller.assign_directories(id, epoch, &[assignment]).records, ControlAnswer::Done)
         }
+        ControlRequest::Copies(request) => {
+            let outcome = controller.alter_copies(&request);
+            (outcome.records, ControlAnswer::Copies(outcome.response))
+        }
         ControlRequest::Reassign(request) => {
             (controller.alter_partition_reassignments(&request).records, ControlAnswer::Done)
         }

@@ -10,15 +10,16 @@ use ottla_protocol::ids::ProducerId;
 
 use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig};
 use crate::client::{
-    Client, Committer, Consumer, Deleter, Member, Places, Producer, Reader, TRANSACTIONAL_IDS, Transactor,
-    Workload,
+    Client, Committer, Consumer, ConsumerMember, Copier, Deleter, Member, Places, Producer, Reader,
+    SHARE_MEMBERS, ShareMember, TRANSACTIONAL_IDS, Transactor, Workload,
 };
 use crate::env::{CLIENTS_FROM, Env, Event, EventKind};
 use crate::faults::{Faults, HEALED_US};
 use crate::history::History;
-use crate::message::{Address, ControlRequest, Message};
+use crate::message::{Address, ControlRequest, Message, Timer};
 use crate::quorum::{COORDINATORS, Quorum};
 use crate::small_map::SmallMap;
+use crate::workloads::Workloads;
 
 /// How long a run lasts.
 pub(crate) const END_US: u64 = 60_000_000;
@@ -80,13 +81,15 @@ pub fn run(seed: u64, verbose: bool) -> Report {
 impl World {
     fn new(seed: u64, verbose: bool) -> Self {
         let mut env = Env::new(seed, verbose);
+        let workloads = Workloads::of(seed);
         let config = RunConfig {
+            workloads,
             durability: if seed % 4 == 3 { Durability::Replicated } else { Durability::Durable },
             min_insync_replicas: if env.random.one_in(3) { 1 } else { 2 },
             brokers: if env.random.one_in(2) { 4 } else { 3 },
             lag_ms_max: if env.random.one_in(2) { 3000 } else { 10_000 },
             segment_bytes: 1 << env.random.between(12, 16),
-            directories: if env.random.one_in(3) { 2 } else { 1 },
+            directories: if workloads.moves || env.random.one_in(6) { 2 } else { 1 },
             cleanup: match env.random.below(5) {
                 0 => Cleanup::Retention(20_000),
                 1 => Cleanup::DeleteRecords,
@@ -155,6 +158,7 @@ impl World {
         let is_coordinator = COORDINATORS.contains(&to);
         match kind {
             EventKind::Fault => self.fault(),
+            EventKind::Timer { life, timer: Timer::EndMove } => self.end_move(to, life),
             EventKind::Message { from, message, .. } if is_coordinator => {
                 quorum.message(env, to, from, message);
             }
@@ -169,10 +173,8 @@ impl World {
             EventKind::Timer { life, timer } => {
                 if let Some(broker) = brokers.get_mut(&to) {
                     broker.timer(env, history, life, timer);
-                } else if let (Some(client), crate::message::Timer::Client(due)) =
-                    (clients.get_mut(&to), timer)
-                {
-                    client.timer(env, due);
+                } else if let (Some(client), Timer::Client(due)) = (clients.get_mut(&to), timer) {
+                    client.timer(env, history, due);
                 }
             }
         }
@@ -212,11 +214,8 @@ impl World {
                 configs,
                 ..CreatableTopic::default()
             };
-            let topics = vec![
-                topic(crate::TOPIC, crate::PARTITIONS, configs),
-                topic(crate::OFFSETS, 1, vec![least.clone()]),
-                topic(crate::TRANSACTIONS, 1, vec![least]),
-            ];
+            let mut topics = vec![topic(crate::TOPIC, crate::PARTITIONS, configs)];
+            topics.extend(self.config.workloads.topics().map(|name| topic(name, 1, vec![least.clone()])));
             self.control(ControlRequest::Create(CreateTopicsRequest {
                 topics,
                 ..CreateTopicsRequest::default()
@@ -229,26 +228,41 @@ impl World {
 
     fn connect(&mut self) {
         let id_of = |name| self.quorum.image().topic_by_name(name).expect("they are created together").id;
-        let places = Places {
-            data: (0..crate::PARTITIONS).map(|number| (id_of(crate::TOPIC), number)).collect(),
-            offsets: (id_of(crate::OFFSETS), 0),
-            coordinator: (id_of(crate::TRANSACTIONS), 0),
-        };
-        let mut workloads: Vec<Box<dyn Workload>> = vec![Box::new(Committer::new(places.offsets))];
-        for number in 0..3 {
-            workloads.push(Box::new(Member::new(places.offsets, number)));
+        let data: Vec<_> = (0..crate::PARTITIONS).map(|number| (id_of(crate::TOPIC), number)).collect();
+        let (wanted, only) = (self.config.workloads, |name| (id_of(name), 0));
+        let mut workloads: Vec<Box<dyn Workload>> = Vec::new();
+        if wanted.classic_group {
+            workloads.push(Box::new(Committer::new(only(crate::OFFSETS))));
+            workloads.extend((0..3).map(|number| Box::new(Member::new(only(crate::OFFSETS), number)) as _));
         }
-        for index in 0..TRANSACTIONAL_IDS.len() {
-            workloads.push(Box::new(Transactor::new(&mut self.env, index, places.clone())));
+        if wanted.consumer_group {
+            let member = |number| Box::new(ConsumerMember::new(only(crate::OFFSETS), number)) as _;
+            workloads.extend((0..3).map(member));
         }
-        for tp in &places.data {
-            workloads.push(Box::new(Reader::new(*tp)));
-            for _ in 0..2 {
+        if wanted.share_group {
+            let member = |name| Box::new(ShareMember::new(name, data[0], only(crate::SHARE_STATE))) as _;
+            workloads.extend(SHARE_MEMBERS.map(member));
+        }
+        if wanted.copy {
+            workloads.push(Box::new(Copier::new(&mut self.env, only(crate::COPY))));
+        }
+        if wanted.transactions {
+            let (offsets, coordinator) = (only(crate::OFFSETS), only(crate::TRANSACTIONS));
+            let places = Places { data: data.clone(), offsets, coordinator };
+            for index in 0..TRANSACTIONAL_IDS.len() {
+                workloads.push(Box::new(Transactor::new(&mut self.env, index, places.clone())));
+            }
+            workloads.extend(data.iter().map(|tp| Box::new(Reader::new(*tp)) as _));
+        }
+        for tp in &data {
+            for _ in 0..if wanted.many_producers { 2 } else { 1 } {
                 let id = ProducerId(i64::try_from(workloads.len()).unwrap_or(0));
                 let pace_us = self.env.random.between(30_000, 380_000);
                 workloads.push(Box::new(Producer::new(*tp, Some(id), pace_us)));
             }
-            workloads.push(Box::new(Producer::new(*tp, None, 400_000)));
+            if wanted.many_producers {
+                workloads.push(Box::new(Producer::new(*tp, None, 400_000)));
+            }
             workloads.push(Box::new(Consumer::new(*tp, self.config.cleanup != Cleanup::Keep)));
             if self.config.cleanup == Cleanup::DeleteRecords {
                 workloads.push(Box::new(Deleter::new(*tp)));

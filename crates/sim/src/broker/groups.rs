@@ -1,6 +1,9 @@
 //! The group coordinator of a broker: the state machine of `ottla_cluster::groups` on the shards of the offsets topic.
 
-use ottla_cluster::groups::{GroupConfig, GroupShard, Reply};
+use std::sync::Arc;
+
+use ottla_cluster::groups::{Bounded, GroupConfig, GroupShard, Reply, TypeConfig};
+use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
 
@@ -10,15 +13,27 @@ use crate::env::Env;
 use crate::history::History;
 use crate::message::{ClientAnswer, Failure, Tp};
 
+pub(crate) const CONSUMER_SESSION_MS: i32 = 3000;
+
 impl Hosted for GroupShard {
     const LOADS: &'static str = "group loads";
 
     fn initial(_: LeaderEpoch) -> Self {
+        let fixed = |ms| Bounded { default: ms, min: ms, max: ms };
         Self::new(GroupConfig {
+            consumer: TypeConfig {
+                session_timeout_ms: fixed(CONSUMER_SESSION_MS),
+                assignment_interval_ms: fixed(200),
+                ..TypeConfig::default()
+            },
             initial_rebalance_delay_ms: 200,
             session_timeout_ms_min: 1000,
             ..GroupConfig::default()
         })
+    }
+
+    fn see(&mut self, image: &Arc<MetadataImage>) {
+        self.set_image(image.clone());
     }
 
     fn answer(env: &mut Env, reply: Reply) -> ClientAnswer {

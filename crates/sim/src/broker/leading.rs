@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_cluster::replica::{Proposal, ProposalAnswer, ProposalError};
 use ottla_partition::append::{Acks, Appended};
+use ottla_partition::copied::CopiedBatches;
 use ottla_partition::read::{ReadFrom, ReadLimits};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
@@ -12,29 +13,37 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
-use super::Process;
 use super::shard::Asker;
+use super::{PendingControl, Process};
 use crate::env::Env;
 use crate::history::History;
 use crate::message::{
-    Address, ClientAnswer, ClientRequest, CommittedRead, Correlation, Failure, Message, Tp,
+    Address, ClientAnswer, ClientRequest, CommittedRead, ControlRequest, Correlation, Failure, Message, Tp,
 };
 
 /// How long a produce request waits for its records to be committed.
 const PRODUCE_WAIT_US: u64 = 1_000_000;
 /// How long a fetch waits for records.
 const FETCH_WAIT_US: u64 = 500_000;
-const LIMITS: ReadLimits = ReadLimits { max_bytes: 16 << 10, at_least_one_batch: true };
+pub(super) const LIMITS: ReadLimits = ReadLimits { max_bytes: 16 << 10, at_least_one_batch: true };
 
 /// A produce request that waits for the high watermark.
 pub(super) struct ParkedProduce {
     tp: Tp,
     appended: Appended,
-    /// `None` for a transactional batch or a marker.
-    crc: Option<u32>,
-    to: Address,
-    correlation: Correlation,
+    kind: Written,
+    asker: Asker,
     until_us: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Written {
+    /// A batch with this checksum.
+    Batch(u32),
+    /// A transactional batch or a marker.
+    InTransaction,
+    /// Batches of the copy with this epoch.
+    Copy(i32),
 }
 
 /// A consumer's fetch that waits for records.
@@ -67,11 +76,7 @@ impl Process {
                 let appended = self.append(env, tp, &header, &batch[HEADER_BYTES..], acks);
                 match appended {
                     Ok(appended) if acks_all => {
-                        let until_us = env.now_us + PRODUCE_WAIT_US;
-                        let crc = Some(header.crc);
-                        let to = from;
-                        self.produces.push(ParkedProduce { tp, appended, crc, to, correlation, until_us });
-                        return;
+                        return self.park(env, asker, tp, appended, Written::Batch(header.crc));
                     }
                     Ok(appended) => ClientAnswer::Produced(header.crc, Ok(appended.base_offset)),
                     Err(error) => ClientAnswer::Produced(header.crc, Err(failure(&error))),
@@ -85,6 +90,7 @@ impl Process {
             ClientRequest::Delete { tp } => return self.handle_delete(env, from, correlation, tp),
             ClientRequest::Group { partition, request } => {
                 let host = self.host(env);
+                self.groups.see(&self.image);
                 return self.groups.ask(env, host, partition, Some(asker), *request, None);
             }
             ClientRequest::Offset { partition, group, of } => {
@@ -103,6 +109,26 @@ impl Process {
             ClientRequest::Write(write) => return self.handle_write(env, asker, *write),
             ClientRequest::Marker { tp, marker, sent_us } => {
                 return self.handle_marker(env, history, asker, tp, marker, sent_us);
+            }
+            ClientRequest::Share { tp, member, acknowledgements } => {
+                return self.handle_share(env, history, asker, (tp, member), acknowledgements);
+            }
+            ClientRequest::ShareState(request) => {
+                let host = self.host(env);
+                return self.share_states.ask(env, host, 0, Some(asker), *request, None);
+            }
+            ClientRequest::AlterCopies(request) => {
+                self.ask_controller(env, ControlRequest::Copies(*request), PendingControl::Forwarded(asker));
+                return;
+            }
+            ClientRequest::Copy { tp, copy_epoch, from, batches } => {
+                let batches = CopiedBatches::verify(&batches).expect("the copier sends whole batches");
+                let partition = self.partitions.get(&tp).ok_or(PartitionError::NotLeader);
+                match partition.and_then(|it| it.append_copied(copy_epoch, from, &batches, self.wall_ms(env)))
+                {
+                    Ok(appended) => return self.park(env, asker, tp, appended, Written::Copy(copy_epoch)),
+                    Err(error) => ClientAnswer::Copied(Err(failure(&error))),
+                }
             }
         };
         env.send(self.address(), from, Message::Answer(correlation, answer));
@@ -133,6 +159,16 @@ impl Process {
         appended
     }
 
+    fn park(&mut self, env: &Env, asker: Asker, tp: Tp, appended: Appended, kind: Written) {
+        self.produces.push(ParkedProduce {
+            tp,
+            appended,
+            kind,
+            asker,
+            until_us: env.now_us + PRODUCE_WAIT_US,
+        });
+    }
+
     /// Answers a transactional batch or a marker.
     pub(super) fn answer_when_committed(
         &mut self,
@@ -142,10 +178,7 @@ impl Process {
         appended: Result<Appended, PartitionError>,
     ) {
         match appended {
-            Ok(appended) => {
-                let until_us = env.now_us + PRODUCE_WAIT_US;
-                self.produces.push(ParkedProduce { tp, appended, crc: None, to, correlation, until_us });
-            }
+            Ok(appended) => self.park(env, (to, correlation), tp, appended, Written::InTransaction),
             Err(error) => {
                 env.trace.tell(|| format!("broker {} refuses a write in {}: {error}", self.id, tp.1));
                 self.refuse_write(env, (to, correlation), error.code());
@@ -158,24 +191,34 @@ impl Process {
     }
 
     pub(super) fn answer_produces(&mut self, env: &mut Env, history: &mut History) {
-        let me = self.address();
+        let (me, now_ms) = (self.address(), self.wall_ms(env));
         let partitions = &self.partitions;
         self.produces.retain(|parked| {
             let Some(partition) = partitions.get(&parked.tp) else { return false };
             let (upto, epoch) = (parked.appended.next_offset, parked.appended.epoch);
-            let answer = match partition.is_committed(upto, epoch) {
+            let answer = match if parked.appended.is_committed {
+                Ok(true)
+            } else {
+                partition.is_committed(upto, epoch)
+            } {
                 Ok(true) => Ok(parked.appended.base_offset),
                 Ok(false) if env.now_us < parked.until_us => return true,
                 Ok(false) | Err(_) => Err(Failure::Unknown),
             };
-            if let (Some(crc), Ok(base)) = (parked.crc, answer) {
+            if let (Written::Batch(crc), Ok(base)) = (parked.kind, answer) {
                 history.acknowledge(env, me, parked.tp, base, crc);
             }
-            let answer = match parked.crc {
-                Some(crc) => ClientAnswer::Produced(crc, answer),
-                None => ClientAnswer::Written(answer.map(drop).map_err(|_| ErrorCode::RequestTimedOut)),
+            let answer = match parked.kind {
+                Written::Copy(copy_epoch) => ClientAnswer::Copied(answer.and_then(|_| {
+                    let finished = partition.finish_copied(copy_epoch, &parked.appended, Offset(0), now_ms);
+                    finished.map(|bounds| bounds.log_end_offset).map_err(|error| failure(&error))
+                })),
+                Written::Batch(crc) => ClientAnswer::Produced(crc, answer),
+                Written::InTransaction => {
+                    ClientAnswer::Written(answer.map(drop).map_err(|_| ErrorCode::RequestTimedOut))
+                }
             };
-            env.send(me, parked.to, Message::Answer(parked.correlation, answer));
+            env.send(me, parked.asker.0, Message::Answer(parked.asker.1, answer));
             false
         });
     }
@@ -224,6 +267,7 @@ impl Process {
         self.groups.tick(env, host);
         self.groups.tell_waiting(env, host);
         self.transactions.tell_waiting(env, host);
+        self.share_states.tell_waiting(env, host);
         self.follow_all(env);
         self.place_all(env);
         let is_offline = self.partitions.values().any(|partition| partition.failure().is_some())
@@ -269,6 +313,7 @@ fn failure(error: &PartitionError) -> Failure {
         | PartitionError::InvalidProducerEpoch(_)
         | PartitionError::InvalidTxnState(_) => Failure::OutOfOrder,
         PartitionError::OffsetOutOfRange { start, .. } => Failure::OutOfRange(*start),
+        PartitionError::CopyFenced(_) => Failure::CopyFenced,
         _ => Failure::Retry,
     }
 }

@@ -8,18 +8,23 @@ use ottla_cluster::controller::{DirectoryAssignment, FULL_DIRECTORY, LOST_DIRECT
 use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use ottla_cluster::replica::{Following, Leadership, ProposalAnswer, ProposalError};
+use ottla_partition::copied::CopyState;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerState, RequestPartitionData, RequestTopicData,
 };
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, Feature};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 
+use super::moving::delete_log;
+use super::syncing::name_of;
 use super::{PendingControl, Process};
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::History;
-use crate::message::{Address, ControlAnswer, ControlRequest, Correlation, Entry, Message, Timer, Tp};
+use crate::message::{
+    Address, ClientAnswer, ControlAnswer, ControlRequest, Correlation, Entry, Message, Timer, Tp,
+};
 use crate::quorum::{CLUSTER, COORDINATORS};
 
 const REGISTER_AGAIN_US: u64 = 300_000;
@@ -31,7 +36,7 @@ const PLACE_AGAIN_US: u64 = 1_000_000;
 const BACKOFF_US: u64 = 50_000;
 
 impl Process {
-    fn ask_controller(
+    pub(super) fn ask_controller(
         &mut self,
         env: &mut Env,
         request: ControlRequest,
@@ -148,6 +153,13 @@ impl Process {
             (Some(PendingControl::Proposals(proposals)), ControlAnswer::Alter(response)) => {
                 self.proposals_answered(env, proposals, &response);
             }
+            (Some(PendingControl::Forwarded((to, correlation))), ControlAnswer::Copies(response)) => {
+                env.send(
+                    self.address(),
+                    to,
+                    Message::Answer(correlation, ClientAnswer::Copies(Box::new(response))),
+                );
+            }
             _ => {}
         }
     }
@@ -171,14 +183,14 @@ impl Process {
             return;
         }
         let mut delta = MetadataDelta::default();
-        let mut image = self.image.clone();
+        let mut image = MetadataImage::clone(&self.image);
         for (index, entry) in (first..).zip(entries).filter(|(index, _)| *index > self.image.index()) {
             for record in entry.iter() {
                 image.apply(record, &mut delta).expect("what is committed can be applied");
             }
             image.set_index(index);
         }
-        let before = std::mem::replace(&mut self.image, image).serving_brokers();
+        let before = std::mem::replace(&mut self.image, Arc::new(image)).serving_brokers();
         if self.image.serving_brokers().iter().any(|(id, epoch)| before.get(id) != Some(epoch)) {
             // On an idle partition, nothing else tells that a replica may return to the ISR.
             let under_replicated =
@@ -242,10 +254,16 @@ impl Process {
             Some(partition) => partition.clone(),
             None => {
                 let partition = self.partition_of(&topic.name, tp);
+                self.settle_duplicates(&name_of(&partition), tp);
                 self.partitions.insert(tp, partition.clone());
                 partition
             }
         };
+        partition.set_copy(match topic.copy_epoch() {
+            Some(epoch) => CopyState::Closed { epoch },
+            None if topic.copy.is_some() => CopyState::Opened { mark: Offset(topic.copy_end(tp.1)) },
+            None => CopyState::None,
+        });
         partition.set_lacks_replicas(image.isr.len() < image.replicas.len());
         partition.set_eligible(image.eligible.contains(&self.id));
         if image.leader == self.id {
@@ -273,6 +291,7 @@ impl Process {
         match &*topic.name {
             crate::OFFSETS => self.groups.coordinate(env, host, tp, image, &partition),
             crate::TRANSACTIONS => self.transactions.coordinate(env, host, tp, image, &partition),
+            crate::SHARE_STATE => self.share_states.coordinate(env, host, tp, image, &partition),
             _ => {}
         }
     }
@@ -313,20 +332,18 @@ impl Process {
         match &*topic.name {
             crate::OFFSETS => self.groups.resign(env, host, tp.1),
             crate::TRANSACTIONS => self.transactions.resign(env, host, tp.1),
+            crate::SHARE_STATE => self.share_states.resign(env, host, tp.1),
             _ => {}
         }
         self.syncing.remove(&tp);
         drop(partition.retire());
         history.gone(self.address(), tp);
-        let name = ottla_storage::names::TopicPartition::new(&topic.name, tp.1);
-        let directory = self.owner.directory_of(&name).clone();
-        self.owner.forget(&name);
-        if let Ok(renamed) = directory.rename_for_deletion(&[name]) {
-            for path in renamed {
-                // What cannot be removed now is removed later.
-                drop(directory.remove_deleted(&path));
-            }
+        let name = name_of(&partition);
+        if let Some(spare) = self.spares.remove(&tp) {
+            delete_log(&self.owner.directories[spare], name.clone());
         }
+        delete_log(self.directory_of(&partition), name.clone());
+        self.owner.forget(&name);
         env.trace.count("partitions moved away");
         env.trace.tell(|| format!("broker {} gives {tp:?} up", self.id));
     }

@@ -9,8 +9,10 @@ mod journaling;
 mod leading;
 mod markers;
 mod metadata;
+mod moving;
 mod owner;
 mod shard;
+mod sharing;
 mod syncing;
 mod transactions;
 mod verifying;
@@ -23,6 +25,7 @@ use ottla_cluster::groups::GroupShard;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
+use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::{Reply, TransactionShard};
 use ottla_partition::partition::TopicSettings;
 use ottla_partition::replicate::Now;
@@ -41,19 +44,23 @@ use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
 use crate::quorum::{CLUSTER, COORDINATORS};
 use crate::small_map::SmallMap;
+use crate::workloads::Workloads;
 
 pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
 use followers::Followers;
 use following::Fetcher;
+pub(crate) use groups::CONSUMER_SESSION_MS;
 pub(crate) use journaling::JournalConfig;
 use journaling::Journaling;
 pub(crate) use leading::read_committed;
 use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
+use moving::Move;
 use owner::{Owner, PartitionEvent};
-use shard::{Host, Shards};
+use shard::{Asker, Host, Shards};
 pub(crate) use shard::{Hosted, replayed};
+use sharing::Deliveries;
 use syncing::Syncing;
 use verifying::ParkedWrite;
 
@@ -82,6 +89,7 @@ pub(crate) enum Cleanup {
 /// The settings of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunConfig {
+    pub workloads: Workloads,
     pub durability: Durability,
     pub min_insync_replicas: usize,
     pub brokers: u32,
@@ -145,7 +153,7 @@ pub(crate) struct Process {
     feed: Correlation,
     /// The last heartbeat.
     heartbeat: Correlation,
-    pub image: MetadataImage,
+    pub image: Arc<MetadataImage>,
     leaders: Option<Arc<Vec<(Tp, Address, ottla_protocol::ids::LeaderEpoch)>>>,
     pub partitions: SmallMap<Tp, Arc<Partition>>,
     syncing: SmallMap<Tp, Syncing>,
@@ -161,6 +169,13 @@ pub(crate) struct Process {
     followers: Followers,
     groups: Shards<GroupShard>,
     transactions: Shards<TransactionShard>,
+    share_states: Shards<ShareStateShard>,
+    deliveries: Option<Deliveries>,
+    moving: Option<Move>,
+    /// The index of the directory in which a move has left a second log of a partition.
+    spares: BTreeMap<Tp, usize>,
+    /// Damage that was found since the history last looked.
+    damage: Vec<(Tp, String)>,
     writes: Vec<ParkedWrite>,
     markers: Vec<PendingMarkers>,
     /// Faults that must never occur.
@@ -182,6 +197,7 @@ enum PendingControl {
     Register,
     Heartbeat,
     Proposals(Vec<(Tp, Proposal)>),
+    Forwarded(Asker),
 }
 
 impl Broker {
@@ -260,7 +276,7 @@ impl Broker {
             controls: BTreeMap::new(),
             feed: 0,
             heartbeat: 0,
-            image: MetadataImage::default(),
+            image: Arc::default(),
             leaders: None,
             partitions: SmallMap::default(),
             syncing: SmallMap::default(),
@@ -274,6 +290,11 @@ impl Broker {
             followers: Followers::default(),
             groups: Shards::default(),
             transactions: Shards::default(),
+            share_states: Shards::default(),
+            deliveries: None,
+            moving: None,
+            spares: BTreeMap::new(),
+            damage: Vec::new(),
             writes: Vec::new(),
             markers: Vec::new(),
             ticking: BTreeSet::new(),
@@ -330,7 +351,7 @@ impl Broker {
         if let (Timer::Start, None) = (&timer, &self.process) {
             return self.start(env);
         }
-        self.with_process(env, history, |process, env, _| process.timer(env, timer));
+        self.with_process(env, history, |process, env, history| process.timer(env, history, timer));
     }
 
     pub(crate) fn message(&mut self, env: &mut Env, history: &mut History, from: Address, message: Message) {
@@ -423,7 +444,7 @@ impl Process {
         self.wait(env, offset_us, Timer::Checkpoint);
     }
 
-    fn timer(&mut self, env: &mut Env, timer: Timer) {
+    fn timer(&mut self, env: &mut Env, history: &mut History, timer: Timer) {
         match timer {
             Timer::Register => self.register(env),
             Timer::Heartbeat(last) if last == self.heartbeat => self.heartbeat(env),
@@ -435,8 +456,12 @@ impl Process {
             Timer::Journal(at) => self.write_journal(env, at),
             Timer::Retire(at) => self.retire_journal(env, at),
             Timer::Proposed(correlation) => self.proposed_unknown(env, correlation),
+            Timer::Move => self.continue_move(env),
+            Timer::EndMove => self.end_move(env),
             Timer::Upkeep => {
                 self.upkeep(env);
+                self.delete_spares();
+                self.begin_move(env, history);
                 self.wait(env, UPKEEP_US, Timer::Upkeep);
             }
             Timer::Checkpoint => {
@@ -474,10 +499,14 @@ impl Process {
             Message::Answer(correlation, ClientAnswer::Written(outcome)) => {
                 self.handle_marker_answer(correlation, outcome);
             }
+            Message::Answer(correlation, ClientAnswer::ShareState(reply)) => {
+                self.handle_share_state(env, history, correlation, *reply);
+            }
             Message::Answer(correlation, ClientAnswer::NotCoordinator) => {
                 let code = ErrorCode::NotCoordinator;
                 self.handle_verification(env, correlation, &Reply::Refused(code));
                 self.handle_marker_answer(correlation, Err(code));
+                self.handle_share_state(env, history, correlation, Err(code));
             }
             Message::Ask(..)
             | Message::Control(..)
@@ -493,6 +522,7 @@ impl Process {
         self.answer_produces(env, history);
         let host = self.host(env);
         self.groups.settle(env, host, history);
+        self.share_states.settle(env, host, history);
         self.report_markers(env);
         self.settle_transactions(env, history);
         self.handle_partition_events(env);
@@ -500,6 +530,9 @@ impl Process {
         self.answer_deletes(env);
         self.answer_followers(env, history);
         self.handle_partition_events(env);
+        for (tp, why) in std::mem::take(&mut self.damage) {
+            history.check_undamaged(env, self.address(), tp, &why);
+        }
         for tp in std::mem::take(&mut self.mended) {
             // No other node relies on what it had.
             history.gone(self.address(), tp);
@@ -534,7 +567,7 @@ impl Process {
             Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
         };
         let is_internal = &**name != crate::TOPIC;
-        let is_compacted = self.config.compacts && is_internal;
+        let is_compacted = self.config.compacts && is_internal && &**name != crate::COPY;
         let settings = TopicSettings {
             log: LogConfig {
                 compact_enabled: is_compacted,

@@ -77,6 +77,11 @@ impl Owner {
         &self.directories[place]
     }
 
+    /// The partition is in the directory with this index now.
+    pub(super) fn place(&self, name: &TopicPartition, place: usize) {
+        self.places.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), place);
+    }
+
     /// The partition is no longer in any directory.
     pub(super) fn forget(&self, name: &TopicPartition) {
         self.places.lock().unwrap_or_else(PoisonError::into_inner).remove(name);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use ottla_cluster::image::PartitionImage;
+use ottla_cluster::image::{MetadataImage, PartitionImage};
 use ottla_cluster::machine::{
     Action, Actions, Client, Machine, Now, RequestId, StateRecord, StoreError, StoreId,
 };
@@ -31,6 +31,7 @@ pub(crate) trait Hosted: Machine<Event: Display> + Sized {
 
     /// The machine before the first record, for a shard that began in this epoch.
     fn initial(epoch: LeaderEpoch) -> Self;
+    fn see(&mut self, _image: &Arc<MetadataImage>) {}
     fn answer(env: &mut Env, reply: Self::Reply) -> ClientAnswer;
     /// Checks that two machines have the same stored state.
     fn compare(&self, other: &Self, env: &mut Env, history: &mut History, tp: Tp);
@@ -110,6 +111,10 @@ impl<M: Hosted> Shards<M> {
         if let Some(mut shard) = self.0.remove(&partition) {
             shard.unload(env, host);
         }
+    }
+
+    pub(super) fn see(&mut self, image: &Arc<MetadataImage>) {
+        self.0.values_mut().for_each(|shard| shard.machine.see(image));
     }
 
     /// The machine of a partition, if it is loaded.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_partition::Partition;
+use ottla_partition::error::Fault;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
 use ottla_storage::log::SyncTicket;
@@ -50,20 +51,22 @@ impl Process {
                         })
                     });
                     env.trace.tell(|| format!("broker {} opened {tp:?} {bounds:?}: {report:?}", self.id));
-                    if report.damage.is_some() {
+                    if let Some(damage) = &report.damage {
+                        self.damage.push((tp, format!("{damage:?}")));
                         env.trace.count("damage cut");
                     }
                 }
                 PartitionEvent::Failed(tp, fault, reason) => {
                     env.trace.tell(|| format!("broker {} lost {}: {fault:?} {reason}", self.id, tp.1));
-                    if fault == ottla_partition::error::Fault::Write {
-                        self.lose_directory(tp, &reason);
+                    if let (Fault::Write, Some(partition)) = (fault, self.partitions.get(&tp)) {
+                        self.lose_directory(self.directory_of(partition), &reason);
                     }
                 }
                 PartitionEvent::NoRoom => env.trace.count("no room"),
                 PartitionEvent::Damaged(tp, why) => {
                     env.trace.count("damage met");
                     env.trace.tell(|| format!("broker {} is damaged in {}: {why}", self.id, tp.1));
+                    self.damage.push((tp, why));
                 }
                 PartitionEvent::Mended(tp, end) => {
                     env.trace.count("damage mended");
@@ -150,10 +153,7 @@ impl Process {
     }
 
     /// Called when a write or sync failed: takes the directory offline, with all its partitions.
-    fn lose_directory(&self, tp: Tp, why: &str) {
-        let Some(directory) = self.partitions.get(&tp).map(|partition| self.directory_of(partition)) else {
-            return;
-        };
+    pub(super) fn lose_directory(&self, directory: &Arc<LogDirectory>, why: &str) {
         directory.fence(why);
         for partition in self.partitions.values().filter(|p| Arc::ptr_eq(self.directory_of(p), directory)) {
             partition.take_offline(why);
@@ -226,6 +226,6 @@ impl Process {
     }
 }
 
-fn name_of(partition: &Partition) -> TopicPartition {
+pub(super) fn name_of(partition: &Partition) -> TopicPartition {
     TopicPartition::new(&partition.key().topic, partition.key().index)
 }

@@ -2,10 +2,13 @@
 
 mod committer;
 mod consumer;
+mod consumer_member;
+mod copier;
 mod deleter;
 mod member;
 mod producer;
 mod reader;
+mod share_member;
 mod transactor;
 
 use std::collections::BTreeMap;
@@ -18,14 +21,17 @@ use crate::message::{Address, ClientAnswer, ClientRequest, Correlation, Message,
 
 pub(crate) use committer::Committer;
 pub(crate) use consumer::Consumer;
+pub(crate) use consumer_member::ConsumerMember;
+pub(crate) use copier::Copier;
 pub(crate) use deleter::Deleter;
 pub(crate) use member::Member;
 pub(crate) use producer::{IN_FLIGHT_MAX, Producer};
 pub(crate) use reader::Reader;
+pub(crate) use share_member::{SHARE_MEMBERS, ShareMember, share_key};
 pub(crate) use transactor::{Places, TRANSACTIONAL_IDS, Transactor};
 
 /// The groups that clients use.
-pub(crate) const GROUPS: &[&str] = &["solo", "team", transactor::GROUP];
+pub(crate) const GROUPS: &[&str] = &["solo", "team", consumer_member::GROUP, transactor::GROUP];
 
 /// What a client does. It sends requests, and continues when all have been answered or have timed out.
 pub(crate) trait Workload {
@@ -33,6 +39,8 @@ pub(crate) trait Workload {
     fn tp(&self) -> Tp;
     /// The next request to the leader of that partition in this epoch.
     fn request(&mut self, env: &mut Env, epoch: LeaderEpoch) -> ClientRequest;
+    /// Tells the history what that request has changed.
+    fn sent(&mut self, _history: &mut History) {}
     /// Further requests, which are sent immediately after it.
     fn requests_behind(&self) -> Vec<ClientRequest> {
         Vec::new()
@@ -95,20 +103,20 @@ impl Client {
     }
 
     /// Called when the next action is due (`due` is 0), or when the request with this number has timed out.
-    pub(crate) fn timer(&mut self, env: &mut Env, due: u64) {
+    pub(crate) fn timer(&mut self, env: &mut Env, history: &mut History, due: u64) {
         if due == 0 && self.outstanding.is_empty() {
-            self.ask(env);
+            self.ask(env, history);
         } else if self.outstanding.contains(&due) {
             env.reconnect(self.address);
             env.trace.count("client timeouts");
             self.outstanding.clear();
             self.must_look = true;
             self.workload.timed_out(env);
-            self.ask(env);
+            self.ask(env, history);
         }
     }
 
-    fn ask(&mut self, env: &mut Env) {
+    fn ask(&mut self, env: &mut Env, history: &mut History) {
         let known = self.leaders.get(&self.workload.tp()).copied().filter(|_| !self.must_look);
         let (to, request, behind) = match known {
             Some((leader, epoch)) => {
@@ -119,6 +127,7 @@ impl Client {
                 (u32::try_from(any).unwrap_or(1), ClientRequest::Metadata, Vec::new())
             }
         };
+        self.workload.sent(history);
         let timeout_us = if known.is_some() { self.workload.timeout_us(env) } else { ANSWER_TIMEOUT_US };
         for request in std::iter::once(request).chain(behind) {
             let correlation = env.correlation();

@@ -61,8 +61,13 @@ impl History {
     ) -> bool {
         let (is_lossy, is_compacted) = (self.is_lossy(tp), self.is_compacted(tp));
         let is_cleaned = self.cleaned.get(&tp).is_some_and(|cleaned| upto <= *cleaned);
+        let (end, last) = (self.end_of(tp), batches.last());
+        let batches = if !self.source.is_empty() && self.is_copy(tp) {
+            self.commit_copied(env, tp, batches)
+        } else {
+            batches
+        };
         let committed = self.committed.get_or_default(tp);
-        let end = committed.end();
         let mut wrong = None;
         let is_gap = |pair: &&[BatchSummary]| pair[0].next != pair[1].base;
         if let Some(gap) = batches.windows(2).find(is_gap).filter(|_| !is_compacted) {
@@ -99,8 +104,8 @@ impl History {
         let now = committed.end();
         // After a start, a high watermark from a checkpoint may follow a batch that compaction has removed since.
         let follows_removed = is_cleaned && committed.at(upto).is_some();
-        let is_inside = batches.last().is_some_and(|last| last.next != upto) && !follows_removed;
-        if is_inside || (batches.is_empty() && upto > now) {
+        let is_inside = last.is_some_and(|last| last.next != upto) && !follows_removed;
+        if is_inside || (last.is_none() && upto > now) {
             wrong = Some(format!("a high watermark of {upto} where no batch ends"));
         }
         if let Some(wrong) = wrong {

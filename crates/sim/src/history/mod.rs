@@ -5,16 +5,20 @@ mod answered;
 mod atomicity;
 mod committed;
 mod coordinators;
+mod copied;
 mod counted;
 mod damaged;
 mod deleted;
+mod directories;
 mod groups;
 mod isolation;
 mod isr;
 mod leaders;
 mod moved;
+mod owners;
 mod proposed;
 mod replicas;
+mod shared;
 mod stable;
 mod transactions;
 mod unclean;
@@ -29,6 +33,7 @@ use ottla_cluster::replica::Durability;
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{Batch, BatchHeader, Batches};
+use ottla_protocol::wire::Str;
 
 use crate::broker::{Cleanup, RunConfig};
 use crate::env::Env;
@@ -37,6 +42,7 @@ use crate::small_map::SmallMap;
 
 pub(crate) use committed::Committed;
 use leaders::ProducerBatches;
+use shared::SharedRecord;
 pub(crate) use transactions::TransactionNumber;
 use transactions::{Entry, Ledger, Transaction};
 use unclean::UncleanElection;
@@ -132,6 +138,16 @@ pub(crate) struct History {
     image: MetadataImage,
     /// The members that got a partition, by generation of the group and partition.
     assigned: BTreeMap<(i32, i32), String>,
+    /// The member of the consumer group that owns each partition, and until when at most.
+    owners: BTreeMap<Tp, (Str, u64)>,
+    /// The records of the share group's partition, by offset.
+    shared: BTreeMap<i64, SharedRecord>,
+    /// The batches of the log that is copied.
+    pub(crate) source: Vec<BatchSummary>,
+    /// Replicas that have begun to move between log directories.
+    moving: BTreeSet<(Address, Tp)>,
+    /// The broker in whose records bits have flipped.
+    pub(crate) rotted: Option<Address>,
     transactions: BTreeMap<TransactionNumber, Transaction>,
     ledgers: SmallMap<Tp, Ledger>,
     /// Violated invariants.
@@ -160,6 +176,11 @@ impl History {
             sent_damaged: SmallMap::default(),
             image: MetadataImage::default(),
             assigned: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            source: Vec::new(),
+            moving: BTreeSet::new(),
+            rotted: None,
             transactions: BTreeMap::new(),
             ledgers: SmallMap::default(),
             violations: Vec::new(),
@@ -187,6 +208,7 @@ impl History {
         if is_damaged {
             self.damaged.insert(broker);
             self.views.retain(|(address, _)| *address != broker);
+            self.moving.retain(|(address, _)| *address != broker);
         } else {
             self.damaged.remove(&broker);
         }
@@ -195,18 +217,20 @@ impl History {
     /// Called when a broker no longer has a replica.
     pub(crate) fn gone(&mut self, broker: Address, tp: Tp) {
         self.views.remove(&(broker, tp));
+        self.moving.remove(&(broker, tp));
     }
 
     fn leads_now(&self, broker: Address, tp: Tp) -> bool {
         self.image.partition(tp.0, tp.1).is_some_and(|p| u32::try_from(p.leader.0) == Ok(broker))
     }
 
+    /// Whether it belongs to another topic than the one under test.
     fn is_internal(&self, tp: Tp) -> bool {
         self.image.topic_by_id(&tp.0).is_some_and(|topic| &*topic.name != crate::TOPIC)
     }
 
     fn is_compacted(&self, tp: Tp) -> bool {
-        self.compacts && self.is_internal(tp)
+        self.compacts && self.is_internal(tp) && !self.is_copy(tp)
     }
 
     /// Internal topics are always durable, whatever applies to other topics.
@@ -246,6 +270,9 @@ impl History {
         }
         let now = ReplicaView { life, broker_epoch, end, durable, high_watermark, start };
         let before = self.views.get(&(broker, tp)).copied().filter(|before| before.life == life);
+        if before.is_none() {
+            self.check_reopened(env, broker, tp, &now);
+        }
         if before.is_none_or(|before| !before.shows_same(&now)) {
             self.look_closely(env, (broker, tp), partition, before, now);
         }

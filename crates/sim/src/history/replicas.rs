@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::groups::GroupShard;
+use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
@@ -22,6 +23,7 @@ impl History {
         match self.image.topic_by_id(&tp.0).map(|topic| &*topic.name) {
             Some(crate::OFFSETS) => self.compare_machines::<GroupShard>(env, tp, replicas),
             Some(crate::TRANSACTIONS) => self.compare_machines::<TransactionShard>(env, tp, replicas),
+            Some(crate::SHARE_STATE) => self.compare_machines::<ShareStateShard>(env, tp, replicas),
             _ => {}
         }
         for (broker, partition) in replicas {

@@ -1,0 +1,44 @@
+//! What a seed does besides producing and consuming. Each runs only some of it (swarm testing): a seed stays cheap, and what it does
+//! run meets more faults undisturbed by the rest.
+
+use crate::random::Random;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Workloads {
+    pub classic_group: bool,
+    pub consumer_group: bool,
+    pub share_group: bool,
+    pub transactions: bool,
+    /// Another log is copied into a topic.
+    pub copy: bool,
+    /// Replicas move between log directories.
+    pub moves: bool,
+    /// Whether each partition has several producers. Otherwise it has one.
+    pub many_producers: bool,
+}
+
+impl Workloads {
+    pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Random::new(!seed);
+        Self {
+            classic_group: random.one_in(4),
+            consumer_group: random.one_in(4),
+            share_group: random.one_in(4),
+            transactions: random.one_in(3),
+            copy: random.one_in(4),
+            moves: random.one_in(4),
+            many_producers: random.one_in(3),
+        }
+    }
+
+    /// The topics that they need besides the one under test. Each has one partition.
+    pub(crate) fn topics(self) -> impl Iterator<Item = &'static str> {
+        let needed = [
+            (crate::OFFSETS, self.classic_group || self.consumer_group || self.transactions),
+            (crate::TRANSACTIONS, self.transactions),
+            (crate::SHARE_STATE, self.share_group),
+            (crate::COPY, self.copy),
+        ];
+        needed.into_iter().filter_map(|(name, is_needed)| is_needed.then_some(name))
+    }
+}
