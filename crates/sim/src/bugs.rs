@@ -31,7 +31,6 @@ const ALL: &[(Shows, &[Planted])] = &[
             Storage(storage::Bug::ProducersForgotten),
             Storage(storage::Bug::EarlierBatchesForgotten),
             Storage(storage::Bug::SyncCoversCut),
-            Storage(storage::Bug::DeletedProducersUnknown),
             Storage(storage::Bug::JournalLeavesGap),
             Storage(storage::Bug::ReplayIgnoresVoid),
             Storage(storage::Bug::JournalDroppedEarly),
@@ -49,9 +48,12 @@ const ALL: &[(Shows, &[Planted])] = &[
             Cluster(cluster::Bug::AnsweredUncommitted),
             Cluster(cluster::Bug::ChecksumsIgnored),
             Cluster(cluster::Bug::DamageKept),
-            Cluster(cluster::Bug::DeletedHereOnly),
             Cluster(cluster::Bug::CancelDropsEligible),
         ],
+    ),
+    (
+        |it| it.deletion,
+        &[Storage(storage::Bug::DeletedProducersUnknown), Cluster(cluster::Bug::DeletedHereOnly)],
     ),
     (|it| it.classic_group, &[Storage(storage::Bug::CleanerForgets)]),
     (

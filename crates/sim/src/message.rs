@@ -128,10 +128,10 @@ pub(crate) enum ClientRequest {
     Delete { tp: Tp },
     /// Requests committed batches from an offset on.
     Fetch { tp: Tp, offset: Offset, epoch: LeaderEpoch },
-    /// A request about a group, to this partition of the offsets topic.
-    Group { partition: i32, request: Box<Request> },
+    /// A request about a group.
+    Group(Box<Request>),
     /// Requests the stable offset of a group for the partition `of` of the topic under test.
-    Offset { partition: i32, group: &'static str, of: i32 },
+    Offset { group: &'static str, of: i32 },
     /// Requests batches from an offset up to the last stable offset, without waiting for any.
     FetchCommitted { tp: Tp, offset: Offset, epoch: LeaderEpoch },
     /// A request to the transaction coordinator. Only the history looks at the time.
@@ -254,6 +254,8 @@ pub(crate) enum Timer {
     Checkpoint,
     /// The answer to these proposals is late.
     Proposed(Correlation),
+    /// The pause before this question to a transaction coordinator is over, or its answer is late.
+    Verify(Correlation),
     /// The controller's next tick.
     Tick(u64),
     /// The proposal of this term is committed.

@@ -9,6 +9,8 @@ pub(crate) struct Workloads {
     pub consumer_group: bool,
     pub share_group: bool,
     pub transactions: bool,
+    /// Old records are deleted, by retention or by an administrator.
+    pub deletion: bool,
     /// Another log is copied into a topic.
     pub copy: bool,
     /// Replicas move between log directories.
@@ -28,6 +30,7 @@ impl Workloads {
             copy: random.one_in(4),
             moves: random.one_in(4),
             many_producers: random.one_in(3),
+            deletion: random.below(5) < 2,
         }
     }
 

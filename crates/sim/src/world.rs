@@ -90,10 +90,10 @@ impl World {
             lag_ms_max: if env.random.one_in(2) { 3000 } else { 10_000 },
             segment_bytes: 1 << env.random.between(12, 16),
             directories: if workloads.moves || env.random.one_in(6) { 2 } else { 1 },
-            cleanup: match env.random.below(5) {
-                0 => Cleanup::Retention(20_000),
-                1 => Cleanup::DeleteRecords,
-                _ => Cleanup::Keep,
+            cleanup: match (workloads.deletion, env.random.one_in(2)) {
+                (true, true) => Cleanup::Retention(1 << env.random.between(12, 14)),
+                (true, false) => Cleanup::DeleteRecords,
+                (false, _) => Cleanup::Keep,
             },
             compacts: env.random.one_in(2),
             allows_unclean: false,

@@ -12,7 +12,7 @@ fn equal_seeds_make_equal_traces() {
 #[test]
 fn nothing_is_lost_whatever_goes_wrong() {
     let mut seen = std::collections::BTreeMap::new();
-    for seed in 0..6 {
+    for seed in 0..12 {
         let report = run(seed, false);
         assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
         assert_eq!(report.simulated_us, 60_000_000);
@@ -28,6 +28,8 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "commits",
         "committed batches read",
         "controllers",
+        "copied batches",
+        "crashes in moves",
         "cut off",
         "duplicates",
         "elections",
@@ -37,8 +39,12 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "journal files retired",
         "journal groups",
         "kills",
+        "logs moved",
+        "new owners",
         "power losses",
         "producer epochs",
+        "redeliveries",
+        "share acknowledgements",
         "stable offsets",
         "stragglers",
         "transactions aborted with V1",

@@ -144,11 +144,10 @@ impl Process {
         DurableReport { id: self.id, broker_epoch: self.epoch, leader_epoch: following.epoch, durable }
     }
 
-    pub(super) fn fetch_late(&mut self, env: &mut Env, leader: Address, number: u64) {
+    /// Whether this request to a leader has not been answered.
+    pub(super) fn awaits_fetch(&self, leader: Address, number: u64) -> bool {
         let connection = self.fetchers.get(&leader).and_then(|fetcher| fetcher.connection.as_ref());
-        if connection.is_some_and(|connection| connection.pending.contains(&number)) {
-            self.disconnect(env, leader);
-        }
+        connection.is_some_and(|connection| connection.pending.contains(&number))
     }
 
     /// The leader no longer knows this connection.
@@ -159,7 +158,7 @@ impl Process {
         }
     }
 
-    fn disconnect(&mut self, env: &mut Env, leader: Address) {
+    pub(super) fn disconnect(&mut self, env: &mut Env, leader: Address) {
         let Some(fetcher) = self.fetchers.get_mut(&leader) else { return };
         fetcher.connection = None;
         fetcher.backs_off = true;

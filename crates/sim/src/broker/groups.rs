@@ -8,15 +8,16 @@ use ottla_protocol::generated::offset_fetch::{OffsetFetchRequestGroup, OffsetFet
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
 
 use super::Process;
-use super::shard::Hosted;
+use super::shard::{Comparison, Hosted};
 use crate::env::Env;
 use crate::history::History;
-use crate::message::{ClientAnswer, Failure, Tp};
+use crate::message::{ClientAnswer, Failure};
 
 pub(crate) const CONSUMER_SESSION_MS: i32 = 3000;
 
 impl Hosted for GroupShard {
     const LOADS: &'static str = "group loads";
+    const COMPARE: Option<Comparison<Self>> = Some(History::compare_groups);
 
     fn initial(_: LeaderEpoch) -> Self {
         let fixed = |ms| Bounded { default: ms, min: ms, max: ms };
@@ -46,21 +47,18 @@ impl Hosted for GroupShard {
         });
         ClientAnswer::Group(Box::new(reply))
     }
-
-    fn compare(&self, other: &Self, env: &mut Env, history: &mut History, tp: Tp) {
-        history.compare_groups(env, tp, self, other);
-    }
 }
 
 impl Process {
     /// The stable offset of a group for a partition of the topic under test.
     pub(super) fn handle_offset_request(
-        &self,
-        partition: i32,
+        &mut self,
+        env: &mut Env,
         group: &'static str,
         of: i32,
     ) -> Result<i64, Failure> {
-        let machine = self.groups.machine(partition).ok_or(Failure::Retry)?;
+        let (host, shards) = self.shards(env);
+        let machine = shards.groups.read(env, host).ok_or(Failure::Retry)?;
         let asked = OffsetFetchRequestGroup {
             group_id: group.into(),
             topics: Some(vec![OffsetFetchRequestTopics {

@@ -14,7 +14,7 @@ use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
 use super::shard::Asker;
-use super::{PendingControl, Process};
+use super::{PendingControl, Process, Shards};
 use crate::env::Env;
 use crate::history::History;
 use crate::message::{
@@ -88,13 +88,12 @@ impl Process {
                 return;
             }
             ClientRequest::Delete { tp } => return self.handle_delete(env, from, correlation, tp),
-            ClientRequest::Group { partition, request } => {
-                let host = self.host(env);
-                self.groups.see(&self.image);
-                return self.groups.ask(env, host, partition, Some(asker), *request, None);
+            ClientRequest::Group(request) => {
+                let (host, shards) = self.shards(env);
+                return shards.groups.ask(env, host, Some(asker), *request, None);
             }
-            ClientRequest::Offset { partition, group, of } => {
-                ClientAnswer::Offset(self.handle_offset_request(partition, group, of))
+            ClientRequest::Offset { group, of } => {
+                ClientAnswer::Offset(self.handle_offset_request(env, group, of))
             }
             ClientRequest::FetchCommitted { tp, offset, epoch } => {
                 let (partition, now_ms) =
@@ -114,8 +113,8 @@ impl Process {
                 return self.handle_share(env, history, asker, (tp, member), acknowledgements);
             }
             ClientRequest::ShareState(request) => {
-                let host = self.host(env);
-                return self.share_states.ask(env, host, 0, Some(asker), *request, None);
+                let (host, shards) = self.shards(env);
+                return shards.share_states.ask(env, host, Some(asker), *request, None);
             }
             ClientRequest::AlterCopies(request) => {
                 self.ask_controller(env, ControlRequest::Copies(*request), PendingControl::Forwarded(asker));
@@ -263,14 +262,13 @@ impl Process {
                 self.ticking.insert(tp);
             }
         }
-        let host = self.host(env);
-        self.groups.tick(env, host);
-        self.groups.tell_waiting(env, host);
-        self.transactions.tell_waiting(env, host);
-        self.share_states.tell_waiting(env, host);
         self.follow_all(env);
         self.place_all(env);
-        let is_offline = self.partitions.values().any(|partition| partition.failure().is_some())
+        let Shards { groups, transactions, share_states } = &self.shards;
+        let is_offline = groups.has_failed()
+            || transactions.has_failed()
+            || share_states.has_failed()
+            || self.partitions.values().any(|partition| partition.failure().is_some())
             || self.owner.directories.iter().any(|directory| directory.fenced().is_some());
         let since_us = self.offline_since_us.unwrap_or(env.now_us);
         self.offline_since_us = is_offline.then_some(since_us);

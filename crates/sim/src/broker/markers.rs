@@ -1,9 +1,11 @@
-//! Markers between brokers: a transaction coordinator sends them to the leaders of partitions, which write them.
+//! Carries the markers of `ottla_drivers::markers` from a transaction coordinator to the leaders of partitions.
 
 use ottla_cluster::groups;
-use ottla_cluster::transactions::{Marker, MarkerAttempt, MarkerResult, Request, TransactionVersion};
-use ottla_partition::PartitionError;
+use ottla_cluster::transactions::{Marker, MarkerAttempt, TransactionVersion};
+use ottla_drivers::markers::{self, Attempt, Write};
+use ottla_drivers::transactions::each;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::wire::Str;
 
 use super::Process;
 use super::shard::Asker;
@@ -13,49 +15,44 @@ use crate::message::{ClientRequest, Correlation, Message, Tp};
 
 /// An attempt for which not all leaders have answered.
 pub(super) struct PendingMarkers {
-    attempt: MarkerAttempt,
-    /// Failures, until a leader says otherwise.
-    results: Vec<MarkerResult>,
-    /// The unanswered requests, with their positions in `results`.
-    awaited: Vec<(Correlation, usize)>,
+    attempt: Attempt,
+    /// The unanswered requests, with their partitions.
+    awaited: Vec<(Correlation, Str, i32)>,
     until_us: u64,
 }
 
 impl Process {
     pub(super) fn send_markers(&mut self, env: &mut Env, attempt: MarkerAttempt) {
-        let (mut results, mut awaited) = (Vec::new(), Vec::new());
-        for (topic, partitions) in &attempt.partitions {
-            for partition in partitions.iter().copied() {
-                if let Some((tp, leader, _)) = self.leader_of(topic, partition) {
-                    let correlation = env.correlation();
-                    let request = ClientRequest::Marker { tp, marker: attempt.marker, sent_us: env.now_us };
-                    env.send(self.address(), leader, Message::Ask(correlation, request));
-                    awaited.push((correlation, results.len()));
-                }
-                let outcome = Err(ErrorCode::NetworkException);
-                results.push(MarkerResult { topic: topic.clone(), partition, outcome });
+        let (marker, mut awaited) = (attempt.marker, Vec::new());
+        let (attempt, by_leader) = Attempt::begin(&self.image, attempt);
+        for (leader, partitions) in &by_leader {
+            for (topic, index) in each(partitions) {
+                let tp = (self.image.topic_by_name(topic).expect("it has a leader").id, index);
+                let (correlation, request) =
+                    (env.correlation(), ClientRequest::Marker { tp, marker, sent_us: env.now_us });
+                env.send(self.address(), leader.0.cast_unsigned(), Message::Ask(correlation, request));
+                awaited.push((correlation, topic.clone(), index));
             }
         }
-        let until_us = env.now_us + ANSWER_TIMEOUT_US;
-        self.markers.push(PendingMarkers { attempt, results, awaited, until_us });
+        self.markers.push(PendingMarkers { attempt, awaited, until_us: env.now_us + ANSWER_TIMEOUT_US });
     }
 
     pub(super) fn handle_marker_answer(&mut self, correlation: Correlation, outcome: Result<(), ErrorCode>) {
         for pending in &mut self.markers {
-            for (_, at) in pending.awaited.extract_if(.., |(awaited, _)| *awaited == correlation) {
-                pending.results[at].outcome = outcome;
+            for (_, topic, index) in pending.awaited.extract_if(.., |(awaited, ..)| *awaited == correlation) {
+                pending.attempt.handle_written(&topic, index, outcome);
             }
         }
     }
 
     /// Passes the results of attempts that are over to the coordinator.
     pub(super) fn report_markers(&mut self, env: &mut Env) {
-        let (host, now_us) = (self.host(env), env.now_us);
-        let is_over = |pending: &mut PendingMarkers| pending.awaited.is_empty() || pending.until_us <= now_us;
-        for PendingMarkers { attempt, results, .. } in self.markers.extract_if(.., is_over) {
-            let MarkerAttempt { id, transactional_id, .. } = attempt;
-            let request = Request::MarkersWritten { transactional_id, attempt: id, results };
-            self.transactions.ask(env, host, 0, None, request, None);
+        let now_us = env.now_us;
+        while let Some(at) = self.markers.iter().position(|it| it.awaited.is_empty() || it.until_us <= now_us)
+        {
+            let request = self.markers.remove(at).attempt.finish();
+            let (host, shards) = self.shards(env);
+            shards.transactions.ask(env, host, None, request, None);
         }
     }
 
@@ -71,15 +68,14 @@ impl Process {
         if marker.version == TransactionVersion::V1 {
             history.ends_arbitrarily(env, marker.producer, sent_us);
         }
-        let host = self.host(env);
-        let appended = match self.partitions.get(&tp) {
-            Some(partition) if &*partition.key().topic == crate::OFFSETS => {
-                let request = groups::Request::EndTransaction(marker);
-                return self.groups.ask(env, host, tp.1, Some(asker), request, None);
+        let partition = self.partitions.get(&tp).cloned().ok_or(ErrorCode::NotLeaderOrFollower);
+        match markers::write(&self.image, partition, &marker, self.wall_ms(env)) {
+            Ok(Write::Appended(_, appended)) => self.answer_when_committed(env, asker, tp, Ok(appended)),
+            Ok(Write::ByGroupShard) => {
+                let (host, shards) = self.shards(env);
+                shards.groups.ask(env, host, Some(asker), groups::Request::EndTransaction(marker), None);
             }
-            Some(partition) => partition.append_marker(&marker, host.now.wall_ms),
-            None => Err(PartitionError::NotLeader),
-        };
-        self.answer_when_committed(env, asker, tp, appended);
+            Err(code) => self.refuse_write(env, asker, code),
+        }
     }
 }

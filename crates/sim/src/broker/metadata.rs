@@ -287,11 +287,11 @@ impl Process {
             self.leave(tp);
             partition.unlead();
         }
-        let host = self.host(env);
+        let (host, shards) = self.shards(env);
         match &*topic.name {
-            crate::OFFSETS => self.groups.coordinate(env, host, tp, image, &partition),
-            crate::TRANSACTIONS => self.transactions.coordinate(env, host, tp, image, &partition),
-            crate::SHARE_STATE => self.share_states.coordinate(env, host, tp, image, &partition),
+            crate::OFFSETS => shards.groups.coordinate(env, host, image, &partition),
+            crate::TRANSACTIONS => shards.transactions.coordinate(env, host, image, &partition),
+            crate::SHARE_STATE => shards.share_states.coordinate(env, host, image, &partition),
             _ => {}
         }
     }
@@ -328,11 +328,11 @@ impl Process {
     fn give_up(&mut self, env: &mut Env, history: &mut History, topic: &TopicImage, tp: Tp) {
         let Some(partition) = self.partitions.remove(&tp) else { return };
         self.unfollow(env, tp);
-        let host = self.host(env);
+        let (host, shards) = self.shards(env);
         match &*topic.name {
-            crate::OFFSETS => self.groups.resign(env, host, tp.1),
-            crate::TRANSACTIONS => self.transactions.resign(env, host, tp.1),
-            crate::SHARE_STATE => self.share_states.resign(env, host, tp.1),
+            crate::OFFSETS => shards.groups.resign(env, host),
+            crate::TRANSACTIONS => shards.transactions.resign(env, host),
+            crate::SHARE_STATE => shards.share_states.resign(env, host),
             _ => {}
         }
         self.syncing.remove(&tp);

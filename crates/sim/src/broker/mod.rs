@@ -1,4 +1,4 @@
-//! A broker: a disk that persists, and a process that is started and stopped. The process runs `ottla_partition` and
+//! A broker: a disk that persists, and a process that is started and stopped. The process runs `ottla_partition`, `ottla_drivers` and
 //! the machines of `ottla_cluster` like the real one, with the simulator's queue instead of threads and sockets.
 
 mod deleting;
@@ -26,7 +26,9 @@ use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
 use ottla_cluster::share::state::ShareStateShard;
-use ottla_cluster::transactions::{Reply, TransactionShard};
+use ottla_cluster::transactions::TransactionShard;
+use ottla_drivers::outcomes::Outcomes;
+use ottla_drivers::verification::Question;
 use ottla_partition::partition::TopicSettings;
 use ottla_partition::replicate::Now;
 use ottla_partition::{Partition, PartitionKey};
@@ -58,8 +60,8 @@ use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
 use moving::Move;
 use owner::{Owner, PartitionEvent};
-use shard::{Asker, Host, Shards};
-pub(crate) use shard::{Hosted, replayed};
+use shard::{Asker, Coordinator, Host};
+pub(crate) use shard::{Hosted, replay};
 use sharing::Deliveries;
 use syncing::Syncing;
 use verifying::ParkedWrite;
@@ -167,16 +169,15 @@ pub(crate) struct Process {
     deletes: Vec<ParkedDelete>,
     hash: KeyHash,
     followers: Followers,
-    groups: Shards<GroupShard>,
-    transactions: Shards<TransactionShard>,
-    share_states: Shards<ShareStateShard>,
+    shards: Shards,
     deliveries: Option<Deliveries>,
     moving: Option<Move>,
     /// The index of the directory in which a move has left a second log of a partition.
     spares: BTreeMap<Tp, usize>,
     /// Damage that was found since the history last looked.
     damage: Vec<(Tp, String)>,
-    writes: Vec<ParkedWrite>,
+    /// By the number of the question.
+    writes: BTreeMap<Correlation, (ParkedWrite, Question)>,
     markers: Vec<PendingMarkers>,
     /// Faults that must never occur.
     faults: Vec<(Tp, String)>,
@@ -190,6 +191,13 @@ pub(crate) struct Process {
     offline_since_us: Option<u64>,
     wall_skew_ms: i64,
     hangs_until_us: u64,
+}
+
+#[derive(Default)]
+struct Shards {
+    groups: Coordinator<GroupShard>,
+    transactions: Coordinator<TransactionShard>,
+    share_states: Coordinator<ShareStateShard>,
 }
 
 /// A pending request to the controller.
@@ -288,14 +296,12 @@ impl Broker {
             deletes: Vec::new(),
             hash: KeyHash::random(),
             followers: Followers::default(),
-            groups: Shards::default(),
-            transactions: Shards::default(),
-            share_states: Shards::default(),
+            shards: Shards::default(),
             deliveries: None,
             moving: None,
             spares: BTreeMap::new(),
             damage: Vec::new(),
-            writes: Vec::new(),
+            writes: BTreeMap::new(),
             markers: Vec::new(),
             ticking: BTreeSet::new(),
             placed: SmallMap::default(),
@@ -348,10 +354,12 @@ impl Broker {
         if life != self.lives {
             return;
         }
-        if let (Timer::Start, None) = (&timer, &self.process) {
-            return self.start(env);
+        match (&timer, &self.process) {
+            (Timer::Start, None) => self.start(env),
+            // These are many, and change nothing that would have to be checked.
+            (Timer::FetchLate(leader, number), Some(process)) if !process.awaits_fetch(*leader, *number) => {}
+            _ => self.with_process(env, history, |process, env, history| process.timer(env, history, timer)),
         }
-        self.with_process(env, history, |process, env, history| process.timer(env, history, timer));
     }
 
     pub(crate) fn message(&mut self, env: &mut Env, history: &mut History, from: Address, message: Message) {
@@ -422,9 +430,9 @@ impl Process {
         Now { wall_ms: self.wall_ms(env), steady_ms: self.steady_ms(env) }
     }
 
-    fn host(&self, env: &Env) -> Host {
+    fn shards(&mut self, env: &Env) -> (Host<'_>, &mut Shards) {
         let now = machine::Now { mono_ms: self.steady_ms(env), wall_ms: self.wall_ms(env) };
-        Host { id: self.id, address: self.address(), now }
+        (Host { id: self.id, address: self.address(), now, image: &self.image }, &mut self.shards)
     }
 
     fn has_lost_all(&self) -> bool {
@@ -449,13 +457,14 @@ impl Process {
             Timer::Register => self.register(env),
             Timer::Heartbeat(last) if last == self.heartbeat => self.heartbeat(env),
             Timer::Feed(correlation) if correlation == self.feed => self.ask_feed(env),
-            Timer::FetchLate(leader, number) => self.fetch_late(env, leader, number),
+            Timer::FetchLate(leader, _) => self.disconnect(env, leader),
             Timer::Connect(leader) => self.connect_again(env, leader),
             Timer::Flush(tp) => self.begin_sync(env, tp),
             Timer::Flushed(tp) => self.end_sync(env, tp),
             Timer::Journal(at) => self.write_journal(env, at),
             Timer::Retire(at) => self.retire_journal(env, at),
             Timer::Proposed(correlation) => self.proposed_unknown(env, correlation),
+            Timer::Verify(correlation) => self.handle_verification(env, correlation, &Outcomes::unanswered()),
             Timer::Move => self.continue_move(env),
             Timer::EndMove => self.end_move(env),
             Timer::Upkeep => {
@@ -494,7 +503,7 @@ impl Process {
                 self.handle_request(env, history, from, correlation, request);
             }
             Message::Answer(correlation, ClientAnswer::Transaction(reply)) => {
-                self.handle_verification(env, correlation, &reply);
+                self.handle_verification(env, correlation, &Outcomes::of_reply(reply));
             }
             Message::Answer(correlation, ClientAnswer::Written(outcome)) => {
                 self.handle_marker_answer(correlation, outcome);
@@ -504,7 +513,7 @@ impl Process {
             }
             Message::Answer(correlation, ClientAnswer::NotCoordinator) => {
                 let code = ErrorCode::NotCoordinator;
-                self.handle_verification(env, correlation, &Reply::Refused(code));
+                self.handle_verification(env, correlation, &Outcomes::all(code));
                 self.handle_marker_answer(correlation, Err(code));
                 self.handle_share_state(env, history, correlation, Err(code));
             }
@@ -520,11 +529,7 @@ impl Process {
     fn settle(&mut self, env: &mut Env, history: &mut History) {
         self.handle_partition_events(env);
         self.answer_produces(env, history);
-        let host = self.host(env);
-        self.groups.settle(env, host, history);
-        self.share_states.settle(env, host, history);
-        self.report_markers(env);
-        self.settle_transactions(env, history);
+        self.settle_shards(env, history);
         self.handle_partition_events(env);
         self.answer_fetches(env);
         self.answer_deletes(env);

@@ -13,7 +13,7 @@ use ottla_protocol::records::Batches;
 
 use super::Process;
 use super::leading::{LIMITS, whole};
-use super::shard::{Asker, Hosted};
+use super::shard::{Asker, Comparison, Hosted};
 use crate::client::share_key;
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::History;
@@ -32,6 +32,8 @@ static SETTINGS: ShareSettings = ShareSettings {
 
 impl Hosted for ShareStateShard {
     const LOADS: &'static str = "share state loads";
+    /// It keeps changes that could not be stored.
+    const COMPARE: Option<Comparison<Self>> = None;
 
     fn initial(_: LeaderEpoch) -> Self {
         Self::default()
@@ -40,9 +42,6 @@ impl Hosted for ShareStateShard {
     fn answer(_: &mut Env, reply: Reply) -> ClientAnswer {
         ClientAnswer::ShareState(Box::new(reply))
     }
-
-    /// It keeps changes that could not be stored, so it may differ from its log. What members see of it is in `history::shared`.
-    fn compare(&self, _: &Self, _: &mut Env, _: &mut History, _: Tp) {}
 }
 
 /// The share partition of one leadership.

@@ -9,12 +9,12 @@ use ottla_protocol::generated::records::{TransactionLogKey, TransactionLogValue}
 use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 use ottla_protocol::wire::{Message, Writer};
 
-use super::shard::{Asker, Hosted};
+use super::shard::{Asker, Comparison, Hosted};
 use super::{Process, WALL_MS};
 use crate::client::TRANSACTIONAL_IDS;
 use crate::env::Env;
 use crate::history::History;
-use crate::message::{ClientAnswer, Tp};
+use crate::message::ClientAnswer;
 
 /// Producer ids of transactions begin here, above those of the idempotent producers.
 const PRODUCER_IDS_FROM: i64 = 1000;
@@ -23,6 +23,7 @@ const WORN_EPOCH: i16 = i16::MAX - 16;
 
 impl Hosted for TransactionShard {
     const LOADS: &'static str = "transaction loads";
+    const COMPARE: Option<Comparison<Self>> = Some(History::compare_coordinators);
 
     fn initial(epoch: LeaderEpoch) -> Self {
         let key = TransactionLogKey { transactional_id: TRANSACTIONAL_IDS[0].into() };
@@ -41,10 +42,6 @@ impl Hosted for TransactionShard {
 
     fn answer(_: &mut Env, reply: Reply) -> ClientAnswer {
         ClientAnswer::Transaction(reply)
-    }
-
-    fn compare(&self, other: &Self, env: &mut Env, history: &mut History, _: Tp) {
-        history.compare_coordinators(env, self, other);
     }
 }
 
@@ -73,14 +70,16 @@ impl Process {
         if let Request::End { producer, version: TransactionVersion::V1, .. } = request {
             history.ends_arbitrarily(env, producer, sent_us);
         }
-        let host = self.host(env);
-        self.transactions.ask(env, host, 0, Some(asker), request, None);
+        let (host, shards) = self.shards(env);
+        shards.transactions.ask(env, host, Some(asker), request, None);
     }
 
-    pub(super) fn settle_transactions(&mut self, env: &mut Env, history: &mut History) {
-        let host = self.host(env);
-        self.transactions.tick(env, host);
-        for event in self.transactions.settle(env, host, history) {
+    pub(super) fn settle_shards(&mut self, env: &mut Env, history: &mut History) {
+        self.report_markers(env);
+        let (host, shards) = self.shards(env);
+        shards.groups.settle(env, host, history);
+        shards.share_states.settle(env, host, history);
+        for event in shards.transactions.settle(env, host, history) {
             match event {
                 Event::WriteMarkers(attempt) => self.send_markers(env, attempt),
                 Event::TimedOut { .. } => env.trace.count("transactions timed out"),

@@ -1,7 +1,9 @@
-//! Writes in transactions. Before the first one in a partition, its leader takes a guard and asks the transaction
-//! coordinator, and then appends with the guard (KIP-890).
+//! Writes in transactions. Carries the questions of `ottla_drivers::verification` from a leader to the transaction coordinator.
 
-use ottla_cluster::transactions::{Partitions, Reply, Request, TransactionVersion};
+use std::time::Duration;
+
+use ottla_drivers::outcomes::Outcomes;
+use ottla_drivers::verification::{self, Step};
 use ottla_partition::PartitionError;
 use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;
@@ -10,60 +12,68 @@ use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use super::Process;
 use super::shard::Asker;
 use crate::env::{ANSWER_TIMEOUT_US, Env};
-use crate::message::{ClientRequest, Content, Correlation, Message, TransactionalWrite};
+use crate::message::{ClientRequest, Content, Correlation, Message, Timer, TransactionalWrite};
 
 /// How long a leader waits for the coordinator. Its client may have given up by then.
 const VERIFY_WAIT_US: u64 = 2 * ANSWER_TIMEOUT_US;
 
-/// A write that waits for the coordinator's answer.
+/// A write that is being verified.
 pub(super) struct ParkedWrite {
     write: TransactionalWrite,
     asker: Asker,
-    guard: VerificationGuard,
-    /// The number of the request to the coordinator.
-    correlation: Correlation,
-    until_us: u64,
+    since_us: u64,
+    /// Whether its question is sent. Otherwise it pauses.
+    is_asked: bool,
 }
 
 impl Process {
     pub(super) fn handle_write(&mut self, env: &mut Env, asker: Asker, write: TransactionalWrite) {
-        let TransactionalWrite { tp, producer, version, .. } = write;
-        let (Some(partition), Some((_, coordinator, epoch))) =
-            (self.partitions.get(&tp), self.leader_of(crate::TRANSACTIONS, 0))
-        else {
+        let TransactionalWrite { tp, transactional_id, producer, version, .. } = write;
+        let Some(partition) = self.partitions.get(&tp).cloned() else {
             return self.refuse_write(env, asker, ErrorCode::NotLeaderOrFollower);
         };
-        let guard = match partition.begin_verification(producer, version, epoch.0, self.wall_ms(env)) {
-            Ok(Some(guard)) => guard,
-            Ok(None) => return self.write(env, asker, write, None),
-            Err(error) => return self.refuse_write(env, asker, error.code()),
-        };
-        let transactional_id = write.transactional_id.into();
-        let partitions = Partitions::from([((&*partition.key().topic).into(), [tp.1].into())]);
-        let request = Box::new(match version {
-            TransactionVersion::V1 => Request::Verify { transactional_id, producer, partitions },
-            TransactionVersion::V2 => {
-                Request::AddPartitions { transactional_id, producer, partitions, version }
-            }
-        });
-        let (correlation, now_us) = (env.correlation(), env.now_us);
-        let request = ClientRequest::Transaction { request, sent_us: now_us };
-        env.send(self.address(), coordinator, Message::Ask(correlation, request));
-        self.writes.retain(|parked| parked.until_us > now_us);
-        self.writes.push(ParkedWrite { write, asker, guard, correlation, until_us: now_us + VERIFY_WAIT_US });
+        let (id, now_ms) = (transactional_id.into(), self.wall_ms(env));
+        let step = verification::begin(&self.image, &id, producer, version, vec![partition], now_ms);
+        self.verify(env, ParkedWrite { write, asker, since_us: env.now_us, is_asked: false }, step);
     }
 
-    pub(super) fn handle_verification(&mut self, env: &mut Env, correlation: Correlation, reply: &Reply) {
-        let Some(at) = self.writes.iter().position(|parked| parked.correlation == correlation) else {
-            return;
+    fn verify(&mut self, env: &mut Env, parked: ParkedWrite, step: Step) {
+        let correlation = env.correlation();
+        let (question, is_asked, wait_us) = match step {
+            Step::Done(verifications) => {
+                return match verifications[0] {
+                    Ok(guard) => self.write(env, parked.asker, parked.write, guard),
+                    Err(code) => self.refuse_write(env, parked.asker, code),
+                };
+            }
+            Step::Ask(question) => {
+                let request =
+                    ClientRequest::Transaction { request: Box::new(question.request()), sent_us: env.now_us };
+                env.send(
+                    self.address(),
+                    question.coordinator.0.cast_unsigned(),
+                    Message::Ask(correlation, request),
+                );
+                (question, true, VERIFY_WAIT_US)
+            }
+            Step::AskAfter(pause, question) => (question, false, pause.as_micros() as u64),
         };
-        let ParkedWrite { write, asker, guard, .. } = self.writes.remove(at);
-        match reply {
-            Reply::Done => self.write(env, asker, write, Some(guard)),
-            Reply::NotAdded(_) => self.refuse_write(env, asker, ErrorCode::TransactionAbortable),
-            Reply::Refused(code) => self.refuse_write(env, asker, *code),
-            Reply::Producer(_) | Reply::NeedsProducerId => unreachable!("not about partitions: {reply:?}"),
-        }
+        self.writes.insert(correlation, (ParkedWrite { is_asked, ..parked }, question));
+        self.wait(env, wait_us, Timer::Verify(correlation));
+    }
+
+    /// Called with the coordinator's answer, and when a wait is over.
+    pub(super) fn handle_verification(
+        &mut self,
+        env: &mut Env,
+        correlation: Correlation,
+        outcomes: &Outcomes,
+    ) {
+        let Some((parked, question)) = self.writes.remove(&correlation) else { return };
+        let waited = Duration::from_micros(env.now_us - parked.since_us);
+        let step =
+            if parked.is_asked { question.handle_answer(outcomes, waited) } else { Step::Ask(question) };
+        self.verify(env, parked, step);
     }
 
     fn write(
@@ -73,14 +83,17 @@ impl Process {
         write: TransactionalWrite,
         guard: Option<VerificationGuard>,
     ) {
-        let (host, tp) = (self.host(env), write.tp);
+        let (now_ms, tp) = (self.wall_ms(env), write.tp);
         match write.content {
-            Content::Offset(request) => self.groups.ask(env, host, tp.1, Some(asker), *request, guard),
+            Content::Offset(request) => {
+                let (host, shards) = self.shards(env);
+                shards.groups.ask(env, host, Some(asker), *request, guard);
+            }
             Content::Batch(batch) => {
                 let header = BatchHeader::parse(&batch).expect("clients send batches");
                 let partition = self.partitions.get(&tp).ok_or(PartitionError::NotLeader);
                 let appended = partition.and_then(|partition| {
-                    partition.append_transactional(&header, &batch[HEADER_BYTES..], guard, host.now.wall_ms)
+                    partition.append_transactional(&header, &batch[HEADER_BYTES..], guard, now_ms)
                 });
                 self.answer_when_committed(env, asker, tp, appended);
             }

@@ -67,12 +67,12 @@ impl Workload for Committer {
 
     fn request(&mut self, env: &mut Env, _: LeaderEpoch) -> ClientRequest {
         if self.sent > 0 && env.random.one_in(3) {
-            return ClientRequest::Offset { partition: self.tp.1, group: "solo", of: 0 };
+            return ClientRequest::Offset { group: "solo", of: 0 };
         }
         self.sent += 1;
         let request =
             Request::Commit { request: commit("solo", -1, &"".into(), 0, self.sent), version: VERSION };
-        ClientRequest::Group { partition: self.tp.1, request: Box::new(request) }
+        ClientRequest::Group(Box::new(request))
     }
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {

@@ -119,7 +119,7 @@ impl Workload for ConsumerMember {
             }
             _ => self.heartbeat(self.epoch == JOIN_EPOCH || env.random.one_in(8)),
         };
-        ClientRequest::Group { partition: self.tp.1, request: Box::new(request) }
+        ClientRequest::Group(Box::new(request))
     }
 
     fn sent(&mut self, history: &mut History) {

@@ -150,7 +150,7 @@ impl Workload for Member {
                 ..HeartbeatRequest::default()
             }),
         };
-        ClientRequest::Group { partition: self.tp.1, request: Box::new(request) }
+        ClientRequest::Group(Box::new(request))
     }
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {

@@ -289,7 +289,7 @@ impl Workload for Transactor {
         };
         let request = match &actor.steps[0] {
             Step::FetchOffset => {
-                return ClientRequest::Offset { partition: tp.1, group: GROUP, of: self.offset_partition() };
+                return ClientRequest::Offset { group: GROUP, of: self.offset_partition() };
             }
             Step::Produce(_, batch) => return write(Content::Batch(batch.clone())),
             Step::CommitOffset => {

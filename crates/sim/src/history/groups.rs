@@ -7,11 +7,10 @@ use ottla_protocol::ids::Uuid;
 
 use super::History;
 use crate::env::Env;
-use crate::message::Tp;
 
 impl History {
     /// Compares a running machine with one that has just been loaded.
-    pub(crate) fn compare_groups(&mut self, env: &mut Env, tp: Tp, live: &GroupShard, fresh: &GroupShard) {
+    pub(crate) fn compare_groups(&mut self, env: &mut Env, live: &GroupShard, fresh: &GroupShard) {
         env.trace.count("group comparisons");
         for group in crate::client::GROUPS {
             let all = OffsetFetchRequestGroup { group_id: (*group).into(), ..Default::default() };
@@ -25,7 +24,7 @@ impl History {
             }
             let [offsets, said] = answers;
             if offsets != said {
-                let what = format!("groups: {group} of {} has {offsets:?}, its log says {said:?}", tp.1);
+                let what = format!("groups: {group} has {offsets:?}, its log says {said:?}");
                 self.violate(env, what);
             }
             // During a rebalance, the log contains the previous generation.
@@ -35,7 +34,7 @@ impl History {
             }
             let said = fresh.describe(group, 0);
             if members != said {
-                let what = format!("groups: {group} of {} is {members:?}, its log says {said:?}", tp.1);
+                let what = format!("groups: {group} is {members:?}, its log says {said:?}");
                 self.violate(env, what);
             }
         }

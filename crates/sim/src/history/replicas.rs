@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use ottla_cluster::groups::GroupShard;
-use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, Batches};
 
 use super::{BatchSummary, History};
-use crate::broker::{Hosted, replayed};
+use crate::broker::{Hosted, replay};
 use crate::env::Env;
 use crate::message::{Address, Tp};
 
@@ -23,7 +22,6 @@ impl History {
         match self.image.topic_by_id(&tp.0).map(|topic| &*topic.name) {
             Some(crate::OFFSETS) => self.compare_machines::<GroupShard>(env, tp, replicas),
             Some(crate::TRANSACTIONS) => self.compare_machines::<TransactionShard>(env, tp, replicas),
-            Some(crate::SHARE_STATE) => self.compare_machines::<ShareStateShard>(env, tp, replicas),
             _ => {}
         }
         for (broker, partition) in replicas {
@@ -69,10 +67,13 @@ impl History {
     /// Checks that all replicas of an internal topic yield the same machine, whether compacted or not.
     fn compare_machines<M: Hosted>(&mut self, env: &mut Env, tp: Tp, replicas: &[(Address, Arc<Partition>)]) {
         let committed = self.end_of(tp);
-        let load = |replica| replayed::<M>(replica, LeaderEpoch::NONE, committed)?.ok();
+        let load = |replica| {
+            let mut machine = M::initial(LeaderEpoch::NONE);
+            replay(&mut machine, replica, Offset(0), committed)?.ok().map(|()| machine)
+        };
         let machines: Vec<_> = replicas.iter().filter_map(|(_, replica)| load(replica)).collect();
         for pair in machines.windows(2) {
-            pair[0].compare(&pair[1], env, self, tp);
+            M::COMPARE.inspect(|compare| compare(self, env, &pair[0], &pair[1]));
         }
     }
 }

@@ -6,6 +6,7 @@
 use super::{Current, GroupType, Member, ModernGroup};
 use crate::groups::timers::{Timer, Timers};
 use crate::invariants::VISITED_MAX;
+use crate::planted::{Bug, planted};
 
 impl<T: GroupType> ModernGroup<T> {
     pub fn assert_invariants(&self, timers: &Timers) {
@@ -75,7 +76,12 @@ impl<T: GroupType> ModernGroup<T> {
             for (id, held) in holders.into_iter().flatten().filter(|(id, _)| *id != member.id) {
                 let theirs = &self.members[id].profile.subscription;
                 let conflicts = T::conflicts((item, &member.profile.subscription), (held, theirs));
-                assert!(!conflicts, "an item has one owner: {item:?} of {id} goes to {}", member.id);
+                // The simulation has to notice that bug by what members see.
+                assert!(
+                    !conflicts || planted(Bug::AssignedBeforeRevoked),
+                    "an item has one owner: {item:?} of {id} goes to {}",
+                    member.id
+                );
             }
         }
     }

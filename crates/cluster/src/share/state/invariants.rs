@@ -2,6 +2,7 @@
 
 use super::{Entry, Operation, ShareStateShard};
 use crate::invariants::VISITED_MAX;
+use crate::planted::{Bug, planted};
 use crate::share::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
 
 impl ShareStateShard {
@@ -24,7 +25,9 @@ impl ShareStateShard {
         if matches!(operation, Operation::Initialize { .. }) {
             return;
         }
-        assert!(known.leader_epoch <= next.leader_epoch, "earlier leaders stay fenced: {known:?}, {next:?}");
+        // The simulation has to notice that bug by what members see.
+        let stays_fenced = known.leader_epoch <= next.leader_epoch || planted(Bug::ShareLeaderNotFenced);
+        assert!(stays_fenced, "earlier leaders stay fenced: {known:?}, {next:?}");
         assert!(before.start_offset <= after.start_offset, "only a reset goes back: {known:?}, {next:?}");
         if matches!(operation, Operation::Write { .. }) {
             let is_sorted = after.batches.is_sorted_by(|one, next| one.last_offset < next.first_offset);
