@@ -75,8 +75,14 @@ const TABLE: &[Row] = &[
         words: &["async fn", "std::net::"],
     },
     Row {
-        package: "ottla-sim",
+        package: "ottla-drivers",
         imports: &["ottla-protocol", "ottla-storage", "ottla-cluster", "ottla-partition"],
+        never: &["tokio", "tokio-util", "socket2", "rand", "getrandom"],
+        words: CLOCKS_AND_FILES,
+    },
+    Row {
+        package: "ottla-sim",
+        imports: &["ottla-protocol", "ottla-storage", "ottla-cluster", "ottla-partition", "ottla-drivers"],
         never: &["tokio", "tokio-util", "rand", "getrandom"],
         words: &["async fn", "std::net::", "std::fs::", "SystemTime", "HashMap", "HashSet"],
     },
@@ -87,6 +93,7 @@ const TABLE: &[Row] = &[
             "ottla-storage",
             "ottla-cluster",
             "ottla-partition",
+            "ottla-drivers",
             "ottla-pattern",
             "ottla-process",
             "ottla-resolver",
