@@ -3,19 +3,23 @@
 use std::collections::BTreeMap;
 
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::commit_copied_offsets::{
+    CommitCopiedOffsetsRequest, CommitCopiedOffsetsResponse, CopiedOffset, CopiedOffsetsTopic,
+};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-    OffsetCommitResponsePartition,
 };
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
 };
-use ottla_protocol::wire::Str;
+use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::wire::{Message, Str};
 
 use crate::client::Client;
 use crate::coordinator;
 use crate::error::{Error, check, code_of};
 use crate::offsets::TopicPartition;
+use crate::retry::Retries;
 
 /// These versions identify topics by name.
 const OFFSET_COMMIT_VERSIONS: (i16, i16) = (2, 9);
@@ -142,34 +146,95 @@ pub(crate) async fn commit_with_metadata(
             }),
         }
     }
-    let judge = |response: &OffsetCommitResponse| {
-        for topic in &response.topics {
-            for partition in topic.partitions.iter().filter(|partition| !is_gone(partition)) {
-                check(partition.error_code, |code| {
-                    refusal(&committer.group, &topic.name, partition.partition_index, code)
-                })?;
-            }
-        }
-        Ok(())
+    let results = |response: &OffsetCommitResponse| {
+        let topics = response.topics.iter();
+        topics
+            .flat_map(|topic| {
+                topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
+            })
+            .collect()
     };
-    let response =
-        coordinator::ask(client, &committer.group, &request, OFFSET_COMMIT_VERSIONS, judge).await?;
-    for topic in &response.topics {
-        // Not retried: the topic has been deleted, and a member that waits here would delay the rebalance of its whole
-        // group.
-        if let Some(gone) = topic.partitions.iter().find(|partition| is_gone(partition)) {
-            return Err(Error::partition(
-                &topic.name,
-                gone.partition_index,
-                ErrorCode::UnknownTopicOrPartition,
-            ));
-        }
-    }
-    Ok(())
+    send(client, &committer.group, &request, OFFSET_COMMIT_VERSIONS, results).await
 }
 
-fn is_gone(partition: &OffsetCommitResponsePartition) -> bool {
-    partition.error_code == ErrorCode::UnknownTopicOrPartition.code()
+/// Stores offsets from another cluster, for topics that are closed for a copy.
+pub(crate) async fn commit_copied(
+    client: &Client,
+    group: &str,
+    offsets: &[(TopicPartition, CommittedOffset)],
+) -> Result<(), Error> {
+    let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|offsets| {
+        let partitions = offsets.iter().map(|(place, committed)| CopiedOffset {
+            partition_index: place.partition,
+            committed_offset: committed.offset,
+            committed_metadata: Str::from(&committed.metadata),
+            ..Default::default()
+        });
+        CopiedOffsetsTopic {
+            name: offsets[0].0.topic.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    let request =
+        CommitCopiedOffsetsRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
+    let results = |response: &CommitCopiedOffsetsResponse| {
+        let topics = response.topics.iter();
+        topics
+            .flat_map(|topic| {
+                topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index, it.error_code))
+            })
+            .collect()
+    };
+    match send(client, group, &request, (0, 0), results).await {
+        // An older coordinator knows them by their leader epoch.
+        Err(Error::Unsupported { .. }) => {
+            let mut marked = offsets.to_vec();
+            marked.iter_mut().for_each(|(_, committed)| committed.leader_epoch = LeaderEpoch::COPIED.0);
+            commit_with_metadata(client, &Committer::without_membership(group), &marked).await
+        }
+        sent => sent,
+    }
+}
+
+/// Sends a commit. `results` are topic, partition and error code.
+async fn send<Q: Message, R: Message>(
+    client: &Client,
+    group: &str,
+    request: &Q,
+    versions: (i16, i16),
+    results: impl Fn(&R) -> Vec<(Str, i32, i16)>,
+) -> Result<(), Error> {
+    const GONE: ErrorCode = ErrorCode::UnknownTopicOrPartition;
+    let judge = |response: &R| {
+        let mut results = results(response).into_iter().filter(|(.., code)| *code != GONE.code());
+        results.try_for_each(|(topic, partition, code)| {
+            check(code, |code| refusal(group, &topic, partition, code))
+        })
+    };
+    let response = coordinator::ask(client, group, request, versions, judge).await?;
+    // Not retried: the topic has been deleted, and a member that waits here would delay the rebalance of its whole group.
+    match results(&response).iter().find(|(.., code)| *code == GONE.code()) {
+        Some((topic, partition, _)) => Err(Error::partition(topic, *partition, GONE)),
+        None => Ok(()),
+    }
+}
+
+/// Repeats a commit while its coordinator does not know a topic: it may learn of a new one a little later than the
+/// leaders of its partitions.
+pub(crate) async fn until_topics_are_known<F: Future<Output = Result<(), Error>>>(
+    client: &Client,
+    commit: impl Fn() -> F,
+) -> Result<(), Error> {
+    let mut retries = Retries::new("committing offsets", client.unknown_topic_max());
+    loop {
+        match commit().await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                retries.pause(error.clone()).await.map_err(|_late| error)?;
+            }
+            committed => return committed,
+        }
+    }
 }
 
 /// The error for a code that a commit got for a partition. Some codes concern the whole group.

@@ -331,6 +331,7 @@ impl Error {
             Error::Connection { source, .. } => {
                 matches!(source, ClientError::Closed(_) | ClientError::Timeout(_))
             }
+            // Older brokers lack the field `ChangedNothing`, and say it only in words.
             Error::Topic { code: ErrorCode::RequestTimedOut, message, .. }
             | Error::Refused { code: ErrorCode::RequestTimedOut, message, .. } => {
                 message.as_ref().is_none_or(|said| !said.ends_with(CHANGED_NOTHING))
@@ -462,12 +463,8 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         // Also the code of a cluster without transactions, where no right would help.
         (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
         // Also the code of a cluster whose programs are new enough, but whose level is not finalized.
-        (_, Some(said))
-            if code == ErrorCode::UnsupportedVersion && said.contains("ottla cluster upgrade") =>
-        {
-            said.clone()
-        }
-        // Also the code for a group of another type.
+        (_, Some(said)) if code == ErrorCode::UnsupportedVersion => said.clone(),
+        // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
             format!("the id belongs to a group of another type: choose another one ({said})")
         }

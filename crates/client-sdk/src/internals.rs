@@ -9,8 +9,10 @@ use ottla_protocol::wire::{Message, Str};
 
 use crate::connection::{Connection, api_key};
 use crate::retry::{Retries, TIMEOUT_MAX};
-use crate::{Client, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
-use crate::{coordinator, error, offsets};
+use crate::{
+    Client, CommittedOffset, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition,
+};
+use crate::{committed, coordinator, error, offsets};
 
 /// The time limits of a client, as [`ClientOptions`](crate::ClientOptions) describes them.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +79,15 @@ pub async fn ask_coordinator<Q: Message, R: Message>(
     judge: impl Fn(&R) -> Result<(), Error>,
 ) -> Result<R, Error> {
     coordinator::ask(client, group, request, versions, judge).await
+}
+
+/// Stores a group's offsets from another cluster, for topics that are closed for a copy. They replace none that a client has committed.
+pub async fn commit_copied(
+    client: &Client,
+    group: &str,
+    offsets: &[(TopicPartition, CommittedOffset)],
+) -> Result<(), Error> {
+    committed::until_topics_are_known(client, || committed::commit_copied(client, group, offsets)).await
 }
 
 /// The attempts of one call.

@@ -128,6 +128,14 @@ impl Retries {
     /// # Errors
     /// Returns `error` if it is not retriable, or `TimedOut` with it if the deadline comes before the next attempt.
     pub async fn pause(&mut self, error: Error) -> Result<(), Error> {
+        let is_without_answer = error.is_without_answer();
+        self.pause_without_effect(error).await?;
+        self.lost_answer |= is_without_answer;
+        Ok(())
+    }
+
+    /// Like `pause`, after an attempt that is known to have had no effect.
+    pub async fn pause_without_effect(&mut self, error: Error) -> Result<(), Error> {
         if !error.is_retriable() {
             return Err(error);
         }
@@ -136,7 +144,6 @@ impl Retries {
             return Err(if matches!(error, Error::TimedOut { .. }) { error } else { self.late(error) });
         }
         tracing::debug!(what = self.what, %error, ?pause, "try again");
-        self.lost_answer |= error.is_without_answer();
         self.last = Some(error);
         sleep(pause).await;
         Ok(())

@@ -232,13 +232,19 @@ impl RequestError {
         }
     }
 
+    /// Whether `Q` has had no effect, although the error code leaves that open.
+    #[must_use]
+    pub const fn changed_nothing<Q: LeaderRequest>(&self) -> bool {
+        matches!(self, Self::TimedOut) && !Q::RULES.may_repeat
+    }
+
     /// The error message for a client that has sent `Q`.
     #[must_use]
     pub fn message<Q: LeaderRequest>(&self) -> String {
         match self {
             // The reason contains file names.
             Self::Fenced(_) => "the metadata log has failed".to_owned(),
-            Self::TimedOut if !Q::RULES.may_repeat => format!("{self}; {CHANGED_NOTHING}"),
+            _ if self.changed_nothing::<Q>() => format!("{self}; {CHANGED_NOTHING}"),
             other => other.to_string(),
         }
     }

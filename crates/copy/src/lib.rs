@@ -7,8 +7,8 @@
 //! 1. `copy::engine` asks a `Source` for its catalog, and a `Sink` for what it holds. `ClusterSink` creates the topics and claims them with
 //!    AlterCopies: the metadata then closes them to writes and cleaning, and fences earlier runs. What the sink holds is the only record of progress.
 //! 2. Each round reads positions, then bounds, and transfers what is missing. AppendBatches leads to `Partition::append_copied`, which stamps the
-//!    leader epoch and appends as a follower does, gaps included; replication is the usual one. Positions are committed with
-//!    `LeaderEpoch::COPIED`, and give way to those of clients.
+//!    leader epoch and appends as a follower does, gaps included; replication is the usual one. Positions are stored with
+//!    CommitCopiedOffsets, and give way to those of clients.
 //! 3. `copy::cut` chooses the end: all below some offsets, and beyond them only the rest of each transaction that crosses them. Such a tail has
 //!    gaps, so the sink stores the cut before it is written.
 //! 4. Opening puts the ends into the metadata as marks, and raises the leader epochs, so that every follower knows a mark before it passes it.

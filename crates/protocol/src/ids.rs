@@ -45,7 +45,8 @@ impl Offset {
 impl LeaderEpoch {
     /// Unknown epoch (-1 on the wire).
     pub const NONE: Self = Self(-1);
-    /// Marks a committed position that was copied from another cluster, and gives way to one that a client commits.
+    /// Marks a copied offset where no field does: in its stored record, and in an OffsetCommit from or to a program that does not know
+    /// CommitCopiedOffsets.
     pub const COPIED: Self = Self(-2);
 }
 

@@ -13,6 +13,6 @@ pub mod settings;
 pub mod text;
 pub mod wire;
 
-/// Ends an error message if the request has had no effect, although its error code leaves that open, as REQUEST_TIMED_OUT does.
-/// Clients look for it: when they retry, they know that whatever exists already is not from the first attempt.
+/// Ends the error message of a response that [changed nothing](wire::Message::changed_nothing). Brokers and clients from before that
+/// field have only these words, so they must stay as they are.
 pub const CHANGED_NOTHING: &str = "this request has changed nothing";

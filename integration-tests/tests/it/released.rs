@@ -3,13 +3,19 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use ottla_integration_tests::{Broker, BrokerOptions, Cluster, broker, reference_data, work_directory};
+use ottla_integration_tests::program::Program;
+use ottla_integration_tests::{
+    Broker, BrokerOptions, Cluster, broker, reference_data, wait_until, work_directory,
+};
 
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
 use crate::upgrade::{assert_serves_transactions, set_quota, transactional_producer};
+
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
@@ -56,11 +62,17 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     readers.end();
 }
 
-/// Runs the `ottla` in `programs` in the directory `place`, and returns its output. The words are separated by blanks.
-fn ottla(programs: &Path, broker: &Broker, place: &Path, words: &str) -> String {
+/// The `ottla` in `programs`, in the directory `place`. The words are separated by blanks.
+fn command(programs: &Path, broker: &Broker, place: &Path, words: &str) -> Command {
     let mut command = Command::new(programs.join("ottla"));
     command.args(["--bootstrap", &broker.bootstrap()]).args(words.split(' '));
-    let output = command.env("OTTLA_CONFIG", "/dev/null").current_dir(place).output().expect("it starts");
+    command.env("OTTLA_CONFIG", "/dev/null").current_dir(place);
+    command
+}
+
+/// Runs it, and returns its output.
+fn ottla(programs: &Path, broker: &Broker, place: &Path, words: &str) -> String {
+    let output = command(programs, broker, place, words).output().expect("it starts");
     assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
@@ -110,4 +122,57 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
     let target = start(&present, "restored");
     ottla(&present, &target, place, "restore backups");
     assert_eq!(ottla(&present, &target, place, "consume orders"), "0\n1\n2\n3\n");
+}
+
+#[test]
+fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these() {
+    let (released, present) = (broker::released(), broker::programs());
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let place = work.path();
+    let start = |programs: &Path, data: &str| {
+        let options = BrokerOptions::default().programs(programs).directory(&place.join(data));
+        options.set("group.initial.rebalance.delay.ms", 0).set("offsets.topic.num.partitions", 1).start()
+    };
+    let run = |broker: &Broker, words: &str| ottla(&present, broker, place, words);
+    let position = |broker: &Broker, group: &str| {
+        let output = command(&present, broker, place, &format!("group describe {group} -o json")).output();
+        let row = serde_json::from_slice::<serde_json::Value>(&output.expect("it starts").stdout);
+        row.ok()?["committed"].as_i64()
+    };
+    let source = start(&present, "source");
+    std::fs::write(place.join("input"), "0\n1\n2\n3\n4\n").expect("a file");
+    run(&source, "topic create orders --partitions 1");
+    run(&source, "produce orders input");
+    let move_groups = |offset: i64| {
+        for group in ["switched", "staying"] {
+            run(&source, &format!("group reset {group} --topic orders --to {offset}"));
+        }
+    };
+    let migrate = format!("migrate --from {}", source.bootstrap());
+    // One version's command begins with the other's broker, and ends with its own on the same data.
+    for (one, other, data) in [(&present, &released, "upgraded"), (&released, &present, "downgraded")] {
+        move_groups(1);
+        let mut target = start(other, data);
+        let follower = Program::start(&mut command(one, &target, place, &format!("{migrate} --follow")));
+        let await_position = |group: &str, offset: i64| {
+            wait_until(WAIT_MAX, "a copied position", || {
+                (position(&target, group) == Some(offset)).then_some(())
+            });
+        };
+        await_position("switched", 1);
+        assert_eq!(run(&target, "consume orders --group switched --count 2"), "1\n2\n");
+        move_groups(4);
+        await_position("staying", 4);
+        drop(follower);
+        target.kill();
+
+        move_groups(5);
+        let target = start(one, data);
+        ottla(one, &target, place, &format!("{migrate} --finish"));
+        assert_eq!(
+            ["switched", "staying"].map(|group| position(&target, group)),
+            [Some(3), Some(5)],
+            "{data}"
+        );
+    }
 }

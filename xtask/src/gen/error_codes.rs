@@ -30,7 +30,9 @@ pub fn method(message: &Message, s: &Struct) -> Option<String> {
 fn visit(message: &Message, field: &Field) -> Option<String> {
     let place = format!("self.{}", names::field(&field.name));
     match &field.ty {
-        Type::Int16 if FIELDS.contains(&field.name.as_str()) && !field.array => Some(format!("f({place});")),
+        Type::Int16 if FIELDS.contains(&field.name.as_str()) && !field.array && !field.quoted => {
+            Some(format!("f({place});"))
+        }
         Type::Struct(name) => {
             let nested = message.structs.iter().find(|nested| nested.name == *name)?;
             method(message, nested)?;

@@ -84,6 +84,7 @@ fn field(line: &Line<'_>) -> Result<Field> {
         default: None,
         ignorable: false,
         key: false,
+        quoted: false,
         domain: None,
         never_flexible: false,
         description: line.comment.to_owned(),
@@ -97,6 +98,7 @@ fn field(line: &Line<'_>) -> Result<Field> {
             Some(("flexible", "none")) => field.never_flexible = true,
             None if *attribute == "ignorable" => field.ignorable = true,
             None if *attribute == "key" => field.key = true,
+            None if *attribute == "quoted" => field.quoted = true,
             _ => bail!("unknown attribute {attribute}"),
         }
     }

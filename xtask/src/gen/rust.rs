@@ -486,9 +486,10 @@ impl Context<'_> {
         let flexible = m.flexible.map_or("None".to_owned(), |r| format!("Some({})", r.min));
         let visit = self.error_codes(s).map_or("", |_| VISIT);
         let throttle = if s.fields.iter().any(|f| self.is_throttle_time(f)) { THROTTLE } else { "" };
+        let unchanged = if s.fields.iter().any(|f| f.name == "ChangedNothing") { UNCHANGED } else { "" };
         line!(
             out,
-            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}{throttle}\n}}\n",
+            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}{throttle}{unchanged}\n}}\n",
             name = s.name,
             min = m.versions.min,
             max = m.versions.max,
@@ -500,6 +501,8 @@ const VISIT: &str =
     "\n\n    fn error_codes(&self, f: &mut dyn FnMut(i16)) {\n        self.error_codes(f);\n    }";
 
 const THROTTLE: &str = "\n\n    fn throttle_time_ms(&self) -> i32 {\n        self.throttle_time_ms\n    }";
+
+const UNCHANGED: &str = "\n\n    fn changed_nothing(&self) -> bool {\n        self.changed_nothing\n    }\n\n    fn set_changed_nothing(&mut self) {\n        self.changed_nothing = true;\n    }";
 
 fn method(ty: &Type) -> &'static str {
     match ty {

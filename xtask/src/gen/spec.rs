@@ -101,6 +101,8 @@ pub struct Field {
     pub default: Option<String>,
     pub ignorable: bool,
     pub key: bool,
+    /// An error code that another request has got.
+    pub quoted: bool,
     pub domain: Option<String>,
     /// Encoded in the classic form even in flexible versions (the client id of the request header).
     pub never_flexible: bool,

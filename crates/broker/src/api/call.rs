@@ -107,14 +107,7 @@ impl Call {
     /// Counts the errors that a reply carries.
     pub(crate) fn count_errors<T: Message>(&self, response: &T) {
         let api = self.state.metrics.api(self.key.code());
-        // After its own code, ExplainClients lists those of other requests, which have been counted.
-        let mut left = if self.key == ApiKey::ExplainClients { 1 } else { usize::MAX };
-        response.error_codes(&mut |code| {
-            if left > 0 {
-                left -= 1;
-                api.error(code);
-            }
-        });
+        response.error_codes(&mut |code| api.error(code));
     }
 }
 

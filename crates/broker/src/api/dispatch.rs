@@ -10,13 +10,11 @@ use ottla_protocol::wire::Reader;
 use ottla_transport::server::{ConnectionInfo, Reply, Service};
 
 use crate::api::call::Call;
-use crate::api::cluster::api_versions;
 use crate::api::metering;
-use crate::api::records::produce_old;
 use crate::api::request::RawRequest;
 use crate::api::security::sasl_authenticate;
 use crate::api::state::State;
-use crate::api::table::{self, takes_long};
+use crate::api::table::{self, Observed, takes_long};
 use crate::limits::{DECODED_BYTES_MAX, REQUEST_BYTES_INLINE_MAX};
 
 /// The service behind every client listener.
@@ -66,35 +64,30 @@ impl Dispatch {
         let mut reader = Reader::bounded(frame, DECODED_BYTES_MAX);
         let header = RequestHeader::read(&mut reader, key.request_header_version(version));
         reader.check().map_err(|error| format!("invalid request header: {error}"))?;
-        let meter = metering::meter(&self.state, connection, key, header.client_id.as_deref());
-        let call =
-            Call::new(self.state.clone(), key, version, header.correlation_id, received, meter.clone());
         let (api, (oldest, newest)) = table::find(key)
             .zip(key.served_versions())
             .ok_or_else(|| format!("{} is not supported", key.name()))?;
+        let meter = metering::meter(&self.state, connection, key, api.quota, header.client_id.as_deref());
+        let call =
+            Call::new(self.state.clone(), key, version, header.correlation_id, received, meter.clone());
         if (0..oldest).contains(&version) {
             let api = key.name();
             let sent = format_args!("{api} version {version}, and the oldest that is served is {oldest}");
             self.state.old_clients.name(connection, header.client_id.as_deref(), sent);
         }
         if version < oldest || version > newest {
-            return match key {
-                ApiKey::ApiVersions => Ok(api_versions::too_new(&call)),
-                ApiKey::Produce if version >= 0 && version < oldest => {
-                    produce_old::handle(&call, &mut reader)
-                }
-                _ => Err(format!("{} version {version} is not supported", key.name())),
-            };
+            return (api.unsupported)(&call, &mut reader)
+                .unwrap_or_else(|| Err(format!("{} version {version} is not supported", key.name())));
         }
-        // The frequent ones are spared this: the fetches of consumers are noted by their handlers.
-        if !matches!(key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ReportDurable) {
-            self.state.observations.request(connection, header.client_id.as_deref(), key);
+        if api.observed != Observed::Nothing {
+            let is_producer = api.observed == Observed::AsProducer;
+            self.state.observations.request(connection, header.client_id.as_deref(), is_producer);
         }
         let client_id = header.client_id.as_ref();
         let raw = RawRequest { state: &self.state, call, connection, client_id, rights: api.rights, reader };
         match meter {
             None => (api.serve)(raw),
-            Some(meter) => metering::serve(meter, key, frame_bytes, || (api.serve)(raw)),
+            Some(meter) => metering::serve(meter, api.quota, frame_bytes, || (api.serve)(raw)),
         }
     }
 }

@@ -17,14 +17,9 @@ pub(super) fn meter(
     state: &State,
     connection: &Arc<ConnectionInfo>,
     key: ApiKey,
+    kind: QuotaKind,
     client_id: Option<&str>,
 ) -> Option<Arc<Meter>> {
-    let kind = match key {
-        // Not AppendBatches: a copy brings the quotas of its source along, and would be held to the rate of one producer.
-        ApiKey::Produce => QuotaKind::Produce,
-        ApiKey::Fetch | ApiKey::ShareFetch => QuotaKind::Fetch,
-        _ => QuotaKind::ControllerMutation,
-    };
     let meter = state.quotas.meter(connection, client_id, kind)?;
     // The right alone is not enough: super users have it, and without logins everybody. Nor is the API, since brokers also produce and list
     // offsets, on connections that a mute would close to their other requests.
@@ -43,11 +38,11 @@ fn is_id_of_broker(client_id: &str) -> bool {
 /// for a commit. The request's own time is known only when its response is encoded, so the next request pauses for it.
 pub(super) fn serve(
     meter: Arc<Meter>,
-    key: ApiKey,
+    kind: QuotaKind,
     frame_bytes: usize,
     serve: impl FnOnce() -> Result<Reply, String>,
 ) -> Result<Reply, String> {
-    if key == ApiKey::Produce {
+    if kind == QuotaKind::Produce {
         meter.throttle(QuotaKind::Produce, frame_bytes as f64);
     }
     if !meter.has_quota(QuotaKind::Request) {

@@ -7,7 +7,6 @@ use ottla_cluster::groups::Client;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{ErrorResponse, LeaderRequest};
 use ottla_process::audit::{Change, ClientIdentity};
-use ottla_protocol::generated::ApiKey;
 use ottla_protocol::wire::{Message, Reader, Str};
 use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
@@ -17,7 +16,6 @@ use crate::api::guard::{Guarded, Verdict};
 use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
 use crate::membership::controller_client::ControllerClient;
-use crate::partitions::replication::leader;
 use crate::security::authorization::Right;
 use crate::shards;
 
@@ -136,15 +134,9 @@ impl RawRequest<'_> {
 
     /// Fails if this broker is isolated and other brokers have taken over: its outdated metadata would send clients back to it forever.
     /// Closing the connection makes them try another broker. If no other broker responds at all, they may be dead, and clients can still
-    /// read here.
-    pub(crate) fn check_not_stale(&self) -> Result<(), String> {
-        let (state, key) = (self.state, self.call.key);
-        let is_stale = state.controller.is_isolated()
-            && (key != ApiKey::OffsetFetch && leader::has_stale_leaders(&state.partitions.topics)
-                || key != ApiKey::Metadata && state.groups.are_isolated()
-                || key == ApiKey::FindCoordinator
-                    && (state.transactions.are_isolated() || state.share_states.are_isolated()));
-        if is_stale {
+    /// read here. `is_taken_over` says that of the roles which the response would name.
+    pub(crate) fn check_not_stale(&self, is_taken_over: fn(&State) -> bool) -> Result<(), String> {
+        if self.state.controller.is_isolated() && is_taken_over(self.state) {
             Err("this broker is isolated, and its metadata is out of date".to_owned())
         } else {
             Ok(())

@@ -1,11 +1,12 @@
-//! One row for each API: the rights that it needs, whether it takes long, and its handler. The rights are those of Kafka's documentation
-//! ("Operations and Resources on Protocols"); `docs/security.md` shows the same table.
+//! One row for each API: the rights that it needs, whether it takes long, its handler, and where it differs from most. The rights are those
+//! of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md` shows the same table.
 
 use ottla_cluster::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
 };
 use ottla_cluster::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use ottla_cluster::quotas::QuotaKind;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
@@ -19,13 +20,16 @@ use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassi
 use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
+use ottla_protocol::wire::Reader;
 use ottla_transport::server::Reply;
 
+use super::call::Call;
 use super::request::{RawRequest, hold_next_requests};
 use super::{cluster, groups, records, security, share_groups, share_state, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
+use Observed::{AsProducer, Nothing};
 
 pub(crate) struct Api {
     key: ApiKey,
@@ -34,7 +38,37 @@ pub(crate) struct Api {
     pub rights: &'static [Right],
     long: Long,
     pub serve: Serve,
+    /// The quota that it may be charged to, besides that of request time.
+    pub quota: QuotaKind,
+    pub observed: Observed,
+    /// Answers a version that is not served. With `None` the connection is closed.
+    pub unsupported: Unsupported,
 }
+
+impl Api {
+    const fn quota(self, quota: QuotaKind) -> Self {
+        Self { quota, ..self }
+    }
+
+    const fn observed(self, observed: Observed) -> Self {
+        Self { observed, ..self }
+    }
+
+    const fn unsupported(self, unsupported: Unsupported) -> Self {
+        Self { unsupported, ..self }
+    }
+}
+
+/// What is noted about the sender of each request, for ExplainClients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Observed {
+    /// The API is too frequent for that. The fetches of consumers are sampled by their handlers.
+    Nothing,
+    AsClient,
+    AsProducer,
+}
+
+type Unsupported = fn(&Call, &mut Reader) -> Option<Result<Reply, String>>;
 
 pub(crate) type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
 
@@ -53,19 +87,21 @@ enum Long {
 const LARGE: Long = Above(REQUEST_BYTES_INLINE_MAX);
 
 const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
-    Api { key, rights, long, serve }
+    let (quota, observed) = (QuotaKind::ControllerMutation, Observed::AsClient);
+    Api { key, rights, long, serve, quota, observed, unsupported: |_, _| None }
 }
 
 /// The most frequent ones come first.
 #[rustfmt::skip]
 const TABLE: &[Api] = &[
     // Batches of records have limits of their own.
-    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve),
-    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve),
-    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, records::share_fetch::serve),
+    row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve)
+        .quota(QuotaKind::Produce).observed(Nothing).unsupported(produce_too_old),
+    row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
+    row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, records::share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
     row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, records::share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements.
-    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve),
+    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve).observed(Nothing),
     row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),
     row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
         IfLargeOrManyPartitions, topics::metadata::serve),
@@ -92,14 +128,14 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeGroups, &[(Group, Describe)], Always, |raw| raw.via_group(groups::describe_groups::handle)),
     row(ApiKey::ListGroups, &[(Cluster, Describe), (Group, Describe)], Always, |raw| raw.now(groups::list_groups::handle)),
     row(ApiKey::SaslHandshake, &[], LARGE, security::sasl_handshake::serve),
-    row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve),
+    row(ApiKey::ApiVersions, &[], LARGE, cluster::api_versions::serve).unsupported(|call, _| Some(Ok(cluster::api_versions::too_new(call)))),
     row(ApiKey::CreateTopics, &[(Cluster, Create), (Topic, Create), (Topic, DescribeConfigs)],
         LARGE, |raw| raw.later(topics::create_topics::handle)),
     row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
     row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
-        LARGE, records::init_producer_id::serve),
+        LARGE, records::init_producer_id::serve).observed(AsProducer),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
         LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
     row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)],
@@ -166,9 +202,16 @@ const TABLE: &[Api] = &[
         Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
     // As with Produce, its time is that of a checksum and a write.
+    // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
     row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve),
     row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterCopiesRequest>()),
+    row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle)),
 ];
+
+fn produce_too_old(call: &Call, reader: &mut Reader) -> Option<Result<Reply, String>> {
+    let (oldest, _newest) = call.key.served_versions()?;
+    (0..oldest).contains(&call.version).then(|| records::produce_old::handle(call, reader))
+}
 
 pub(crate) fn find(key: ApiKey) -> Option<&'static Api> {
     TABLE.iter().find(|api| api.key == key)

@@ -17,7 +17,7 @@ use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPar
 use ottla_protocol::generated::create_topics::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use ottla_protocol::wire::Str;
+use ottla_protocol::wire::{Message, Str};
 use ottla_transport::server::LogGate;
 use tokio::sync::watch;
 
@@ -121,10 +121,15 @@ impl ControllerClient {
         // After NOT_CONTROLLER the client would look for another controller, but there is none.
         let is_unled = began.elapsed() >= wait && !self.coordinator.is_led();
         let why = decided.as_ref().err().map(|error| error_text(&error.message::<Q>()));
-        self.applied(decided).await.unwrap_or_else(|code| match code {
+        let changed_nothing = decided.as_ref().is_err_and(RequestError::changed_nothing::<Q>);
+        let mut response = self.applied(decided).await.unwrap_or_else(|code| match code {
             ErrorCode::NotController if is_unled => request.error_response(ErrorCode::RequestTimedOut, why),
             code => request.error_response(code, why),
-        })
+        });
+        if changed_nothing {
+            response.set_changed_nothing();
+        }
+        response
     }
 
     /// CreateTopics.
@@ -226,7 +231,6 @@ mod tests {
     use ottla_protocol::generated::forward::ForwardResponse;
     use ottla_protocol::generated::incremental_alter_configs::IncrementalAlterConfigsRequest;
     use ottla_protocol::ids::BrokerId;
-    use ottla_protocol::wire::Message as _;
     use ottla_transport::network::{Connecting, Established, Network};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::task::JoinSet;
@@ -303,10 +307,15 @@ mod tests {
         let topic = CreatableTopic { name: "a".into(), ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 100, ..Default::default() };
         let answered = tokio::time::timeout(Duration::from_secs(10), controller.create_topics(request));
-        let told = answered.await.expect("long before the broker gives up").topics.remove(0);
+        let mut response = answered.await.expect("long before the broker gives up");
+        assert!(response.changed_nothing);
+        let told = response.topics.remove(0);
         assert_eq!(told.error_code, ErrorCode::RequestTimedOut.code());
         let why = told.error_message.unwrap();
-        assert!(why.contains("quorum has no leader") && why.contains("changed nothing"), "{why}");
+        assert!(
+            why.contains("quorum has no leader") && why.ends_with("; this request has changed nothing"),
+            "{why}"
+        );
 
         // After several attempts, it is not known whether one of them had an effect.
         let request =
@@ -326,6 +335,7 @@ mod tests {
             let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
             let response = controller.create_topics(request).await;
             assert_eq!(response.topics[0].error_code, code.code(), "{successor} leads");
+            assert!(!response.changed_nothing, "the deposed coordinator may have created it");
         }
     }
 

@@ -50,8 +50,8 @@ impl Observations {
     }
 
     /// Notes who sends a request. What is reported by a connection's id is ignored before this or [`Observations::fetching`].
-    pub(crate) fn request(&self, info: &Arc<ConnectionInfo>, client_id: Option<&str>, api: ApiKey) {
-        self.named(info, client_id).produces |= api == ApiKey::InitProducerId;
+    pub(crate) fn request(&self, info: &Arc<ConnectionInfo>, client_id: Option<&str>, is_producer: bool) {
+        self.named(info, client_id).produces |= is_producer;
     }
 
     /// Notes a consumer's fetch. Returns whether its positions are due for [`Observations::sample`].

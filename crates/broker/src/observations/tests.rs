@@ -16,7 +16,7 @@ fn connect(observations: &Observations, id: u64, user: &str) -> Arc<ConnectionIn
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     let info = Arc::new(ConnectionInfo::new(id, address, address, "TEST".into()));
     info.set_principal(format!("User:{user}"));
-    observations.request(&info, Some(user), ApiKey::FindCoordinator);
+    observations.request(&info, Some(user), false);
     observations.group(id, "g");
     info
 }

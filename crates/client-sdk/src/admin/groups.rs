@@ -19,7 +19,6 @@ use crate::coordinator;
 use crate::error::{Error, check};
 use crate::group::membership;
 use crate::offsets::TopicPartition;
-use crate::retry::Retries;
 
 const LIST_GROUPS_VERSIONS: (i16, i16) = (0, 5);
 const DESCRIBE_GROUPS_VERSIONS: (i16, i16) = (0, 5);
@@ -306,16 +305,8 @@ impl Admin {
         offsets: &[(TopicPartition, CommittedOffset)],
     ) -> Result<(), Error> {
         let committer = Committer::without_membership(group);
-        // The coordinator may learn of a new topic a little later than the leaders of its partitions.
-        let mut retries = Retries::new("committing offsets", self.client.unknown_topic_max());
-        loop {
-            match committed::commit_with_metadata(&self.client, &committer, offsets).await {
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                    retries.pause(error.clone()).await.map_err(|_late| error)?;
-                }
-                committed => return committed,
-            }
-        }
+        let commit = || committed::commit_with_metadata(&self.client, &committer, offsets);
+        committed::until_topics_are_known(&self.client, commit).await
     }
 
     /// Deletes committed offsets of a group. This is only possible for topics that the group does not read now.

@@ -99,11 +99,13 @@ impl Admin {
         judge: impl Fn(&R) -> Result<(), Error>,
     ) -> Result<R, Error> {
         loop {
+            let mut changed_nothing = false;
             let answer = retries.attempt(async {
-                let response = match self.client.cluster().controller_id {
+                let response: R = match self.client.cluster().controller_id {
                     Some(controller) => self.client.call_broker(controller, request, versions).await?.0,
                     None => self.client.call_any(request, versions).await?,
                 };
+                changed_nothing = response.changed_nothing();
                 judge(&response).map(|()| response)
             });
             match answer.await {
@@ -119,7 +121,10 @@ impl Admin {
                     }
                     // The connection pauses. If that outlasts the call, the error should name the quota and not metadata.
                     let is_throttled = error.code() == Some(ErrorCode::ThrottlingQuotaExceeded);
-                    retries.pause(error).await?;
+                    match changed_nothing {
+                        true => retries.pause_without_effect(error).await?,
+                        false => retries.pause(error).await?,
+                    }
                     if !is_throttled {
                         self.client.refresh(&[], false, retries.left()).await?;
                     }

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use ottla_client_sdk::{
     Client, Error, ErrorCode, GroupMember, NewTopic, ScramMechanism, TopicPartition, Uuid,
 };
-use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterResponse;
 use ottla_protocol::generated::alter_partition_reassignments::{
@@ -62,12 +61,14 @@ pub fn answer(call: &mut Call, state: &mut BrokerState) -> Bytes {
             call.frame(&AlterUserScramCredentialsResponse { results, ..Default::default() })
         }
         ApiKey::CreateTopics => {
-            let (error_code, error_message) = match state.undecided.take() {
-                Some((code, message)) => (code.code(), Some(message.into())),
-                None => (unless_made(ErrorCode::TopicAlreadyExists), None),
+            let (error_code, error_message, changed_nothing) = match state.undecided.take() {
+                Some((code, message, changed_nothing)) => {
+                    (code.code(), Some(message.into()), changed_nothing)
+                }
+                None => (unless_made(ErrorCode::TopicAlreadyExists), None, false),
             };
             let topics = vec![CreatableTopicResult { error_code, error_message, ..Default::default() }];
-            call.frame(&CreateTopicsResponse { topics, ..Default::default() })
+            call.frame(&CreateTopicsResponse { topics, changed_nothing, ..Default::default() })
         }
         ApiKey::DeleteGroups => {
             let error_code = unless_made(ErrorCode::GroupIdNotFound);
@@ -138,7 +139,7 @@ async fn a_topic_that_was_made_before_the_controller_changed_is_ones_own() {
     let cases = [(new(), true, None), (new(), false, refused), (new().validate_only(true), true, refused)];
     for (topic, has_quorum, expected) in cases {
         let mut state = BrokerState::new(Vec::new());
-        state.undecided = Some((ErrorCode::NotController, "another one leads"));
+        state.undecided = Some((ErrorCode::NotController, "another one leads", false));
         state.served.extend(has_quorum.then_some((ApiKey::DescribeQuorum, 0, 2)));
         let broker = MockBroker::start(state);
         let admin = Client::connect(&broker.address.to_string()).await.unwrap().admin();
@@ -150,13 +151,16 @@ async fn a_topic_that_was_made_before_the_controller_changed_is_ones_own() {
 #[tokio::test]
 async fn a_topic_is_anothers_when_the_try_before_has_changed_nothing() {
     let refused = Some(ErrorCode::TopicAlreadyExists);
-    for (message, expected) in [("nobody knows what became of it", None), (CHANGED_NOTHING, refused)] {
+    let of_older_brokers = "no leader; this request has changed nothing";
+    for (message, changed_nothing, expected) in
+        [("no leader", false, None), ("no leader", true, refused), (of_older_brokers, false, refused)]
+    {
         let mut state = BrokerState::new(Vec::new());
-        state.undecided = Some((ErrorCode::RequestTimedOut, message));
+        state.undecided = Some((ErrorCode::RequestTimedOut, message, changed_nothing));
         let broker = MockBroker::start(state);
         let admin = Client::connect(&broker.address.to_string()).await.unwrap().admin();
         let created = admin.create_topic(&NewTopic::new("new")).await;
-        assert_eq!(created.err().and_then(|error| error.code()), expected, "{message}");
+        assert_eq!(created.err().and_then(|error| error.code()), expected, "{message}, {changed_nothing}");
     }
 }
 

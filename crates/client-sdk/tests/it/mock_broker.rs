@@ -69,8 +69,8 @@ pub struct BrokerState {
     pub names_dead: bool,
     /// The next request of this API is executed, but its response is lost.
     pub lost: Option<ApiKey>,
-    /// Error code and message for the next topic to be created, although it exists afterwards.
-    pub undecided: Option<(ErrorCode, &'static str)>,
+    /// Error code, message and `ChangedNothing` for the next topic to be created, although it exists afterwards.
+    pub undecided: Option<(ErrorCode, &'static str, bool)>,
     /// The pause that Produce responses demand.
     pub throttle_time_ms: i32,
     /// Changes that were made.

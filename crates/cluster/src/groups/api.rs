@@ -138,6 +138,8 @@ pub enum Request {
         /// Version of the request.
         version: i16,
     },
+    /// CommitCopiedOffsets, in the form of a [`Request::Commit`] that names no member.
+    CommitCopied(OffsetCommitRequest),
     /// TxnOffsetCommit, in the form of [`Request::Commit`]. The driver has verified that the producer's transaction includes this shard's
     /// partition.
     CommitInTransaction {
@@ -202,7 +204,7 @@ pub enum Reply {
     },
     /// To [`Request::ShareTask`].
     ShareJob(Result<ShareJob, Refusal>),
-    /// To [`Request::Commit`] and [`Request::CommitInTransaction`]; topics and partitions in the order of the request.
+    /// To [`Request::Commit`] and the other commits; topics and partitions in the order of the request.
     Commit(OffsetCommitResponse),
     /// To [`Request::EndTransaction`].
     EndTransaction(Result<(), ErrorCode>),

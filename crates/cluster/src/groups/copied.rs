@@ -1,23 +1,20 @@
 //! Copied positions: offsets that a group has committed in another cluster, for topics that are being copied from there. Consumers may
 //! have moved here already, so a copied position needs no empty group, and never replaces an offset that a client has committed here.
-//! It is stored with the leader epoch [`LeaderEpoch::COPIED`], which marks it in the log, too.
+//! In the log it is marked by the leader epoch [`LeaderEpoch::COPIED`].
 
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::offset_commit::OffsetCommitRequestPartition;
+use ottla_protocol::generated::offset_commit::OffsetCommitRequest;
 use ottla_protocol::ids::LeaderEpoch;
 
-use super::offsets::CommitRequest;
 use crate::image::MetadataImage;
 
-impl CommitRequest<'_> {
-    /// Whether the offset of this partition is a copied position.
-    pub fn copies(&self, partition: &OffsetCommitRequestPartition) -> bool {
-        partition.committed_leader_epoch == LeaderEpoch::COPIED.0
-            && self.producer.is_none()
-            && self.request.generation_id_or_member_epoch < 0
-            && self.request.member_id.is_empty()
-            && self.request.group_instance_id.is_none()
-    }
+/// Whether an OffsetCommit stands for CommitCopiedOffsets, which older versions of `ottla migrate` and `ottla restore` do not know.
+pub(super) fn is_marked(request: &OffsetCommitRequest) -> bool {
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.committed_leader_epoch == LeaderEpoch::COPIED.0)
+        && request.generation_id_or_member_epoch < 0
+        && request.member_id.is_empty()
+        && request.group_instance_id.is_none()
 }
 
 /// Only closed topics take copied positions.
@@ -30,7 +27,7 @@ pub(super) fn check_closed(image: &MetadataImage, topic: &str) -> Result<(), Err
     }
 }
 
-/// A leader epoch as clients commit and fetch it, which never marks a copied position.
+/// The leader epoch of a request or a record, without the mark.
 pub(super) fn unmarked(leader_epoch: i32) -> i32 {
     if leader_epoch == LeaderEpoch::COPIED.0 { LeaderEpoch::NONE.0 } else { leader_epoch }
 }

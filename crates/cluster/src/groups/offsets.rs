@@ -11,7 +11,7 @@ use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_protocol::ids::{LeaderEpoch, ProducerId, Uuid};
+use ottla_protocol::ids::{ProducerId, Uuid};
 use ottla_protocol::wire::Str;
 
 use super::classic::{ClassicGroup, State};
@@ -34,8 +34,10 @@ pub(super) type OffsetKey = (Str, i32);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CommittedOffset {
     pub offset: i64,
-    /// -1 when the client did not send it; [`LeaderEpoch::COPIED`] for a copied position.
+    /// -1 when the client did not send it.
     pub leader_epoch: i32,
+    /// Whether it is from another cluster, and gives way to an offset that a client commits here.
+    pub is_copied: bool,
     pub metadata: Str,
     pub commit_timestamp_ms: i64,
     /// Set only by old clients, which chose their own retention.
@@ -49,10 +51,6 @@ pub(super) struct CommittedOffset {
 impl CommittedOffset {
     fn held_bytes(&self) -> usize {
         OFFSET_BYTES + self.metadata.len()
-    }
-
-    fn is_copied(&self) -> bool {
-        self.leader_epoch == LeaderEpoch::COPIED.0
     }
 
     /// Whether it belongs to that topic, and not to an earlier one of the same name. Zeros match any topic.
@@ -253,21 +251,21 @@ impl Offsets {
         let pending =
             self.producers_of(topic, partition).filter_map(|id| self.pending.get(topic, (partition, id)));
         let mut stored = self.get(topic, partition).into_iter().chain(pending);
-        stored.any(|offset| !offset.is_copied() && offset.is_of(topic_id))
+        stored.any(|offset| !offset.is_copied && offset.is_of(topic_id))
             || self.writing.get(key).is_some_and(|writing| writing.count > writing.copied_count)
     }
 
     fn begin_writing(&mut self, key: &OffsetKey, offset: &CommittedOffset) {
         let writing = self.writing.entry(key.clone()).or_default();
         writing.count += 1;
-        writing.copied_count += usize::from(offset.is_copied());
+        writing.copied_count += usize::from(offset.is_copied);
         writing.topic_id = offset.topic_id;
     }
 
     fn end_writing(&mut self, key: &OffsetKey, offset: &CommittedOffset) {
         let Some(writing) = self.writing.get_mut(key) else { return };
         writing.count -= 1;
-        writing.copied_count -= usize::from(offset.is_copied());
+        writing.copied_count -= usize::from(offset.is_copied);
         if writing.count == 0 {
             self.writing.remove(key);
         }
@@ -282,6 +280,8 @@ pub(super) struct CommitRequest<'a> {
     pub request: &'a OffsetCommitRequest,
     pub version: i16,
     pub producer: Option<Producer>,
+    /// Whether its offsets are copied positions.
+    pub is_copy: bool,
 }
 
 /// By how many bytes a commit makes a group with these `offsets` grow. The first pending offset of a partition counts as the replacement
@@ -339,13 +339,11 @@ pub(super) fn commit_refused(request: &OffsetCommitRequest, code: ErrorCode) -> 
 
 impl Group {
     pub(super) fn commit(&mut self, cx: &mut Context<'_>, commit: &CommitRequest<'_>) {
-        let CommitRequest { request_id, client, request, producer, .. } = *commit;
+        let CommitRequest { request_id, client, request, producer, is_copy, .. } = *commit;
         let checked = match_kind!(&self.kind,
             classic => classic.check_commit(request, producer.is_some()),
             modern => check_commit(modern, cx.image, commit),
         );
-        let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-        let is_copy = partitions.all(|partition| commit.copies(partition));
         // The group's members do not keep copied positions out.
         if let Err(code) = checked
             && !(is_copy && code == ErrorCode::UnknownMemberId)
@@ -365,16 +363,13 @@ impl Group {
             let name = topic.name.detached();
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
                 let key = (name.clone(), partition.partition_index);
-                let leader_epoch = if !commit.copies(partition) {
-                    unmarked(partition.committed_leader_epoch)
-                } else if let Err(code) = check_closed(cx.image, &name) {
+                if is_copy && let Err(code) = check_closed(cx.image, &name) {
                     answer.error_code = code.code();
                     continue;
-                } else if self.core.offsets.has_own(&key, topic.topic_id) {
+                }
+                if is_copy && self.core.offsets.has_own(&key, topic.topic_id) {
                     continue;
-                } else {
-                    LeaderEpoch::COPIED.0
-                };
+                }
                 let metadata = partition.committed_metadata.clone().unwrap_or_default();
                 if is_too_large(&metadata, cx.config.offset_metadata_bytes_max) {
                     answer.error_code = ErrorCode::OffsetMetadataTooLarge.code();
@@ -382,7 +377,8 @@ impl Group {
                 }
                 let offset = CommittedOffset {
                     offset: partition.committed_offset,
-                    leader_epoch,
+                    leader_epoch: unmarked(partition.committed_leader_epoch),
+                    is_copied: is_copy,
                     metadata: metadata.detached(),
                     commit_timestamp_ms: cx.now.wall_ms,
                     expire_timestamp_ms: (request.retention_time_ms >= 0)
@@ -519,7 +515,7 @@ impl Core {
             Some(offset) => OffsetFetchResponsePartitions {
                 partition_index: partition,
                 committed_offset: offset.offset,
-                committed_leader_epoch: unmarked(offset.leader_epoch),
+                committed_leader_epoch: offset.leader_epoch,
                 metadata: Some(offset.metadata.clone()),
                 ..OffsetFetchResponsePartitions::default()
             },

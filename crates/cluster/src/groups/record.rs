@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::records::group::{
     GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue,
 };
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::{Reader, Str};
 
 use super::classic::ClassicGroup;
@@ -69,7 +70,7 @@ pub(super) fn offset_record(group_id: &Str, key: &OffsetKey, offset: &CommittedO
     let version = if offset.expire_timestamp_ms.is_some() { OFFSET_VALUE_WITH_EXPIRY } else { OFFSET_VALUE };
     let value = OffsetCommitValue {
         offset: offset.offset,
-        leader_epoch: offset.leader_epoch,
+        leader_epoch: if offset.is_copied { LeaderEpoch::COPIED.0 } else { offset.leader_epoch },
         metadata: offset.metadata.clone(),
         commit_timestamp: offset.commit_timestamp_ms,
         expire_timestamp: offset.expire_timestamp_ms.unwrap_or(-1),

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::group::{GroupMetadataValue, OffsetCommitValue};
-use ottla_protocol::ids::ProducerId;
+use ottla_protocol::ids::{LeaderEpoch, ProducerId};
 use ottla_protocol::wire::Str;
 
 use super::classic::{ClassicGroup, State};
 use super::consumer_group::Consumer;
 use super::context::Context;
+use super::copied::unmarked;
 use super::explain::Cause;
 use super::group::{Core, Group};
 use super::kind::{Kind, match_kind};
@@ -66,7 +67,8 @@ impl GroupShard {
 fn committed(value: &OffsetCommitValue, order: u64) -> CommittedOffset {
     CommittedOffset {
         offset: value.offset,
-        leader_epoch: value.leader_epoch,
+        leader_epoch: unmarked(value.leader_epoch),
+        is_copied: value.leader_epoch == LeaderEpoch::COPIED.0,
         metadata: value.metadata.clone(),
         commit_timestamp_ms: value.commit_timestamp,
         expire_timestamp_ms: (value.expire_timestamp >= 0).then_some(value.expire_timestamp),

@@ -26,7 +26,7 @@ use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
 use super::{
     Action, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply, Request,
-    RequestId, StoreError, StoreId, leave,
+    RequestId, StoreError, StoreId, copied, leave,
 };
 use crate::image::MetadataImage;
 
@@ -349,15 +349,28 @@ impl Machine for GroupShard {
             Request::ShareHeartbeat(request) => self.share_heartbeat(now, request_id, client, &request, out),
             Request::ShareTask { group_id, task } => self.share_task(now, request_id, &group_id, task, out),
             Request::Commit { ref request, version } => {
+                let (producer, is_copy) = (None, copied::is_marked(request));
                 self.commit(
                     now,
-                    &CommitRequest { request_id, client, request, version, producer: None },
+                    &CommitRequest { request_id, client, request, version, producer, is_copy },
+                    out,
+                );
+            }
+            Request::CommitCopied(ref request) => {
+                let (version, producer, is_copy) = (COMMIT_GROUP_NOT_FOUND_SINCE, None, true);
+                self.commit(
+                    now,
+                    &CommitRequest { request_id, client, request, version, producer, is_copy },
                     out,
                 );
             }
             Request::CommitInTransaction { ref request, version, producer } => {
-                let producer = Some(producer);
-                self.commit(now, &CommitRequest { request_id, client, request, version, producer }, out);
+                let (producer, is_copy) = (Some(producer), false);
+                self.commit(
+                    now,
+                    &CommitRequest { request_id, client, request, version, producer, is_copy },
+                    out,
+                );
             }
             // Never refused for lack of memory, which it frees. The log needs it even if nothing is pending: it fences the producer.
             Request::EndTransaction(marker) => {

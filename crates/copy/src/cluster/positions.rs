@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_client_sdk::internals::{Attempts, ask_coordinator, check};
+use ottla_client_sdk::internals::{Attempts, ask_coordinator, check, commit_copied};
 use ottla_client_sdk::{
     Client, CommittedOffset, Error as ClientError, ErrorCode, GroupListing, GroupType, TopicPartition,
 };
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
-use ottla_protocol::ids::LeaderEpoch;
 
 use crate::error::Error;
 use crate::model::{Position, Topic};
@@ -240,12 +239,10 @@ async fn store_committed(
     let commit = async |positions: &[&Position], has_metadata: bool| {
         let offsets = positions.iter().map(|position| {
             let metadata = if has_metadata { position.metadata.as_str() } else { "" };
-            let mut offset = CommittedOffset::new(position.offset, metadata);
-            offset.leader_epoch = LeaderEpoch::COPIED.0;
-            (place_of(position), offset)
+            (place_of(position), CommittedOffset::new(position.offset, metadata))
         });
         let offsets: Vec<_> = offsets.collect();
-        match client.admin().alter_committed_offsets(group, &offsets).await {
+        match commit_copied(client, group, &offsets).await {
             Err(error) if error.code() == Some(ErrorCode::OffsetMetadataTooLarge) => Ok(false),
             stored => stored.map(|()| true),
         }

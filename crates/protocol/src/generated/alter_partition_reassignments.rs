@@ -151,6 +151,8 @@ pub struct AlterPartitionReassignmentsResponse {
     pub error_message: Option<Str>,
     /// (versions 0+)
     pub responses: Vec<ReassignableTopicResponse>,
+    /// Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open. (versions 0+, tag 10000)
+    pub changed_nothing: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -163,6 +165,7 @@ impl Default for AlterPartitionReassignmentsResponse {
             error_code: 0,
             error_message: None,
             responses: Vec::new(),
+            changed_nothing: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -180,7 +183,14 @@ impl AlterPartitionReassignmentsResponse {
         out.error_code = r.i16();
         out.error_message = r.nullable_str();
         out.responses = r.array(3, |r| ReassignableTopicResponse::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.changed_nothing = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -194,7 +204,13 @@ impl AlterPartitionReassignmentsResponse {
         w.i16(self.error_code);
         w.nullable_str(&self.error_message);
         w.array(&self.responses, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.changed_nothing {
+                w.tag(10000, |w| {
+                    w.bool(self.changed_nothing);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -224,6 +240,14 @@ impl crate::wire::Message for AlterPartitionReassignmentsResponse {
 
     fn throttle_time_ms(&self) -> i32 {
         self.throttle_time_ms
+    }
+
+    fn changed_nothing(&self) -> bool {
+        self.changed_nothing
+    }
+
+    fn set_changed_nothing(&mut self) {
+        self.changed_nothing = true;
     }
 }
 

@@ -121,6 +121,8 @@ pub struct DeleteTopicsResponse {
     pub throttle_time_ms: i32,
     /// (versions 0+)
     pub responses: Vec<DeletableTopicResult>,
+    /// Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open. (versions 4+, tag 10000)
+    pub changed_nothing: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -132,7 +134,14 @@ impl DeleteTopicsResponse {
         let mut out = Self::default();
         out.throttle_time_ms = r.i32();
         out.responses = r.array(4, |r| DeletableTopicResult::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.changed_nothing = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -141,7 +150,13 @@ impl DeleteTopicsResponse {
         w.set_flexible(version >= 4);
         w.throttle_time_ms(self.throttle_time_ms);
         w.array(&self.responses, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.changed_nothing {
+                w.tag(10000, |w| {
+                    w.bool(self.changed_nothing);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -170,6 +185,14 @@ impl crate::wire::Message for DeleteTopicsResponse {
 
     fn throttle_time_ms(&self) -> i32 {
         self.throttle_time_ms
+    }
+
+    fn changed_nothing(&self) -> bool {
+        self.changed_nothing
+    }
+
+    fn set_changed_nothing(&mut self) {
+        self.changed_nothing = true;
     }
 }
 

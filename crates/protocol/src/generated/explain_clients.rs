@@ -136,7 +136,6 @@ impl ExplainClientsResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
-        self.connections.iter().for_each(|x| x.error_codes(f));
     }
 }
 
@@ -201,11 +200,6 @@ impl ExplainedRefusal {
         w.i64(self.first_age_ms);
         w.i64(self.age_ms);
         w.unknown_tags(&self.unknown_tags);
-    }
-
-    /// Calls `f` with each error code, including 0.
-    pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
-        f(self.error_code);
     }
 }
 
@@ -399,10 +393,5 @@ impl ExplainedConnection {
         w.array(&self.refusals, |w, x| x.write(w, version));
         w.array(&self.positions, |w, x| x.write(w, version));
         w.unknown_tags(&self.unknown_tags);
-    }
-
-    /// Calls `f` with each error code, including 0.
-    pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
-        self.refusals.iter().for_each(|x| x.error_codes(f));
     }
 }

@@ -22,6 +22,7 @@ pub mod assign_replicas_to_dirs;
 pub mod auto_create_topics;
 pub mod broker_heartbeat;
 pub mod broker_registration;
+pub mod commit_copied_offsets;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
 pub mod create_acls;
@@ -287,6 +288,8 @@ pub enum ApiKey {
     AppendBatches = 1013,
     /// Closes topics to clients' writes and to cleaning while another log is copied into them, and opens them afterwards.
     AlterCopies = 1014,
+    /// Stores a group's offsets from another cluster, for topics that AlterCopies has closed. The group may have members, and offsets that its clients have committed are kept.
+    CommitCopiedOffsets = 1015,
 }
 
 impl ApiKey {
@@ -383,6 +386,7 @@ impl ApiKey {
         Self::ExplainClients,
         Self::AppendBatches,
         Self::AlterCopies,
+        Self::CommitCopiedOffsets,
     ];
 
     /// The API with this key, if it is defined.
@@ -480,6 +484,7 @@ impl ApiKey {
             1012 => Self::ExplainClients,
             1013 => Self::AppendBatches,
             1014 => Self::AlterCopies,
+            1015 => Self::CommitCopiedOffsets,
             _ => return None,
         })
     }
@@ -585,6 +590,7 @@ impl ApiKey {
             Self::ExplainClients => "ExplainClients",
             Self::AppendBatches => "AppendBatches",
             Self::AlterCopies => "AlterCopies",
+            Self::CommitCopiedOffsets => "CommitCopiedOffsets",
         }
     }
 
@@ -683,6 +689,7 @@ impl ApiKey {
             Self::ExplainClients => Some((0, 0)),
             Self::AppendBatches => Some((0, 0)),
             Self::AlterCopies => Some((0, 0)),
+            Self::CommitCopiedOffsets => Some((0, 0)),
         }
     }
 
@@ -781,6 +788,7 @@ impl ApiKey {
             Self::ExplainClients => Some((0, 0)),
             Self::AppendBatches => Some((0, 0)),
             Self::AlterCopies => Some((0, 0)),
+            Self::CommitCopiedOffsets => Some((0, 0)),
         }
     }
 
@@ -879,6 +887,7 @@ impl ApiKey {
             Self::ExplainClients => (0, 0),
             Self::AppendBatches => (0, 0),
             Self::AlterCopies => (0, 0),
+            Self::CommitCopiedOffsets => (0, 0),
         }
     }
 
@@ -977,6 +986,7 @@ impl ApiKey {
             Self::ExplainClients => Some(0),
             Self::AppendBatches => Some(0),
             Self::AlterCopies => Some(0),
+            Self::CommitCopiedOffsets => Some(0),
         }
     }
 

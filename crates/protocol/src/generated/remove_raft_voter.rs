@@ -71,6 +71,8 @@ pub struct RemoveRaftVoterResponse {
     pub error_code: i16,
     /// Explanation of the error; null if there is none. (versions 0+, nullable in 0+)
     pub error_message: Option<Str>,
+    /// Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open. (versions 0+, tag 10000)
+    pub changed_nothing: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -83,7 +85,14 @@ impl RemoveRaftVoterResponse {
         out.throttle_time_ms = r.i32();
         out.error_code = r.i16();
         out.error_message = r.nullable_str();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.changed_nothing = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -93,7 +102,13 @@ impl RemoveRaftVoterResponse {
         w.throttle_time_ms(self.throttle_time_ms);
         w.i16(self.error_code);
         w.nullable_str(&self.error_message);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.changed_nothing {
+                w.tag(10000, |w| {
+                    w.bool(self.changed_nothing);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -122,5 +137,13 @@ impl crate::wire::Message for RemoveRaftVoterResponse {
 
     fn throttle_time_ms(&self) -> i32 {
         self.throttle_time_ms
+    }
+
+    fn changed_nothing(&self) -> bool {
+        self.changed_nothing
+    }
+
+    fn set_changed_nothing(&mut self) {
+        self.changed_nothing = true;
     }
 }

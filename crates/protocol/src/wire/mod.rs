@@ -37,6 +37,13 @@ pub trait Message: Sized + Default {
     fn throttle_time_ms(&self) -> i32 {
         0
     }
+    /// Whether a response says that its request has had no effect. Only those to changes that can be made once have that field: after
+    /// a retry of CreateTopics, it tells whether TOPIC_ALREADY_EXISTS can be due to the first attempt.
+    fn changed_nothing(&self) -> bool {
+        false
+    }
+    /// Sets that field, if the message has it.
+    fn set_changed_nothing(&mut self) {}
 
     /// Decodes a whole buffer, which must end with the message.
     ///

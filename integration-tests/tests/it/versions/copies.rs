@@ -2,6 +2,9 @@
 
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
 use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
+use ottla_protocol::generated::commit_copied_offsets::{
+    CommitCopiedOffsetsRequest, CommitCopiedOffsetsResponse, CopiedOffset, CopiedOffsetsTopic,
+};
 use ottla_protocol::wire::Records;
 
 use super::*;
@@ -35,6 +38,16 @@ pub(super) fn copies(fixture: &mut Fixture) {
         |version, reply: AppendBatchesResponse| {
             assert_eq!(reply.error_message, None, "{version}");
             assert_eq!((reply.log_start_offset, reply.log_end_offset), (40, 41), "{version}");
+        },
+    );
+    fixture.each(
+        |_| {
+            let partitions = vec![CopiedOffset { committed_offset: 41, ..Default::default() }];
+            let topics = vec![CopiedOffsetsTopic { name: "copied".into(), partitions, ..Default::default() }];
+            CommitCopiedOffsetsRequest { group_id: "copied".into(), topics, ..Default::default() }
+        },
+        |version, reply: CommitCopiedOffsetsResponse| {
+            assert_eq!(reply.topics[0].partitions[0].error_code, 0, "{version}");
         },
     );
 }

@@ -19,6 +19,7 @@ use crate::api::request::with_internal_topic;
 use crate::api::state::{NodeEndpoint, State};
 use crate::handler_response::HandlerResponse;
 use crate::limits::OBSERVED_GROUPS_MAX;
+use crate::partitions::replication::leader::has_stale_leaders;
 use crate::shards::{groups, share_state, transactions};
 
 /// First version with several keys in a request.
@@ -34,7 +35,12 @@ const SHARE: i8 = 2;
 type Placement = (&'static str, fn(&TopicImage, &str) -> i32);
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    raw.check_not_stale()?;
+    raw.check_not_stale(|state| {
+        has_stale_leaders(&state.partitions.topics)
+            || state.groups.are_isolated()
+            || state.transactions.are_isolated()
+            || state.share_states.are_isolated()
+    })?;
     raw.respond(handle)
 }
 

@@ -1,5 +1,6 @@
 //! Groups and their offsets.
 
+pub(crate) mod commit_copied_offsets;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod delete_groups;

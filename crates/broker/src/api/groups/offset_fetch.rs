@@ -38,7 +38,7 @@ const TOPIC_IDS_SINCE: i16 = 10;
 const GROUP_ERROR_SINCE: i16 = 2;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    raw.check_not_stale()?;
+    raw.check_not_stale(|state| state.groups.are_isolated())?;
     let connection = raw.connection.clone();
     raw.via_group(move |state, client, request, version| handle(state, &connection, client, request, version))
 }

@@ -19,6 +19,7 @@ use crate::api::state::{NodeEndpoint, State};
 use crate::api::topics::create_topics::auto_create;
 use crate::handler_response::HandlerResponse;
 use crate::limits::OBSERVED_REFUSALS_MAX;
+use crate::partitions::replication::leader::has_stale_leaders;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorized_operations;
 
@@ -45,7 +46,7 @@ fn is_made_on_use(name: &str) -> bool {
 /// Checks the client's rights by the same metadata image that the response is made from. A newer image may lack a topic, and a client that
 /// may only describe it would cause it to be created again.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    raw.check_not_stale()?;
+    raw.check_not_stale(|state| has_stale_leaders(&state.partitions.topics))?;
     let (image, context) = (raw.state.image(), raw.context());
     raw.respond_as_of(&image, |request| handle(context, &image, request))
 }

@@ -8,17 +8,17 @@ use ottla_protocol::generated::ErrorCode::{
 };
 use ottla_protocol::generated::alter_copies::AlterCopiesResponse;
 use ottla_protocol::generated::append_batches::AppendBatchesRequest;
+use ottla_protocol::generated::commit_copied_offsets::{
+    CommitCopiedOffsetsRequest, CommitCopiedOffsetsResponse, CopiedOffset, CopiedOffsetsTopic,
+};
 use ottla_protocol::generated::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
 use ottla_protocol::generated::fetch::FetchResponse;
-use ottla_protocol::generated::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-};
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use ottla_protocol::ids::{Offset, Uuid};
 use ottla_protocol::records::{BatchHeader, Batches, emptied};
 use ottla_protocol::wire::Records;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
@@ -310,15 +310,10 @@ async fn a_copied_position_never_replaces_that_of_a_client() {
     let broker = started(&FaultyFiles::new()).await;
     let copy = broker.create_closed("t", &[]).await;
     let commit_copied = async |broker: &TestBroker, group: &str, committed_offset| {
-        let committed_leader_epoch = LeaderEpoch::COPIED.0;
-        let partitions = vec![OffsetCommitRequestPartition {
-            committed_offset,
-            committed_leader_epoch,
-            ..Default::default()
-        }];
-        let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
-        let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-        let response: OffsetCommitResponse = broker.client.call(&request, 8).await.unwrap();
+        let partitions = vec![CopiedOffset { committed_offset, ..Default::default() }];
+        let topics = vec![CopiedOffsetsTopic { name: "t".into(), partitions, ..Default::default() }];
+        let request = CommitCopiedOffsetsRequest { group_id: group.into(), topics, ..Default::default() };
+        let response: CommitCopiedOffsetsResponse = broker.client.call(&request, 0).await.unwrap();
         known(response.topics[0].partitions[0].error_code)
     };
     for group in ["idle", "switched"] {

@@ -177,6 +177,7 @@ fn not_committing<'a>(
     Some(finding.hint_if(reading_ms < BUSY_MS_MAX))
 }
 
+/// Kafka's clients say only in the words of their reason (KIP-800) that they leave because the application does not poll.
 fn is_expulsion(event: &GroupEvent) -> bool {
     matches!(event.kind.as_str(), "timed-out" | "removed")
         || (event.kind == "left" && event.text.contains("poll "))

@@ -1,4 +1,4 @@
-//! Positions that are copied from another cluster, which have the leader epoch -2.
+//! Positions that are copied from another cluster, whose records have the leader epoch -2.
 
 use super::consumer_groups::check_from;
 use super::{Script, compare};
@@ -22,7 +22,7 @@ fn check(text: &str) {
 fn a_copied_position_replaces_only_another_one_also_after_loading() {
     check(
         "
-        > commit g of=t-0:5@-2,t-1:5@-2,t-2:5@-2 metadata=note
+        > commit-copied g of=t-0:5,t-1:5,t-2:5 metadata=note
         store g t-0:5@-2
         store g t-1:5@-2
         store g t-2:5@-2
@@ -30,15 +30,15 @@ fn a_copied_position_replaces_only_another_one_also_after_loading() {
         > commit g of=t-1:5 metadata=note
         store g t-1:5
         #2 commit t-1:NONE
-        > commit g of=t-0:6@-2,t-1:6@-2
+        > commit-copied g of=t-0:6,t-1:6
         store g t-0:6@-2
         #3 commit t-0:NONE t-1:NONE
         > compact
         > restart
-        > commit g of=t-0:7@-2,t-1:7@-2
+        > commit-copied g of=t-0:7,t-1:7
         store g t-0:7@-2
         #4 commit t-0:NONE t-1:NONE
-        > commit g of=t-1:8@-2
+        > commit-copied g of=t-1:8
         #5 commit t-1:NONE
         > fetch g
         t-0:7
@@ -53,9 +53,9 @@ fn a_commit_that_is_being_written_keeps_a_copied_position_out() {
     check(
         "
         > hold
-        > commit g of=t-0:1@-2
+        > commit-copied g of=t-0:1
         store g t-0:1@-2
-        > commit g of=t-0:2@-2
+        > commit-copied g of=t-0:2
         store g t-0:2@-2
         > commit g of=t-0:3,t-1:3
         store g t-0:3
@@ -64,11 +64,11 @@ fn a_commit_that_is_being_written_keeps_a_copied_position_out() {
         #1 commit t-0:NONE
         > stored
         #2 commit t-0:NONE
-        > commit g of=t-0:4@-2,t-1:4@-2
+        > commit-copied g of=t-0:4,t-1:4
         #4 commit t-0:NONE t-1:NONE
         > fail not-available
         #3 commit t-0:COORDINATOR_NOT_AVAILABLE t-1:COORDINATOR_NOT_AVAILABLE
-        > commit g of=t-0:5@-2
+        > commit-copied g of=t-0:5
         store g t-0:5@-2
         > stored
         #5 commit t-0:NONE
@@ -88,10 +88,10 @@ fn an_offset_of_an_open_transaction_keeps_a_copied_position_out() {
         > commit g producer=8 of=t-1:1@-2
         store g t-1:1 by 8
         #2 commit t-1:NONE
-        > commit g of=t-0:2@-2,t-1:2@-2
+        > commit-copied g of=t-0:2,t-1:2
         #3 commit t-0:NONE t-1:NONE
         > restart
-        > commit g of=t-0:3@-2,t-1:3@-2
+        > commit-copied g of=t-0:3,t-1:3
         #4 commit t-0:NONE t-1:NONE
         > end abort producer=7
         store abort of 7
@@ -99,7 +99,7 @@ fn an_offset_of_an_open_transaction_keeps_a_copied_position_out() {
         > end commit producer=8
         store commit of 8
         #6 end NONE
-        > commit g of=t-0:4@-2,t-1:4@-2
+        > commit-copied g of=t-0:4,t-1:4
         store g t-0:4@-2
         #7 commit t-0:NONE t-1:NONE
         > fetch g
@@ -116,7 +116,7 @@ fn an_offset_of_an_earlier_topic_of_the_name_is_replaced() {
         > commit g of=t-0:9 topic=1
         store g t-0:9
         #1 commit t-0:NONE
-        > commit g of=t-0:2@-2 topic=2
+        > commit-copied g of=t-0:2 topic=2
         store g t-0:2@-2
         #2 commit t-0:NONE
         ",
@@ -132,13 +132,13 @@ fn only_closed_topics_take_them_and_a_refusal_stops_no_other() {
         > copy v state=opened
         > topic w
         > copy w state=released
-        > commit g of=u-0:1@-2,v-0:1@-2,w-0:1@-2,t-0:1@-2
+        > commit-copied g of=u-0:1,v-0:1,w-0:1,t-0:1
         store g t-0:1@-2
         #1 commit u-0:UNKNOWN_TOPIC_OR_PARTITION v-0:POLICY_VIOLATION w-0:UNKNOWN_TOPIC_OR_PARTITION t-0:NONE
-        > commit g of=t-1:1@-2,t-2:1@-2 metadata=too-long,fits
+        > commit-copied g of=t-1:1,t-2:1 metadata=too-long,fits
         store g t-2:1@-2
         #2 commit t-1:OFFSET_METADATA_TOO_LARGE t-2:NONE
-        > commit h of=v-0:1@-2
+        > commit-copied h of=v-0:1
         #3 commit v-0:POLICY_VIOLATION
         > list
         g classic Empty ''
@@ -150,13 +150,13 @@ fn only_closed_topics_take_them_and_a_refusal_stops_no_other() {
 fn classic_members_join_such_a_group_and_do_not_keep_them_out() {
     check(
         "
-        > commit g of=t-0:1@-2,t-1:1@-2
+        > commit-copied g of=t-0:1,t-1:1
         store g t-0:1@-2
         store g t-1:1@-2
         #1 commit t-0:NONE t-1:NONE
         > join g as=a v=3
         #2 join gen=1 range id=a leader=a a(t)
-        > commit g of=t-2:2@-2
+        > commit-copied g of=t-2:2
         store g t-2:2@-2
         #3 commit t-2:NONE
         > sync g id=a gen=1 give=a:t-0,t-1
@@ -165,7 +165,7 @@ fn classic_members_join_such_a_group_and_do_not_keep_them_out() {
         > commit g id=a gen=1 of=t-0:3@-2
         store g t-0:3
         #5 commit t-0:NONE
-        > commit g of=t-0:4@-2,t-3:4@-2
+        > commit-copied g of=t-0:4,t-3:4
         store g t-3:4@-2
         #6 commit t-0:NONE t-3:NONE
         > commit g of=t-0:5,t-1:5@-2
@@ -186,19 +186,42 @@ fn members_of_the_consumer_protocol_do_the_same() {
     check_from(
         closed(),
         "
-        > commit g of=t-0:1@-2,t-1:1@-2
+        > commit-copied g of=t-0:1,t-1:1
         #1 commit t-0:NONE t-1:NONE
         > beat g id=a topics=t
         #2 beat epoch=2 [t-0,t-1,t-2,t-3]
         > commit g id=a gen=2 of=t-0:2
         #3 commit t-0:NONE
         > restart
-        > commit g of=t-0:3@-2,t-2:3@-2
+        > commit-copied g of=t-0:3,t-2:3
         #4 commit t-0:NONE t-2:NONE
         > fetch g id=a gen=2
         t-0:2
         t-1:1
         t-2:3
+        ",
+    );
+}
+
+#[test]
+fn an_offset_commit_with_the_mark_stores_copied_positions() {
+    check(
+        "
+        > commit g of=t-0:1@-2,t-1:1@-2
+        store g t-0:1@-2
+        store g t-1:1@-2
+        #1 commit t-0:NONE t-1:NONE
+        > commit g of=t-1:2
+        store g t-1:2
+        #2 commit t-1:NONE
+        > join g as=a v=3
+        #3 join gen=1 range id=a leader=a a(t)
+        > commit g of=t-0:3@-2,t-1:3@-2
+        store g t-0:3@-2
+        #4 commit t-0:NONE t-1:NONE
+        > fetch g
+        t-0:3
+        t-1:2
         ",
     );
 }

@@ -211,6 +211,7 @@ impl Script {
                 version: TransactionVersion::V1,
             }),
             "commit" => Request::Commit { request: commit(words), version },
+            "commit-copied" => Request::CommitCopied(commit(words)),
             "delete-offsets" => Request::DeleteOffsets(OffsetDeleteRequest {
                 group_id,
                 topics: words.list("of", ',').map(deleted).collect(),

@@ -48,6 +48,10 @@ pub(super) static ADD_RAFT_VOTER_RESPONSE: Schema = Schema {
             .default("null")
             .ignorable()
             .about("Explanation of the error; null if there is none."),
+        FieldSchema::new("ChangedNothing", Type::Bool, 0, i16::MAX)
+            .tag(10000, 0, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::add_raft_voter::AddRaftVoterResponse>,
     decode: decode::<crate::generated::add_raft_voter::AddRaftVoterResponse>,

@@ -79,6 +79,10 @@ pub(super) static ALTER_PARTITION_REASSIGNMENTS_RESPONSE: Schema = Schema {
             .default("null")
             .about("Explanation of the error; null if there is none."),
         FieldSchema::new("Responses", Type::Struct(&REASSIGNABLE_TOPIC_RESPONSE), 0, i16::MAX).array(),
+        FieldSchema::new("ChangedNothing", Type::Bool, 0, i16::MAX)
+            .tag(10000, 0, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::alter_partition_reassignments::AlterPartitionReassignmentsResponse>,
     decode: decode::<crate::generated::alter_partition_reassignments::AlterPartitionReassignmentsResponse>,

@@ -61,6 +61,10 @@ pub(super) static ALTER_USER_SCRAM_CREDENTIALS_RESPONSE: Schema = Schema {
         FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX)
             .about("How long the client has to pause because of a quota, in milliseconds."),
         FieldSchema::new("Results", Type::Struct(&ALTER_USER_SCRAM_CREDENTIALS_RESULT), 0, i16::MAX).array(),
+        FieldSchema::new("ChangedNothing", Type::Bool, 0, i16::MAX)
+            .tag(10000, 0, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::alter_user_scram_credentials::AlterUserScramCredentialsResponse>,
     decode: decode::<crate::generated::alter_user_scram_credentials::AlterUserScramCredentialsResponse>,

@@ -62,6 +62,10 @@ pub(super) static CREATE_PARTITIONS_RESPONSE: Schema = Schema {
         FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX)
             .about("How long the client has to pause because of a quota, in milliseconds."),
         FieldSchema::new("Results", Type::Struct(&CREATE_PARTITIONS_TOPIC_RESULT), 0, i16::MAX).array(),
+        FieldSchema::new("ChangedNothing", Type::Bool, 2, i16::MAX)
+            .tag(10000, 2, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::create_partitions::CreatePartitionsResponse>,
     decode: decode::<crate::generated::create_partitions::CreatePartitionsResponse>,

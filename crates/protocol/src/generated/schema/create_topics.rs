@@ -118,6 +118,10 @@ pub(super) static CREATE_TOPICS_RESPONSE: Schema = Schema {
             .ignorable()
             .about("How long the client has to pause because of a quota, in milliseconds."),
         FieldSchema::new("Topics", Type::Struct(&CREATABLE_TOPIC_RESULT), 0, i16::MAX).array(),
+        FieldSchema::new("ChangedNothing", Type::Bool, 5, i16::MAX)
+            .tag(10000, 5, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::create_topics::CreateTopicsResponse>,
     decode: decode::<crate::generated::create_topics::CreateTopicsResponse>,

@@ -64,6 +64,10 @@ pub(super) static DELETE_TOPICS_RESPONSE: Schema = Schema {
             .ignorable()
             .about("How long the client has to pause because of a quota, in milliseconds."),
         FieldSchema::new("Responses", Type::Struct(&DELETABLE_TOPIC_RESULT), 0, i16::MAX).array(),
+        FieldSchema::new("ChangedNothing", Type::Bool, 4, i16::MAX)
+            .tag(10000, 4, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::delete_topics::DeleteTopicsResponse>,
     decode: decode::<crate::generated::delete_topics::DeleteTopicsResponse>,

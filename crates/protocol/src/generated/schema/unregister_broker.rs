@@ -30,6 +30,10 @@ pub(super) static UNREGISTER_BROKER_RESPONSE: Schema = Schema {
             .nullable(0, i16::MAX)
             .default("null")
             .about("Explanation of the error; null if there is none."),
+        FieldSchema::new("ChangedNothing", Type::Bool, 0, i16::MAX)
+            .tag(10000, 0, i16::MAX)
+            .ignorable()
+            .about("Ottla only: the request has had no effect, although REQUEST_TIMED_OUT leaves that open."),
     ],
     recode: recode::<crate::generated::unregister_broker::UnregisterBrokerResponse>,
     decode: decode::<crate::generated::unregister_broker::UnregisterBrokerResponse>,

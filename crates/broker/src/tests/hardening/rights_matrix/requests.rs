@@ -359,6 +359,17 @@ async fn offsets(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix
+        .each(never, |_, target| commit_copied_offsets::CommitCopiedOffsetsRequest {
+            group_id: target.name.clone(),
+            topics: vec![commit_copied_offsets::CopiedOffsetsTopic {
+                name: target.name.clone(),
+                partitions: vec![commit_copied_offsets::CopiedOffset::default()],
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+        .await;
+    matrix
         .each(never, |version, target| offset_commit::OffsetCommitRequest {
             group_id: target.name.clone(),
             generation_id_or_member_epoch: -1,
