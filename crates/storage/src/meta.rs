@@ -42,9 +42,6 @@ pub enum MetaError {
     },
 }
 
-/// Why `meta.properties` of an Apache Kafka before 3.7 is not read.
-const OF_KAFKA: &str = "it knows no ids of directories";
-
 /// A log directory's identity (`meta.properties`, version 1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
@@ -59,10 +56,8 @@ pub struct MetaProperties {
 impl MetaProperties {
     /// Reads the file in a log directory; `None` when there is none.
     pub fn read(files: &dyn Files, log_dir: &Path) -> Result<Option<Self>, MetaError> {
-        read(files, log_dir.join(META_PROPERTIES_FILE), Self::decode).map_err(|error| match error {
-            MetaError::Unreadable { path, why } if why == OF_KAFKA => MetaError::Foreign { path },
-            error => error,
-        })
+        let path = log_dir.join(META_PROPERTIES_FILE);
+        read(files, path.clone(), Self::decode)?.map(|own| own.ok_or(MetaError::Foreign { path })).transpose()
     }
 
     /// Replaces the file in a log directory, durably.
@@ -77,8 +72,9 @@ impl MetaProperties {
         format!("version=1\ndirectory.id={directory_id}\ncluster.id={cluster_id}\nnode.id={node_id}\n")
     }
 
-    /// Reads the file's text: `key=value` lines, `#` begins a comment, unknown keys are ignored.
-    pub fn decode(text: &str) -> Result<Self, String> {
+    /// Reads the file's text: `key=value` lines, `#` begins a comment, unknown keys are ignored. `None` if it is of an Apache Kafka
+    /// before 3.7, which knows no ids of directories.
+    pub fn decode(text: &str) -> Result<Option<Self>, String> {
         let mut values = BTreeMap::new();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (key, value) = line.split_once('=').ok_or_else(|| format!("{line:?} is not key=value"))?;
@@ -94,7 +90,7 @@ impl MetaProperties {
         };
         match get("version")?.as_str() {
             "1" => {}
-            "0" => return Err(OF_KAFKA.to_owned()),
+            "0" => return Ok(None),
             other => return Err(format!("unknown version {other}, expected 1")),
         }
         let node_id = get("node.id")?;
@@ -102,13 +98,13 @@ impl MetaProperties {
         let cluster_id = get("cluster.id")?;
         // This program writes `directory.id` before these keys: as they are there, it was not cut off.
         if !values.contains_key("directory.id") {
-            return Err(OF_KAFKA.to_owned());
+            return Ok(None);
         }
         let directory_id = get("directory.id")?;
         let directory_id = Uuid::parse(&directory_id)
             .filter(|id| !id.is_zero())
             .ok_or_else(|| format!("directory.id {directory_id:?} is not an id"))?;
-        Ok(Self { cluster_id, node_id: BrokerId(node_id), directory_id })
+        Ok(Some(Self { cluster_id, node_id: BrokerId(node_id), directory_id }))
     }
 }
 
@@ -211,11 +207,12 @@ mod tests {
 
     #[test]
     fn meta_properties_round_trip_and_read_kafkas() {
-        let from_kafka = MetaProperties::decode(FROM_KAFKA).expect("Kafka's own");
+        let from_kafka = MetaProperties::decode(FROM_KAFKA).unwrap().expect("Kafka's own");
         assert_eq!(from_kafka.node_id, BrokerId(1));
         assert_eq!(from_kafka.cluster_id, "q94HsDmOQB2N0MRuyM8UHw");
         assert_eq!(from_kafka.directory_id.to_string(), "k27iQs8yRKyLG1ZXtWvfAw");
-        assert_eq!(MetaProperties::decode(&from_kafka.encode()), Ok(from_kafka));
+        assert_eq!(MetaProperties::decode(&from_kafka.encode()), Ok(Some(from_kafka)));
+        assert_eq!(MetaProperties::decode(&FROM_KAFKA.replace("version=1", "version=0")), Ok(None));
     }
 
     #[test]
@@ -227,7 +224,6 @@ mod tests {
             (without("node.id=1\n"), "node.id is missing"),
             (without("cluster.id=q94HsDmOQB2N0MRuyM8UHw\n"), "cluster.id is missing"),
             (without("q94HsDmOQB2N0MRuyM8UHw"), "cluster.id is missing"),
-            (FROM_KAFKA.replace("version=1", "version=0"), OF_KAFKA),
             (FROM_KAFKA.replace("version=1", "version=2"), "unknown version 2, expected 1"),
             (FROM_KAFKA.replace("node.id=1", "node.id=one"), "node.id \"one\" is not a number"),
             (FROM_KAFKA.replace("k27i", ""), "directory.id \"Qs8yRKyLG1ZXtWvfAw\" is not an id"),
@@ -245,7 +241,10 @@ mod tests {
         let text = format!("\u{feff}{FROM_KAFKA}\n").replace('\n', "\r\n");
         for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
             checkpoint::write_atomically(&files, &dir.join(META_PROPERTIES_FILE), &bytes).unwrap();
-            assert_eq!(MetaProperties::read(&files, dir).unwrap(), MetaProperties::decode(FROM_KAFKA).ok());
+            assert_eq!(
+                MetaProperties::read(&files, dir).unwrap(),
+                MetaProperties::decode(FROM_KAFKA).unwrap()
+            );
         }
     }
 

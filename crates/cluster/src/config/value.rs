@@ -97,7 +97,8 @@ impl Key {
         }
     }
 
-    fn check_type(&self, value: &str) -> Result<(), ConfigError> {
+    /// The first step of [`Key::validate`], for a value without blanks around it.
+    pub fn check_type(&self, value: &str) -> Result<(), ConfigError> {
         let not_a_number = || format!("Not a number of type {}", self.kind.name());
         match self.kind {
             Type::Boolean => self.require(parse_bool(value).is_some(), value, || {

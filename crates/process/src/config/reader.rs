@@ -28,7 +28,7 @@ impl<'a> Reader<'a> {
                 let shown = if key.sensitive { "[hidden]" } else { &setting.value };
                 let prefix = format!("Invalid value {shown} for configuration {name}: ");
                 let reason = error.0.strip_prefix(&prefix).unwrap_or(&error.0);
-                return Err(reader.bad(name, in_our_words(key, reason), advice(key)));
+                return Err(reader.bad(name, in_our_words(key, &setting.value, reason), advice(key)));
             }
         }
         Ok(reader)
@@ -129,16 +129,16 @@ pub(super) fn registered(name: &str) -> Option<&'static Key> {
 }
 
 /// Rewords an error of the registry, whose texts are Kafka's, for operators: they get a clearer one if the type is wrong.
-fn in_our_words(key: &Key, reason: &str) -> String {
-    if !reason.starts_with("Not a number") {
-        let mut chars = reason.chars();
-        return chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect());
-    }
-    match key.kind {
-        Type::Int => "not a whole number of 32 bits".to_owned(),
-        Type::Short => "not a whole number of 16 bits".to_owned(),
-        Type::Long => "not a whole number of 64 bits".to_owned(),
-        _ => "not a number".to_owned(),
+fn in_our_words(key: &Key, value: &str, reason: &str) -> String {
+    match (key.kind, key.check_type(value.trim())) {
+        (Type::Int, Err(_)) => "not a whole number of 32 bits".to_owned(),
+        (Type::Short, Err(_)) => "not a whole number of 16 bits".to_owned(),
+        (Type::Long, Err(_)) => "not a whole number of 64 bits".to_owned(),
+        (Type::Double, Err(_)) => "not a number".to_owned(),
+        _ => {
+            let mut chars = reason.chars();
+            chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
+        }
     }
 }
 
