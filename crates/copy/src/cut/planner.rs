@@ -1,6 +1,6 @@
 //! Finds the cuts from the headers of batches and from markers, in one pass. It knows neither where they come from nor what time it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_protocol::records::{Batch, Batches, DecompressLimit};
@@ -222,6 +222,7 @@ impl Planner {
             return Err(self.too_many());
         }
         let mut cuts: Vec<Cut> = self.logs.iter().map(|log| log.cut.clone()).collect();
+        let mut extended = BTreeSet::new();
         for (&producer_id, last) in &self.last {
             let beyond = self.beyond.range((producer_id, 0)..=(producer_id, usize::MAX));
             let rank_max = rank_max(last, beyond.clone().flat_map(|(_, markers)| &markers.first));
@@ -233,6 +234,7 @@ impl Planner {
                     return Err(self.too_many());
                 }
                 cuts[log].tail.insert(producer_id, marker.offset);
+                extended.insert(producer_id);
             }
         }
         let (mut undecided, mut is_in_doubt) = (Vec::new(), false);
@@ -245,7 +247,9 @@ impl Planner {
             if begun.offset < cuts[log].end || last.is_some_and(|last| begun.epoch < last.epoch) {
                 undecided.push(Undecided { producer_id, partition: self.name_of(log), offset: begun.offset });
             } else if let Some(last) = last.filter(|last| begun.epoch == last.epoch && !last.is_bumped) {
-                is_in_doubt |= log != last.log;
+                // In the log of `last` they are of a later transaction, but that may be the one whose markers were taken in other logs:
+                // after 1000 in a-0, the marker at 1020 in a-1 passes for its other half, until another one at 1020 arrives in a-0.
+                is_in_doubt |= log != last.log || extended.contains(&producer_id);
             }
         }
         let has_transactions = !self.last.is_empty() || !undecided.is_empty();

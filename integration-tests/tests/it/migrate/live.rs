@@ -4,7 +4,7 @@ use ottla_integration_tests::{Broker, wait_until};
 use serde_json::Value;
 
 use super::logs::{assert_same, committed, logs};
-use super::writers::{PLACES, Transactions, Writer, await_markers, is_aborted};
+use super::writers::{PLACES, SdkProducer, Writer, await_markers, is_aborted};
 use super::{Running, WAIT_MAX, assert_fails, broker, column, migrate, ottla, produce, try_migrate};
 use crate::cli::run_with;
 
@@ -42,32 +42,32 @@ fn transactions_over_several_partitions_come_out_whole() {
     }
     for target in &targets {
         let records = TOPICS.map(|topic| committed(target, topic)).concat();
-        let assert_whole = |key: &str| {
+        let assert_whole = |key: &str, partial_max: usize| {
             let numbers = PLACES.map(|(topic, partition)| -> Vec<u64> {
                 let is_here = |it: &&Value| it["topic"] == topic && it["partition"] == partition;
                 let own = records.iter().filter(is_here).filter(|record| record["key"] == key);
                 own.map(|it| it["value"].as_str().expect("text").parse().expect("a number")).collect()
             });
-            let count = numbers[0].len().max(3);
-            let expected: Vec<u64> = (0..).filter(|number| !is_aborted(*number)).take(count).collect();
+            let count_max = numbers.iter().map(Vec::len).max().expect("four places");
             for (place, numbers) in PLACES.iter().zip(&numbers) {
+                let count = numbers.len().max(count_max.saturating_sub(partial_max)).max(3);
+                let expected: Vec<u64> = (0..).filter(|number| !is_aborted(*number)).take(count).collect();
                 assert_eq!(numbers, &expected, "of {key} in {place:?}");
             }
         };
         assert_is_part_of(&source, target);
-        assert_whole("sdk");
-        // It may have a second try: its markers are matched by their times, which fails if the source stalls between two of them.
-        assert_whole("librdkafka");
+        assert_whole("sdk", 0);
+        // Its markers are matched by their times. If the source stalls between two of them, its last transaction is copied in part.
+        assert_whole("librdkafka", 1);
     }
 }
 
 #[test]
 fn transactions_that_are_open_at_the_end_keep_their_outcomes() {
     let (source, target) = (source(), broker(&[]));
-    let (committing, aborting) = (Transactions::start(&source, "yes"), Transactions::start(&source, "no"));
-    committing.begin();
+    let [mut yes, mut no] = ["yes", "no"].map(|id| SdkProducer::start(&source, id));
+    let (committing, aborting) = (yes.begin(), no.begin());
     committing.write("left", 0, "begun");
-    aborting.begin();
     aborting.write("left", 0, "aborted");
     produce(&source, "left --partition 0", "behind\n");
 
@@ -95,16 +95,16 @@ fn transactions_that_are_open_at_the_end_keep_their_outcomes() {
 #[test]
 fn a_run_that_is_killed_beyond_its_end_is_completed_by_the_next() {
     let (source, target) = (source(), broker(&[]));
-    let producer = Transactions::start(&source, "long");
-    producer.begin();
-    producer.write("left", 0, "begun");
+    let mut producer = SdkProducer::start(&source, "long");
+    let transaction = producer.begin();
+    transaction.write("left", 0, "begun");
     let mut running = Running::start(&source, &target, "--rate 200KiB");
     running.await_waiting();
     for number in 0..20 {
-        producer.write("left", 0, &format!("{number:10000}"));
+        transaction.write("left", 0, &format!("{number:10000}"));
     }
-    producer.write("right", 0, "last");
-    producer.commit();
+    transaction.write("right", 0, "last");
+    transaction.commit();
     wait_until(WAIT_MAX, "the rest to be begun", || (logs(&target, "left")[0].end > 1).then_some(()));
     drop(running);
 

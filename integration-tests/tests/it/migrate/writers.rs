@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_client_sdk::{Client, Record};
+use ottla_client_sdk::{Client, Record, Transaction, TransactionalProducer};
 use ottla_integration_tests::wait_until;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use tokio::runtime::{Builder, Runtime};
 
 use super::WAIT_MAX;
 use crate::cli::ClusterAddress;
@@ -56,23 +57,13 @@ impl Writer {
 
     /// Transactions with the key `sdk`, each with an epoch of its own (KIP-890).
     pub fn sdk(at: &impl ClusterAddress) -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let client = runtime.block_on(Client::connect(&at.addresses())).expect("a broker");
-        let start = async { client.producer().transactional("sdk").start().await };
-        let mut producer = runtime.block_on(start).expect("a producer");
+        let mut producer = SdkProducer::start(at, "sdk");
         Self::start(0, move |number| {
-            runtime.block_on(async {
-                let (transaction, value) = (producer.begin(), number.to_string());
-                for (topic, partition) in PLACES {
-                    let record = Record::to(topic).partition(partition).key("sdk").value(&value);
-                    transaction.send(record).await.expect("queued").await.expect("written");
-                }
-                if is_aborted(number) {
-                    transaction.abort().await.expect("aborted");
-                } else {
-                    transaction.commit().await.expect("committed");
-                }
-            });
+            let transaction = producer.begin();
+            for (topic, partition) in PLACES {
+                transaction.write(topic, partition, &number.to_string());
+            }
+            if is_aborted(number) { transaction.abort() } else { transaction.commit() }
         })
     }
 
@@ -138,6 +129,49 @@ impl Transactions {
 
     pub fn abort(&self) {
         self.producer.abort_transaction(TIMEOUT).expect("aborted");
+    }
+}
+
+/// Like [`Transactions`], with the client crate: each transaction has an epoch of its own, so that a copy knows its parts for certain.
+pub struct SdkProducer {
+    producer: TransactionalProducer,
+    runtime: Runtime,
+    id: &'static str,
+}
+
+pub struct SdkTransaction<'a> {
+    transaction: Transaction<'a>,
+    runtime: &'a Runtime,
+    id: &'static str,
+}
+
+impl SdkProducer {
+    pub fn start(at: &impl ClusterAddress, id: &'static str) -> Self {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let client = runtime.block_on(Client::connect(&at.addresses())).expect("a broker");
+        let start = async { client.producer().transactional(id).transaction_max(5 * WAIT_MAX).start().await };
+        Self { producer: runtime.block_on(start).expect("a producer"), runtime, id }
+    }
+
+    pub fn begin(&mut self) -> SdkTransaction<'_> {
+        SdkTransaction { transaction: self.producer.begin(), runtime: &self.runtime, id: self.id }
+    }
+}
+
+impl SdkTransaction<'_> {
+    /// Returns when the record is in the log.
+    pub fn write(&self, topic: &str, partition: i32, value: &str) {
+        let record = Record::to(topic).partition(partition).key(self.id).value(value);
+        let delivery = self.runtime.block_on(self.transaction.send(record)).expect("queued");
+        self.runtime.block_on(delivery).expect("written");
+    }
+
+    pub fn commit(self) {
+        self.runtime.block_on(self.transaction.commit()).expect("committed");
+    }
+
+    pub fn abort(self) {
+        self.runtime.block_on(self.transaction.abort()).expect("aborted");
     }
 }
 

@@ -189,6 +189,24 @@ async fn a_transaction_whose_marker_the_cleaner_may_have_removed_is_not_continue
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_transaction_is_not_split_because_its_marker_in_the_same_partition_is_late() {
+    let (source, stored) = (source(&[("a", &[log(&[Data(7, 0)]), log(&[])])]), RefCell::default());
+    let write = async {
+        simulate(SECOND).await;
+        for (index, entry, time_ms) in
+            [(0, Commit(7, 0), 1000), (0, Data(7, 0), 1010), (1, Data(7, 0), 1010), (1, Commit(7, 0), 1020)]
+        {
+            edit(&source, index, |log| log.push(entry, time_ms));
+        }
+        simulate(SECOND).await;
+        edit(&source, 0, |log| log.push(Commit(7, 0), 1020));
+    };
+    tokio::join!(copy(&source, &stored, Mode::Once), write).0.unwrap();
+    let ends: Vec<i64> = stored.borrow().logs["a"].iter().map(|log| log.end).collect();
+    assert_eq!(ends, [3, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_open_transaction_is_named_and_waited_for() {
     let source = source(&[("a", &[log(&[Plain(1), Data(7, 0)]), log(&[])])]);
     let (stored, heard, began) = (RefCell::default(), Heard::default(), Instant::now());

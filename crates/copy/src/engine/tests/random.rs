@@ -74,8 +74,11 @@ fn events_of(choices: &[(u8, usize, usize)]) -> Vec<Event> {
     events
 }
 
+/// In every other one, a single producer that keeps its epoch has short transactions in two partitions, between plain batches.
 fn histories() -> impl Strategy<Value = Vec<Event>> {
-    vec((0..17u8, 0..4usize, 0..4usize), 0..120).prop_map(|choices| events_of(&choices))
+    let mixed = (0..17u8, 0..4usize, 0..4usize);
+    let single = prop_oneof![2 => Just((1, 0, 2)), 1 => (9..14u8, Just(3), 0..2usize)];
+    prop_oneof![vec(mixed, 0..120), vec(single, 0..120)].prop_map(|choices| events_of(&choices))
 }
 
 /// Where the batches of each transaction are: partition, offset, and whether it is a marker.
