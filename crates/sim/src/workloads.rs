@@ -15,7 +15,7 @@ pub(crate) struct Workloads {
     pub copy: bool,
     /// Replicas move between log directories.
     pub moves: bool,
-    /// Whether each partition has several producers. Otherwise it has one.
+    /// Whether each partition has several producers. Otherwise it has a slow one.
     pub many_producers: bool,
 }
 

@@ -255,9 +255,10 @@ impl World {
             workloads.extend(data.iter().map(|tp| Box::new(Reader::new(*tp)) as _));
         }
         for tp in &data {
-            for _ in 0..if wanted.many_producers { 2 } else { 1 } {
+            let (count, pace_us_min) = if wanted.many_producers { (2, 30_000) } else { (1, 150_000) };
+            for _ in 0..count {
                 let id = ProducerId(i64::try_from(workloads.len()).unwrap_or(0));
-                let pace_us = self.env.random.between(30_000, 380_000);
+                let pace_us = self.env.random.between(pace_us_min, 380_000);
                 workloads.push(Box::new(Producer::new(*tp, Some(id), pace_us)));
             }
             if wanted.many_producers {
