@@ -322,7 +322,9 @@ impl World {
     /// Replaces a disk by an empty one, but only while all other replicas have everything.
     fn wipe(&mut self, victim: Address) {
         let registered = self.registered(victim);
-        if !self.is_well() || !self.faults.is_quiet() || !self.env.paused.is_empty() {
+        // If the others were fenced first, it would be the last in-sync replica.
+        let are_heard = self.brokers.keys().all(|broker| self.quorum.hears(&self.env, *broker));
+        if !self.is_well() || !are_heard || !self.faults.is_quiet() || !self.env.paused.is_empty() {
             return;
         }
         self.env.trace.count("wiped");

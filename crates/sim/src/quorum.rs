@@ -1,7 +1,7 @@
 //! The metadata quorum as seen by other nodes: a committed log, and a leader that decides as the controller. When the
 //! leader changes, a pending entry may be committed or not, and nobody is told.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_cluster::config::ConfigMap;
@@ -24,6 +24,8 @@ pub(crate) const CLUSTER: &str = "simulated";
 const TICK_US: u64 = 50_000;
 /// How long a deposed controller may fail to notice it.
 const DEPOSED_US: u64 = 4_000_000;
+/// Time within which a healthy broker sends a heartbeat.
+const HEARD_US: u64 = 700_000;
 /// How long a feed request waits for entries.
 const FEED_WAIT_US: u64 = 500_000;
 /// Maximum number of entries in an answer.
@@ -72,6 +74,8 @@ pub(crate) struct Quorum {
     in_flight: Option<Proposal>,
     proposals: u64,
     waiting: VecDeque<(Address, Correlation, ControlRequest)>,
+    /// When a request of each node has last reached the leader.
+    heard_us: BTreeMap<Address, u64>,
 }
 
 impl Quorum {
@@ -97,6 +101,7 @@ impl Quorum {
             in_flight: None,
             proposals: 0,
             waiting: VecDeque::new(),
+            heard_us: BTreeMap::new(),
         };
         // The first record of every new cluster.
         let level = FeatureLevelRecord {
@@ -123,6 +128,11 @@ impl Quorum {
 
     pub(crate) fn leader(&self) -> Option<Address> {
         self.leader.map(|leader| self.nodes[leader].address)
+    }
+
+    /// Whether a broker's session is far from expiring. It may believe so although only a deposed controller answers it.
+    pub(crate) fn hears(&self, env: &Env, broker: Address) -> bool {
+        self.heard_us.get(&broker).is_some_and(|at_us| env.now_us < at_us + HEARD_US)
     }
 
     fn node(&mut self, address: Address) -> &mut Node {
@@ -153,6 +163,7 @@ impl Quorum {
             until_us: env.now_us + env.random.between(100_000, DEPOSED_US),
         });
         self.waiting.clear();
+        self.heard_us.clear();
         if let Some(proposal) = self.in_flight.take()
             && env.random.one_in(2)
         {
@@ -205,6 +216,7 @@ impl Quorum {
                 }
             }
             Message::Control(correlation, request) => {
+                self.heard_us.insert(from, env.now_us);
                 self.waiting.push_back((from, correlation, *request));
                 self.decide(env);
             }
