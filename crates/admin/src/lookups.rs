@@ -1,5 +1,5 @@
-//! Asks brokers about many groups or partitions at once: for all of them, or for those that can be found out soon, so that one broker that is
-//! down does not hold up a list or a page.
+//! Asks brokers about many groups or partitions at once: for all of them, or for those that can be found out soon, so that one broker
+//! that is down does not hold up a list or a page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

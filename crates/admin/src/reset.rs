@@ -7,7 +7,7 @@ use ottla_client_sdk::{
 };
 
 use crate::error::PlanError;
-use crate::lag::Committed;
+use crate::lag::{self, Committed};
 use crate::lookups::Lookups;
 use crate::offset_spec::OffsetSpec;
 use crate::times::likely_time;
@@ -66,6 +66,18 @@ pub fn refuse_members(group: &DescribedGroup) -> Result<(), PlanError> {
         group.id,
         clients.join(", ")
     )))
+}
+
+/// The offsets from which a reset starts. Waits for commits that transactions have pending.
+///
+/// # Errors
+/// Errors that keep the coordinator from answering.
+pub async fn committed(admin: &Admin, group: &DescribedGroup) -> Result<Committed, Error> {
+    if group.group_type == GroupType::Share {
+        return lag::committed(admin, group).await;
+    }
+    let offsets = admin.committed_offsets(&group.id).await?.into_iter();
+    Ok(offsets.map(|(place, offset)| (place, (offset, None))).collect())
 }
 
 /// Works out the new offsets. They are kept within the log, with a remark, as by Kafka's tool.

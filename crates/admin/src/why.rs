@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::Lookups;
 use crate::times::now_ms;
-use crate::units::duration_text;
+use crate::units::duration_in_sentence;
 
 /// Clients commit every 5 seconds by default. Partitions whose last commit is older are watched for this long.
 pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
@@ -208,9 +208,8 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         };
         return (Progress::Stuck, why);
     }
-    let ago = partition
-        .committed_ago
-        .map_or(String::new(), |ago| format!(", {} ago", duration_text(ago.as_millis() as u64)));
+    let ago =
+        partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
     let last = match (consumed.committed, consumed.lag()) {
         (Some(offset), Some(lag)) => format!("committed {offset} last{ago}, {lag} behind"),
         _ => "has not committed anything yet".to_owned(),
@@ -304,7 +303,7 @@ mod tests {
     fn a_partition_moves_while_its_member_commits() {
         let mut partition = partition(Some(5), Some(1005), true);
         partition.committed_ago = Some(Duration::from_secs(3600));
-        let expected = "stuck: app has it and committed 5 last, 60m ago, 1000 behind: its program hangs";
+        let expected = "stuck: app has it and committed 5 last, 60 min ago, 1000 behind: its program hangs";
         assert!(judged("Stable", &partition).starts_with(expected), "{}", judged("Stable", &partition));
         partition.has_moved = true;
         assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");

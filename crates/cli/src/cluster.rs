@@ -370,7 +370,8 @@ fn remark_on_unreachable(brokers: &[UnreachableBroker]) {
 async fn health(session: &mut Session) -> Result<ExitCode> {
     let Reach { unreachable, admin, .. } = Reach::of(&session.options, session.admin()).await?;
     let topics = admin.list_topics().await?;
-    let troubled = health::troubled(&admin, &topics, CONTROLLER_WAIT_MAX).await;
+    // Only `--timeout` limits it: without the list of moves, their new replicas would count as behind.
+    let troubled = health::troubled(&admin, &topics, Duration::MAX).await;
     let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
     let columns = [
         Column::new("topic", "TOPIC"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::error::PlanError;
-use ottla_admin::lag::{self, Committed};
+use ottla_admin::lag::Committed;
 use ottla_admin::lookups::Lookups;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::reset::{self, Outcome, Target};
@@ -83,7 +83,7 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         bail!("group {} is a {} group: leave --share out", args.group, group.group_type);
     }
     let committed =
-        if is_new_group && args.share { Committed::new() } else { lag::committed(&admin, &group).await? };
+        if is_new_group && args.share { Committed::new() } else { reset::committed(&admin, &group).await? };
     let places = places(&args, &admin, &committed).await?;
     if places.is_empty() {
         bail!("group {} has committed nothing: name topics with --topic", args.group);

@@ -10,7 +10,7 @@ use ottla_admin::offset_spec::OffsetSpec;
 use ottla_admin::reset::{self, Outcome, Target};
 use ottla_admin::times::parse_timestamp_in_utc;
 use ottla_admin::units::count_text;
-use ottla_client_sdk::{DescribedGroup, TopicPartition};
+use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
@@ -49,8 +49,18 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
     let group = admin.describe_group(name).await?;
-    let committed = lag::committed(&admin, &group).await?;
-    let topics: BTreeSet<&str> = committed.keys().map(|place| place.topic.as_str()).collect();
+    // With members, the form only says that they have to stop, and their commits may never be stable.
+    let committed = if group.members.is_empty() {
+        reset::committed(&admin, &group).await?
+    } else {
+        lag::committed(&admin, &group).await?
+    };
+    let mut known: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
+    if group.group_type == GroupType::Share {
+        // Also those that have no start offset yet.
+        known.extend(admin.share_offsets(name).await?.into_keys());
+    }
+    let topics: BTreeSet<&str> = known.iter().map(|place| place.topic.as_str()).collect();
     let (topic, to) = (visit.query.text("topic"), visit.query.text("to"));
     let form = html! {
         form.toolbar method="get" action=(visit.link("/group/reset", &[])) {
@@ -58,7 +68,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
             (page::field("Topic", "", html! {
                 select name="topic" {
                     option value="" { "All topics of the group" }
-                    @for known in &topics { option value=(known) selected[*known == topic] { (known) } }
+                    @for one in &topics { option value=(one) selected[*one == topic] { (one) } }
                 }
             }))
             (page::field("Reset to", "", html! {
@@ -72,7 +82,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
     };
     let plan = match to {
         "" => Ok(html! {}),
-        _ => plan(&visit, &group, &committed).await,
+        _ => plan(&visit, &group, &known, &committed).await,
     };
     let body = html! {
         @if let Err(refusal) = reset::refuse_members(&group) { (page::notice(Tone::Warn, html! { (refusal.to_string()) })) }
@@ -85,7 +95,12 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
         .parent(name, visit.link("/group", &[("name", name)])))
 }
 
-async fn plan(visit: &Visit, group: &DescribedGroup, committed: &Committed) -> Result<Markup, Failure> {
+async fn plan(
+    visit: &Visit,
+    group: &DescribedGroup,
+    known: &BTreeSet<TopicPartition>,
+    committed: &Committed,
+) -> Result<Markup, Failure> {
     let target = parse_target(visit.query.text("to"), visit.query.text("value"))?;
     let admin = visit.admin();
     let mut places = BTreeSet::new();
@@ -94,7 +109,7 @@ async fn plan(visit: &Visit, group: &DescribedGroup, committed: &Committed) -> R
             let count = admin.describe_topic(topic).await?.partitions_count();
             places.extend((0..count).map(|index| TopicPartition::new(topic, index)));
         }
-        None => places.extend(committed.keys().cloned()),
+        None => places.clone_from(known),
     }
     if places.is_empty() {
         return Err(Failure::bad_request("The group has no offsets to reset."));
