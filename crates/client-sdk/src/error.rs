@@ -463,7 +463,7 @@ fn why(code: ErrorCode, said: &Option<String>) -> String {
         // Also the code of a cluster without transactions, where no right would help.
         (_, Some(said)) if code == ErrorCode::TransactionalIdAuthorizationFailed => said.clone(),
         // Also the code of a cluster whose programs are new enough, but whose level is not finalized.
-        (_, Some(said)) if code == ErrorCode::UnsupportedVersion => said.clone(),
+        (_, Some(said)) if code == ErrorCode::UnsupportedVersion && !said.is_empty() => said.clone(),
         // Also the code for a group of another type, which Kafka tells only in words.
         (_, Some(said)) if code == ErrorCode::GroupIdNotFound && said.contains(" is not a ") => {
             format!("the id belongs to a group of another type: choose another one ({said})")

@@ -78,6 +78,10 @@ fn heartbeat(
     }
     group.update_target(cx);
     let has_changed = group.reconcile(cx, member_id, beat.owned.as_ref());
+    // A member of the classic protocol may have changed over while it was revoking.
+    if group.members()[member_id].rebalance_due_ms.is_none() {
+        group.time_revocation(cx, member_id);
+    }
     let is_confirmed = group.confirm(member_id, beat.owned.as_ref());
 
     // A client sends all fields when it joins, and when it may have missed a reply.

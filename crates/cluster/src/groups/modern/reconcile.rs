@@ -92,7 +92,7 @@ impl<T: GroupType> ModernGroup<T> {
     }
 
     /// Gives a member its rebalance timeout for what it has to revoke. Members of the classic protocol have other deadlines.
-    pub(super) fn time_revocation(&mut self, cx: &mut Context<'_>, id: &str) {
+    pub fn time_revocation(&mut self, cx: &mut Context<'_>, id: &str) {
         let Some(member) = self.members.get(id).filter(|member| !member.is_classic()) else { return };
         let due_ms = cx.now.mono_ms + i64::from(member.profile.rebalance_timeout_ms);
         self.set_rebalance_due(cx, id, (!member.current.revoking.is_empty()).then_some(due_ms));

@@ -99,6 +99,24 @@ fn a_cooperative_member_keeps_consuming_what_stays_with_it() {
 }
 
 #[test]
+fn a_member_that_changes_its_protocol_while_it_revokes_has_a_limited_time_for_that() {
+    let mut script = Script::default();
+    let events = [
+        "set delay=0",
+        "topic t partitions=2",
+        "setting g consumer.assignment.interval.ms=0",
+        "join g as=a v=3",
+        "sync g id=a gen=1 give=a:t-0,t-1",
+        "beat g id=b topics=t",
+        "join g id=a owns=t-0,t-1",
+        "sync g id=a gen=1",
+    ];
+    events.into_iter().for_each(|event| drop(script.run(event)));
+    // The group's invariants demand the deadline.
+    check_from(script, "> beat g id=a epoch=1 owns=t-0,t-1\n#6 beat epoch=1 [t-0]");
+}
+
+#[test]
 fn partitions_that_are_being_revoked_at_the_upgrade_are_not_given_away() {
     check_classic(
         |_| {},
