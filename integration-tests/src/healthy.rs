@@ -60,8 +60,10 @@ impl HealthyClient {
     }
 
     fn check(&self) {
-        let has_failed = self.thread.as_ref().is_some_and(JoinHandle::is_finished);
-        assert!(!has_failed, "the healthy client has failed");
+        if self.thread.as_ref().is_some_and(JoinHandle::is_finished) {
+            // Without a panic of its own, so that the client's decides about a second try.
+            resume_unwind(Box::new("the healthy client has failed"));
+        }
         let longest = Duration::from_millis(self.progress.longest_ms.load(Ordering::Relaxed));
         if longest > self.round_max {
             TimedOut::raise(format!("a round of the healthy client took {longest:?}"));

@@ -28,6 +28,10 @@ fn subject() {
             std::thread::spawn(|| panic!("a record is lost")).join().unwrap_err();
             TimedOut::raise("the next record");
         }
+        "late, then wrong" => {
+            std::thread::spawn(|| TimedOut::raise("the answer")).join().unwrap_err();
+            panic!("a record is lost");
+        }
         "ended" => {
             drop(sender);
             receiver.recv_timeout(Duration::ZERO).in_time("the answer");
@@ -44,6 +48,7 @@ fn only_a_time_out_gets_a_second_try_and_is_counted() {
         ("always late", false, 2),
         ("wrong", false, 1),
         ("wrong, then late", false, 1),
+        ("late, then wrong", false, 1),
         ("ended", false, 1),
     ];
     for (failure, passes, count) in cases {

@@ -160,6 +160,9 @@ pub fn read(broker: &Broker, topic: &str, partition: i32, offset: i64, count: us
     let mut records = Vec::with_capacity(count);
     while records.len() < count {
         if Instant::now() >= deadline {
+            let (_, end) = watermarks(broker, topic, partition);
+            let needed = offset + i64::try_from(count).expect("small");
+            assert!(end >= needed, "{topic}-{partition} ends at {end}, and not at {needed}");
             TimedOut::raise(format_args!("{topic}-{partition}: {} records of {count}", records.len()));
         }
         match consumer.poll(Duration::from_millis(200)) {
@@ -195,7 +198,6 @@ pub fn watermarks(broker: &Broker, topic: &str, partition: i32) -> (i64, i64) {
 }
 
 /// Asserts that each partition holds its own of these records, once and in order from offset 0 on, and nothing else.
-/// Records that take longer than [`TIMEOUT`] to read count as lost.
 pub fn assert_holds(broker: &Broker, topic: &str, records: &[Record]) {
     let partitions: BTreeSet<i32> = records.iter().map(|record| record.partition).collect();
     for partition in partitions {

@@ -1,5 +1,6 @@
 //! Whole brokers in this process, with real sockets and files in memory.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(unreachable_pub, reason = "tests share their helpers, and export nothing")]
 
 mod authorization;
 mod copies;

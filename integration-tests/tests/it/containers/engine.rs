@@ -42,10 +42,18 @@ pub fn try_docker(arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-/// Runs `docker`, and returns its output. A failure counts as a time-out: it is the engine's, and no answer of a broker.
+/// Runs `docker`, and returns its output. Any failure may be that of one of our programs, unless the engine says that it gave up waiting.
 pub fn docker(arguments: &[&str]) -> String {
-    try_docker(arguments)
-        .unwrap_or_else(|error| TimedOut::raise(format!("docker {}: {error}", arguments.join(" "))))
+    try_docker(arguments).unwrap_or_else(|error| {
+        let what = format!("docker {}: {error}", arguments.join(" "));
+        if ["context deadline exceeded", "did not receive an exit event"]
+            .iter()
+            .any(|late| error.contains(late))
+        {
+            TimedOut::raise(what);
+        }
+        panic!("{what}")
+    })
 }
 
 /// Runs a shell script in a container with these options. The programs of this machine are mounted, since our images
