@@ -3,6 +3,8 @@
 //! when, and how long everything takes. After every event the invariants are checked (`history`, one file each). At the
 //! end all faults are healed, and the cluster must serve.
 //!
+//! Two calls of the drivers are left to the broker's tests: `Driver::unload_if_isolated` and `Attempt::handle_caught_up`.
+//!
 //! Simulated code must not depend on real time, real files, threads or the order of hashes: equal seeds give equal
 //! traces.
 
