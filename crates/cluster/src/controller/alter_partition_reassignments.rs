@@ -117,7 +117,14 @@ impl Controller<'_> {
         // With an empty ISR the election chooses a leader outside of it, and makes that one the only member.
         change.set_election(if is_unclean { Election::Unclean } else { self.election_for(topic) });
         let Revert { replicas, isr } = reverted;
-        if !allows_unclean && change.needs_others_than(&replicas) && !planted(Bug::CancelDropsEligible) {
+        let moves_back = if allows_unclean {
+            // Without a leader to elect, the ISR would be left with replicas that the partition no longer has.
+            !partition.isr.iter().any(|id| replicas.contains(id))
+                && !replicas.iter().any(|id| change.can_lead(*id))
+        } else {
+            change.needs_others_than(&replicas) && !planted(Bug::CancelDropsEligible)
+        };
+        if moves_back {
             // The partition moves back: new replicas that have everything go when the old ones have caught up.
             change.set_replicas(start(partition, &replicas));
         } else {

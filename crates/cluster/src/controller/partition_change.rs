@@ -379,7 +379,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Whether a replica's broker is active and has its directory.
-    fn can_lead(&self, id: BrokerId) -> bool {
+    pub(super) fn can_lead(&self, id: BrokerId) -> bool {
         is_active(self.image, id) && has_directory(self.image, id, self.directory(id))
     }
 }

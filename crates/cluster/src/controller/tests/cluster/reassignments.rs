@@ -110,6 +110,25 @@ fn a_move_is_taken_back() {
 }
 
 #[test]
+fn a_move_that_is_cancelled_while_no_old_replica_can_lead_waits_for_one() {
+    let mut c = Cluster::with_topic(4, &[1]);
+    c.script.alter(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))]);
+    c.reassign("a", Some(&[3, 4]));
+    c.isr("a", &[1, 3]);
+    c.kill(1);
+    c.reassign("a", None);
+    c.show();
+    c.check(
+        "2 'a' NONE
+        reassign NONE
+        isr NONE
+        broker 1 is fenced: its session expired
+        reassign NONE
+        a-0 led by 3 in 2/4 of 1,3 isr 3 adding 3 removing 3",
+    );
+}
+
+#[test]
 fn a_new_target_replaces_a_move_and_still_waits_for_what_is_not_in_sync() {
     let mut c = Cluster::with_topic(6, &[1, 2, 3]);
     c.reassign("a", Some(&[4, 5, 6]));
