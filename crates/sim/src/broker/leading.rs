@@ -150,6 +150,10 @@ impl Process {
             partition.note_refused(&early, at_ms);
         }
         let appended = partition.append_as_leader(header, payload, acks, now_ms);
+        if matches!(appended, Err(PartitionError::Closed)) {
+            // Real producers give such a batch up, so that the next one may take its place. The simulated one sends it again.
+            partition.note_refused(header, now_ms);
+        }
         match &appended {
             Ok(appended) if appended.duplicate_of.is_some() => env.trace.count("duplicates"),
             Ok(_) => env.trace.count("appends"),
