@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ottla_integration_tests::Cluster;
 use ottla_integration_tests::broker::built;
+use ottla_integration_tests::{Cluster, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -191,7 +192,11 @@ fn grep(pieces: &str, place: &str) -> String {
 
 /// Writes a node's configuration file with a password for every sensitive setting. Returns its path.
 fn settings(shown: &mut CapturedOutput, files: &CertificateFiles) -> String {
-    let output = shown.ottla(&["config", "describe", "broker", "1", "--all", "--output", "json"], &[]);
+    // With logs this detailed, a broker on a busy machine may miss heartbeats, and not be listed for a while.
+    let output = wait_until(Duration::from_secs(30), "broker 1 to be listed", || {
+        let output = shown.ottla(&["config", "describe", "broker", "1", "--all", "--output", "json"], &[]);
+        output.status.success().then_some(output)
+    });
     let told = String::from_utf8(output.stdout).expect("JSON");
     let rows = told.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     let untold = rows.filter(|row| row["is_sensitive"] == true);
