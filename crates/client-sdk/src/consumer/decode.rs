@@ -186,6 +186,7 @@ fn decode(
         partition,
         leader_epoch: header.partition_leader_epoch.0,
         timestamp_type: header.attributes.timestamp_type(),
+        transaction_producer_id: header.attributes.is_transactional().then_some(header.producer_id.0),
         bytes: bytes.clone(),
     });
     let batch = Batch::from_parts(header.clone(), &bytes);

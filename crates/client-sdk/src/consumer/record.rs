@@ -18,6 +18,7 @@ pub(super) struct BatchContext {
     pub partition: i32,
     pub leader_epoch: i32,
     pub timestamp_type: TimestampType,
+    pub transaction_producer_id: Option<i64>,
     /// Keys, values and headers, decompressed.
     pub bytes: Bytes,
 }
@@ -78,6 +79,12 @@ impl ConsumerRecord {
         self.context.timestamp_type
     }
 
+    /// The id of the producer in whose transaction the record was written; `None` outside of transactions.
+    #[must_use]
+    pub fn transaction_producer_id(&self) -> Option<i64> {
+        self.context.transaction_producer_id
+    }
+
     /// The key, if there is one.
     #[must_use]
     pub fn key(&self) -> Option<&[u8]> {
@@ -117,9 +124,8 @@ impl ConsumerRecord {
         let headers = self.headers.as_deref();
         let headers =
             headers.map(|headers| headers.iter().map(|(name, value)| (own(*name), own(*value))).collect());
-        let BatchContext { ref topic, partition, leader_epoch, timestamp_type, .. } = *self.context;
-        let topic = topic.detached();
-        let context = BatchContext { topic, partition, leader_epoch, timestamp_type, bytes: bytes.into() };
+        let context =
+            BatchContext { topic: self.context.topic.detached(), bytes: bytes.into(), ..*self.context };
         ConsumerRecord { context: Arc::new(context), key, value, headers, ..*self }
     }
 
@@ -127,8 +133,14 @@ impl ConsumerRecord {
     #[cfg(test)]
     pub(crate) fn at(topic: &str, partition: i32, offset: i64) -> ConsumerRecord {
         let (topic, timestamp_type) = (Str::from(topic), TimestampType::CreateTime);
-        let context =
-            BatchContext { topic, partition, leader_epoch: -1, timestamp_type, bytes: Bytes::new() };
+        let context = BatchContext {
+            topic,
+            partition,
+            leader_epoch: -1,
+            timestamp_type,
+            transaction_producer_id: None,
+            bytes: Bytes::new(),
+        };
         let (key, value, headers) = (None, None, None);
         ConsumerRecord { context: Arc::new(context), offset, timestamp_ms: -1, key, value, headers }
     }
@@ -149,6 +161,7 @@ mod tests {
             partition: 3,
             leader_epoch: 4,
             timestamp_type: TimestampType::CreateTime,
+            transaction_producer_id: Some(5),
             bytes: Bytes::from(b"..key..value..name....".to_vec()),
         };
         let record = ConsumerRecord {
@@ -166,7 +179,7 @@ mod tests {
                 record.headers().map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec))).collect();
             let place =
                 (record.topic().to_owned(), record.partition(), record.offset(), record.timestamp_ms());
-            (place, record.key_bytes(), record.value_bytes(), headers)
+            (place, record.transaction_producer_id(), record.key_bytes(), record.value_bytes(), headers)
         };
         assert_eq!(seen(&detached), seen(&record));
     }
