@@ -16,6 +16,7 @@ pub mod offset_spec;
 pub mod placement;
 mod planner;
 pub mod reach;
+pub mod record_json;
 pub mod reset;
 pub mod times;
 pub mod units;

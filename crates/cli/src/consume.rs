@@ -14,6 +14,7 @@ use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use ottla_admin::lookups::{End, ends};
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
+use ottla_admin::record_json::JsonRecord;
 use ottla_admin::times;
 use ottla_admin::units;
 use ottla_client_sdk::{
@@ -27,7 +28,6 @@ use crate::failure::NotFound;
 use crate::output::{OutputWriter, remark};
 use crate::patterns;
 use crate::progress::Progress;
-use crate::record_json::JsonRecord;
 use crate::session::{Session, interrupted, stopped};
 use format::Format;
 

@@ -24,7 +24,6 @@ mod produce;
 mod profile;
 mod progress;
 mod quota;
-mod record_json;
 mod security;
 mod session;
 mod settings;

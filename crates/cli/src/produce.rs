@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
+use ottla_admin::record_json::{self, ParsedRecord};
 use ottla_admin::times;
 use ottla_admin::units;
 use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Receipt, Record};
@@ -24,7 +25,6 @@ use crate::arguments::{self, setting};
 use crate::failure::{Denied, UNHEALTHY};
 use crate::output::remark;
 use crate::progress::Progress;
-use crate::record_json::ParsedRecord;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
 use input::Input;
 
@@ -345,7 +345,7 @@ impl RateLimiter {
 
 fn parse(args: &ProduceArgs, line: &[u8]) -> Result<ParsedRecord> {
     if args.json {
-        return crate::record_json::parse(line);
+        return record_json::parse(line).map_err(anyhow::Error::msg);
     }
     let Some(separator) = &args.key_separator else {
         return Ok(ParsedRecord { value: Some(line.to_vec()), ..ParsedRecord::default() });

@@ -1,8 +1,5 @@
-//! A record as a line of JSON: what `consume --output json` writes and `produce --json` reads.
+//! A record as a line of JSON: what `consume --output json` and the console write, and what `produce --json` reads.
 
-use std::collections::VecDeque;
-
-use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ottla_client_sdk::ConsumerRecord;
@@ -42,6 +39,15 @@ pub struct JsonRecord<'a> {
     key: Option<JsonBytes<'a>>,
     value: Option<JsonBytes<'a>>,
     headers: Vec<JsonHeader<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<&'a str>,
+}
+
+impl<'a> JsonRecord<'a> {
+    /// Adds a word for a record whose transaction is not known to be committed.
+    pub fn with_transaction(self, transaction: Option<&'a str>) -> JsonRecord<'a> {
+        JsonRecord { transaction, ..self }
+    }
 }
 
 impl<'a> From<&'a ConsumerRecord> for JsonRecord<'a> {
@@ -57,6 +63,7 @@ impl<'a> From<&'a ConsumerRecord> for JsonRecord<'a> {
             key: record.key().map(JsonBytes),
             value: record.value().map(JsonBytes),
             headers: headers.collect(),
+            transaction: None,
         }
     }
 }
@@ -91,7 +98,13 @@ struct GivenHeader {
     value: Option<GivenBytes>,
 }
 
-/// A record to send. Other fields that `consume` writes are accepted and ignored.
+impl GivenHeader {
+    fn into_header(self) -> Header {
+        (self.key.0, self.value.map(|value| value.0))
+    }
+}
+
+/// A record to send. Other fields that are written are accepted and ignored.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct GivenRecord {
@@ -104,11 +117,13 @@ struct GivenRecord {
     #[serde(default)]
     value: Option<GivenBytes>,
     #[serde(default)]
-    headers: VecDeque<GivenHeader>,
+    headers: Vec<GivenHeader>,
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
     #[serde(default, rename = "offset")]
     _offset: Option<i64>,
+    #[serde(default, rename = "transaction")]
+    _transaction: Option<String>,
 }
 
 /// A record to send.
@@ -122,9 +137,11 @@ pub struct ParsedRecord {
     pub key: Option<Vec<u8>>,
     /// The value.
     pub value: Option<Vec<u8>>,
-    /// Names and values.
-    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub headers: Vec<Header>,
 }
+
+/// A name and a value.
+pub type Header = (Vec<u8>, Option<Vec<u8>>);
 
 const NO_RECORD: &str = "not a record: say for example {\"key\": \"k\", \"value\": \"v\", \"headers\": [{\"key\": \"h\", \"value\": \"x\"}]}";
 
@@ -132,20 +149,39 @@ const NO_RECORD: &str = "not a record: say for example {\"key\": \"k\", \"value\
 ///
 /// # Errors
 /// A text that says what is wrong.
-pub fn parse(line: &[u8]) -> Result<ParsedRecord> {
+pub fn parse(line: &[u8]) -> Result<ParsedRecord, String> {
     // Serde would accept a list of the fields in order.
     if line.trim_ascii_start().starts_with(b"[") {
-        bail!(NO_RECORD);
+        return Err(NO_RECORD.to_owned());
     }
-    let given: GivenRecord = serde_json::from_slice(line).context(NO_RECORD)?;
-    let bytes = |given: Option<GivenBytes>| given.map(|GivenBytes(bytes)| bytes);
+    let given: GivenRecord = serde_json::from_slice(line).map_err(|error| format!("{NO_RECORD}: {error}"))?;
     Ok(ParsedRecord {
         partition: given.partition,
         timestamp_ms: given.timestamp_ms.filter(|ms| *ms >= 0),
-        key: bytes(given.key),
-        value: bytes(given.value),
-        headers: given.headers.into_iter().map(|header| (header.key.0, bytes(header.value))).collect(),
+        key: given.key.map(|key| key.0),
+        value: given.value.map(|value| value.0),
+        headers: given.headers.into_iter().map(GivenHeader::into_header).collect(),
     })
+}
+
+/// The list of headers alone, with one on each line.
+pub fn headers_text(headers: &[Header]) -> String {
+    let line = |(key, value): &Header| {
+        let header = JsonHeader { key: JsonBytes(key), value: value.as_deref().map(JsonBytes) };
+        serde_json::to_string(&header).expect("its keys are text")
+    };
+    format!("[{}]", headers.iter().map(line).collect::<Vec<_>>().join(",\n "))
+}
+
+/// Reads a [`headers_text`].
+///
+/// # Errors
+/// A text that says what is wrong.
+pub fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
+    let given: Vec<GivenHeader> = serde_json::from_str(text).map_err(|error| {
+        format!("not a list of headers: say for example [{{\"key\": \"h\", \"value\": \"x\"}}]: {error}")
+    })?;
+    Ok(given.into_iter().map(GivenHeader::into_header).collect())
 }
 
 #[cfg(test)]
@@ -154,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_line_may_say_all_or_nothing() {
-        let all = br#"{"topic":"t","partition":3,"offset":7,"timestamp_ms":5,"key":"k","value":{"base64":"/w=="},"headers":[{"key":"h","value":null},{"key":{"base64":"/w=="},"value":""}]}"#;
+        let all = br#"{"topic":"t","partition":3,"offset":7,"transaction":"open","timestamp_ms":5,"key":"k","value":{"base64":"/w=="},"headers":[{"key":"h","value":null},{"key":{"base64":"/w=="},"value":""}]}"#;
         let parsed = parse(all).unwrap();
         assert_eq!((parsed.partition, parsed.timestamp_ms), (Some(3), Some(5)));
         assert_eq!((parsed.key, parsed.value), (Some(b"k".to_vec()), Some(vec![0xff])));
@@ -172,7 +208,7 @@ mod tests {
             (b"[]", "not a record: say"),
             (b" [0]", "not a record: say"),
         ] {
-            let error = format!("{:#}", parse(line).unwrap_err());
+            let error = parse(line).unwrap_err();
             assert!(error.contains(what), "{error}");
         }
     }
