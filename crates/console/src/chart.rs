@@ -67,8 +67,7 @@ pub(crate) fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
                 }
                 @for (half, anchor) in [(0, "start"), (1, "middle"), (2, "end")] {
                     text x={ (half * 50) "%" } y="100%" dy="18" text-anchor=(anchor) {
-                        (format::time(first + span * half / 2).get(11..19).unwrap_or_default())
-                        @if half == 2 { " UTC" }
+                        (format::clock(first + span * half / 2, half == 2))
                     }
                 }
                 svg viewBox="0 0 100 100" preserveAspectRatio="none" {

@@ -1,16 +1,52 @@
 //! How pages show what is unknown, and times. Amounts are written by `ottla_admin::units`.
+//!
+//! Only the browser knows the visitor's zone. So times are written and read in UTC here, and `time.js` converts them.
 
+use maud::{Markup, html};
 use ottla_admin::times::time_text;
 
 /// Stands for a value that is not known, which is not the same as 0.
 pub(crate) const UNKNOWN: &str = "–";
 
-/// `2026-12-26 10:57:17.123`, in UTC.
-pub(crate) fn time(ms: i64) -> String {
-    match time_text(ms) {
-        Some(time) if ms >= 0 => time.replace('T', " ").replace('Z', ""),
-        _ => UNKNOWN.to_owned(),
+/// `2026-12-26 10:57:17.123 UTC`.
+pub(crate) fn time(ms: i64) -> Markup {
+    written(ms, "full", " UTC")
+}
+
+/// A [`time`] without its zone, for a column whose header has the [`zone`].
+pub(crate) fn short_time(ms: i64) -> Markup {
+    written(ms, "short", "")
+}
+
+/// `10:57:17`, inside a text of an SVG.
+pub(crate) fn clock(ms: i64, has_zone: bool) -> Markup {
+    let Some(utc) = utc(ms) else { return html! { (UNKNOWN) } };
+    let (form, zone) = if has_zone { ("clock-zone", " UTC") } else { ("clock", "") };
+    html! { tspan data-time=(form) datetime=(utc) { (utc.get(11..19).unwrap_or_default()) (zone) } }
+}
+
+/// The name of the zone in which times are shown and typed.
+pub(crate) fn zone() -> Markup {
+    html! { span data-zone { "UTC" } }
+}
+
+/// A field in which a time may be typed. What arrives is for `parse_timestamp_in_utc`.
+pub(crate) fn time_field(label: &str, name: &str, value: &str, placeholder: &str) -> Markup {
+    html! {
+        label.field {
+            span { (label) " (" (zone()) ")" }
+            input type="text" name=(name) value=(value) placeholder=(placeholder) data-typed-time;
+        }
     }
+}
+
+fn written(ms: i64, form: &str, zone: &str) -> Markup {
+    let Some(utc) = utc(ms) else { return html! { (UNKNOWN) } };
+    html! { time data-time=(form) datetime=(utc) title=(utc) { (utc.replace('T', " ").replace('Z', zone)) } }
+}
+
+fn utc(ms: i64) -> Option<String> {
+    time_text(ms).filter(|_| ms >= 0)
 }
 
 #[cfg(test)]
@@ -18,7 +54,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_written_for_people() {
-        assert_eq!([1500, -1, i64::MAX].map(time), ["1970-01-01 00:00:01.500", UNKNOWN, UNKNOWN]);
+    fn times_are_in_utc_until_the_script_converts_them() {
+        let markup = time(1500).0;
+        assert!(markup.contains("datetime=\"1970-01-01T00:00:01.500Z\""), "{markup}");
+        assert!(markup.contains(">1970-01-01 00:00:01.500 UTC<"), "{markup}");
+        assert_eq!([-1, i64::MAX].map(|ms| time(ms).0), [UNKNOWN, UNKNOWN]);
     }
 }

@@ -13,10 +13,13 @@ use crate::sessions::Session;
 use crate::{Admission, Console};
 
 /// Path, type and text.
-const ASSETS: [(&str, &str, &str); 3] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
+    ("/assets/records.css", "text/css; charset=utf-8", include_str!("../assets/records.css")),
+    ("/assets/records.js", "text/javascript; charset=utf-8", include_str!("../assets/records.js")),
+    ("/assets/time.js", "text/javascript; charset=utf-8", include_str!("../assets/time.js")),
 ];
 
 /// Part of the assets' addresses, so that browsers may keep them.
@@ -63,8 +66,11 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
                 title { (page.title) " · Ottla" }
                 link rel="icon" href=(asset("logo.svg"));
                 link rel="stylesheet" href=(asset("console.css"));
+                link rel="stylesheet" href=(asset("records.css"));
                 // Not deferred: it sets the theme before anything is painted.
                 script src=(asset("console.js")) {}
+                script src=(asset("records.js")) defer {}
+                script src=(asset("time.js")) defer {}
             }
             body.outside[frame.session.is_none()] {
                 @if let Some(session) = frame.session {

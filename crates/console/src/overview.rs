@@ -126,7 +126,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         (attention::card(visit, &health.troubled))
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
-            (format::time(at_ms)) " UTC, for the topics that you may describe. Throughput is measured while this page is open"
+            (format::time(at_ms)) ", for the topics that you may describe. Throughput is measured while this page is open"
             @if sampled.keys.len() == SAMPLED_PARTITIONS_MAX {
                 ", in up to " (count_text(SAMPLED_PARTITIONS_MAX as i64)) " partitions"
             }

@@ -12,7 +12,6 @@ use axum::routing::get;
 use maud::{Markup, html};
 use ottla_client_sdk::Topic;
 
-use crate::format;
 use crate::page::Failure;
 use crate::visit::Fields;
 
@@ -45,6 +44,3 @@ fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -> Markup {
     }
 }
 
-fn time(timestamp_ms: i64) -> String {
-    if timestamp_ms < 0 { format::UNKNOWN.to_owned() } else { format::time(timestamp_ms) }
-}

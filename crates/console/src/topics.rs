@@ -37,9 +37,9 @@ pub(crate) enum Tab {
 /// One of the pages of a topic, with tabs for the others.
 pub(crate) fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Markup) -> Page {
     let all = [
-        (Tab::Partitions, "Partitions", "/topic", "name"),
         (Tab::Records, "Records", "/records", "topic"),
         (Tab::Tail, "Live tail", "/records/tail", "topic"),
+        (Tab::Partitions, "Partitions", "/topic", "name"),
         (Tab::Settings, "Settings", "/topic/settings", "name"),
         (Tab::Send, "Send a record", "/records/send", "topic"),
     ];

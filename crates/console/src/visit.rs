@@ -89,7 +89,7 @@ impl Visit {
     }
 
     pub(crate) fn topic_link(&self, name: &str) -> Markup {
-        html! { a href=(self.link("/topic", &[("name", name)])) { (name) } }
+        html! { a href=(self.link("/records", &[("topic", name)])) { (name) } }
     }
 
     pub(crate) fn group_link(&self, id: &str) -> Markup {

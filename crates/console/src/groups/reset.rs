@@ -74,9 +74,7 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
             (page::field("Reset to", "", html! {
                 select name="to" { @for (value, label) in TARGETS { option value=(value) selected[value == to] { (label) } } }
             }))
-            (page::field("Time (UTC), offset or number", "", html! {
-                input type="text" name="value" value=(visit.query.text("value")) placeholder="2026-01-31 12:00";
-            }))
+            (format::time_field("Offset, number or time", "value", visit.query.text("value"), "2026-01-31 12:00"))
             button.primary[to.is_empty()] { "Preview" }
         }
     };

@@ -10,7 +10,8 @@ use ottla_client_sdk::{Isolation, Position, Topic};
 
 use super::read::{Reader, Reading};
 use super::scan::{Direction, Ranges, Row};
-use super::{chosen_partition, partition_input, time};
+use super::{chosen_partition, partition_input};
+use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
 use crate::topics::{Tab, frame};
@@ -21,7 +22,7 @@ const PARTITIONS_MAX: usize = 1000;
 /// How long a live tail waits before it answers that there is nothing new.
 const TAIL_PAUSE: Duration = Duration::from_millis(500);
 const TAIL_ROWS_MAX: usize = 200;
-const COLUMNS: [&str; 6] = ["#Offset", "#Partition", "Time (UTC)", "Key", "Value", "#Size"];
+const COLUMNS: [&str; 6] = ["#Offset", "#Partition", "Time", "Key", "Value", "#Size"];
 
 /// Where reading continues, by partition.
 type Cursor = BTreeMap<i32, i64>;
@@ -196,9 +197,7 @@ fn filters(visit: &Visit, topic: &Topic, is_tail: bool) -> Markup {
                         option value=(value) selected[query.text("from") == value] { (label) }
                     } }
                 }))
-                (page::field("Offset or time (UTC)", "", html! {
-                    input type="text" name="at" value=(query.text("at")) placeholder="42 or 2026-01-31 12:00";
-                }))
+                (format::time_field("Offset or time", "at", query.text("at"), "42 or 2026-01-31 12:00"))
             }
             (page::field("Partition", "", partition_input(query, topic, "All")))
             (page::field("Search", "", html! {
@@ -221,7 +220,7 @@ fn rows(visit: &Visit, topic: &Topic, rows: &[Row]) -> Markup {
             tr {
                 td.num { a href=(link) aria-label={ "Offset " (offset) " of partition " (partition) } { (offset) } }
                 td.num { (partition) }
-                td.nowrap.muted { (time(row.timestamp_ms)) }
+                td.nowrap.muted { (format::time(row.timestamp_ms)) }
                 td.mono.record-key { (row.key) }
                 td.mono.record-value { a href=(link) tabindex="-1" { (row.value) } }
                 td.num.nowrap.muted {

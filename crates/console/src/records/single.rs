@@ -7,7 +7,8 @@ use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
 use super::read::{Reader, size_bytes};
-use super::{chosen_partition, payload, time};
+use super::{chosen_partition, payload};
+use crate::format;
 use crate::page::{self, Failure, Page, Section};
 use crate::visit::Visit;
 
@@ -66,8 +67,8 @@ fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
     let facts = html! {
         dl.facts {
-            dt { "Time (UTC)" }
-            dd { (time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
+            dt { "Time" }
+            dd { (format::time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
             dt { "Size" }
             dd { (bytes_text(size_bytes(record) as i64)) }
         }

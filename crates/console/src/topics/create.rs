@@ -19,7 +19,7 @@ pub(super) async fn create(visit: Visit) -> Response {
     }
     // Brokers learn of a topic a moment after the controller. This waits for that, if the visitor may see it at all.
     let link = match visit.client.topic(name).await {
-        Ok(_) => visit.link("/topic", &[("name", name)]),
+        Ok(_) => visit.link("/records", &[("topic", name)]),
         Err(_) => visit.link("/topics", &[]),
     };
     visit.done(&format!("Created the topic {name}."), &link)
