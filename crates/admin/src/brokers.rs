@@ -1,13 +1,33 @@
-//! The nodes of a cluster: which one is the controller, which brokers are offline, and what each carries.
+//! The nodes of a cluster: which one is the controller, which brokers are offline, what each carries and runs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client_sdk::{Admin, Broker, ClusterInfo, Error, ErrorCode, LogDirectory, Quorum, Topic};
+use ottla_client_sdk::{
+    Admin, Broker, ClientOptions, ClusterInfo, Error, ErrorCode, Feature, LogDirectory, Quorum, Topic,
+};
 use tokio::time::timeout;
+
+use crate::lookups::{PATIENCE, briefly};
 
 /// Voters contact the leader several times a second. One that has been silent for this long does not follow it.
 const VOTER_SILENT_MS_MAX: i64 = 5_000;
+/// Kafka's releases, each with the first level of `metadata.version` that it brought.
+const KAFKA_RELEASES: [(i16, &str); 13] = [
+    (4, "3.3"),
+    (8, "3.4"),
+    (9, "3.5"),
+    (12, "3.6"),
+    (15, "3.7"),
+    (20, "3.8"),
+    (21, "3.9"),
+    (22, "4.0"),
+    (26, "4.1"),
+    (28, "4.2"),
+    (30, "4.3"),
+    (31, "4.4"),
+    (34, "4.5 or later"),
+];
 
 /// The leader of the quorum. One that most voters no longer follow may not have noticed yet, but cannot decide
 /// anything.
@@ -71,11 +91,58 @@ pub fn loads(topics: &[Topic], directories: &[LogDirectory]) -> BTreeMap<i32, Lo
     loads
 }
 
+/// What one broker runs, as far as it tells.
+#[derive(Default)]
+pub struct Software {
+    /// Such as `Ottla 0.1.0` or `Kafka 4.1`.
+    pub version: Option<String>,
+    /// With the levels that this broker supports.
+    pub features: Vec<Feature>,
+}
+
+impl Software {
+    /// `admin` is that of a client with these options.
+    pub async fn of(admin: &Admin, options: &ClientOptions, broker: &Broker) -> Software {
+        // Through `admin`, any broker might answer.
+        let features = async { options.probe(&broker.address()).await?.admin().describe_features().await };
+        let (release, features) =
+            tokio::join!(briefly(PATIENCE, admin.broker_version(broker.id)), briefly(PATIENCE, features));
+        let features = features.unwrap_or_default();
+        let version = release.map(|release| format!("Ottla {release}")).or_else(|| version_by(&features));
+        Software { version, features }
+    }
+}
+
+/// For brokers that do not tell their release.
+fn version_by(features: &[Feature]) -> Option<String> {
+    let highest = |name: &str| Some(features.iter().find(|feature| feature.name == name)?.supported.1);
+    if let Some(level) = highest("ottla.version") {
+        return Some(format!("Ottla, level {level}"));
+    }
+    let level = highest("metadata.version")?;
+    KAFKA_RELEASES.iter().rfind(|(first, _)| *first <= level).map(|(_, release)| format!("Kafka {release}"))
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_client_sdk::QuorumNode;
 
     use super::*;
+
+    #[test]
+    fn features_tell_what_a_broker_runs() {
+        for (name, highest, expected) in [
+            ("metadata.version", 21, Some("Kafka 3.9")),
+            ("metadata.version", 27, Some("Kafka 4.1")),
+            ("metadata.version", 99, Some("Kafka 4.5 or later")),
+            ("ottla.version", 3, Some("Ottla, level 3")),
+            ("kraft.version", 1, None),
+        ] {
+            let mut feature = Feature::default();
+            (feature.name, feature.supported) = (name.to_owned(), (1, highest));
+            assert_eq!(version_by(&[feature]).as_deref(), expected);
+        }
+    }
 
     #[test]
     fn one_whom_most_voters_have_left_does_not_lead() {

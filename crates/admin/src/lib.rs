@@ -7,6 +7,7 @@
 pub mod balance;
 pub mod brokers;
 pub mod configs;
+pub mod copies;
 pub mod error;
 pub mod health;
 pub mod lag;
@@ -15,8 +16,10 @@ pub mod moves;
 pub mod offset_spec;
 pub mod placement;
 mod planner;
+pub mod purge;
 pub mod reach;
 pub mod record_json;
+pub mod refusals;
 pub mod reset;
 pub mod times;
 pub mod units;

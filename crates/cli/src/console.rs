@@ -64,7 +64,8 @@ pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
     remark("open this address in a browser; Ctrl-C ends the console");
     let (client, admission) = (session.options.clone(), Admission::Token(token));
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
-    let console = Console { client, admission, base: "", hosts, is_trusted, read_only: args.read_only };
+    let (name, read_only) = (session.profile.clone(), args.read_only);
+    let console = Console { client, name, admission, base: "", hosts, is_trusted, read_only };
     // The branch that loses is not resumed.
     tokio::select! {
         served = console.serve(listener) => served.context("serving the console")?,

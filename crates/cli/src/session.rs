@@ -22,6 +22,8 @@ pub struct Session {
     pub client: Client,
     /// What it was made with.
     pub options: ClientOptions,
+    /// The profile that names this cluster.
+    pub profile: Option<String>,
     /// Standard output.
     pub out: OutputWriter,
     /// How long the cluster may take, if that was set.
@@ -36,7 +38,7 @@ impl Session {
     pub async fn start(settings: &Settings, out: OutputWriter) -> Result<Session> {
         let options = settings.client()?;
         let client = connect(options.clone()).await?;
-        Ok(Session { client, options, out, timeout: settings.own_timeout })
+        Ok(Session { client, options, profile: settings.profile.clone(), out, timeout: settings.own_timeout })
     }
 
     /// Administration of the cluster.

@@ -307,6 +307,8 @@ impl Sources<'_> {
 pub struct Settings {
     /// Addresses of brokers, separated by commas.
     pub bootstrap: String,
+    /// The profile, unless the addresses come from elsewhere.
+    pub profile: Option<String>,
     /// The output format.
     pub output: OutputFormat,
     /// How long the cluster may take to answer.
@@ -387,10 +389,11 @@ impl Settings {
         let properties = properties.transpose()?;
         let mechanism = properties.as_ref().and_then(|(_, text)| mechanism_in(text));
         let tokens = sources.tokens()?;
+        let bootstrap = sources.nearest(&global.bootstrap, &profile.bootstrap, &environment.bootstrap);
+        let is_of_profile = bootstrap == profile.bootstrap && global.security.command_config.is_none();
         Ok(Settings {
-            bootstrap: sources
-                .nearest(&global.bootstrap, &profile.bootstrap, &environment.bootstrap)
-                .unwrap_or_else(|| BOOTSTRAP.to_owned()),
+            bootstrap: bootstrap.unwrap_or_else(|| BOOTSTRAP.to_owned()),
+            profile: named.filter(|_| is_of_profile).cloned(),
             output: global.output.or(profile.output).unwrap_or_default(),
             timeout: own_timeout.unwrap_or(TIMEOUT),
             own_timeout,
@@ -633,6 +636,14 @@ oauth-secret = "of app"
         assert_eq!(resolve(&["--timeout", "1s"], &[])?.timeout, Duration::from_secs(1));
         assert_eq!(resolve(&[], &[])?.own_timeout, Some(Duration::from_secs(3)));
         assert_eq!(resolve(&["--profile", "far"], &[])?.own_timeout, None);
+        Ok(())
+    }
+
+    #[test]
+    fn a_profile_names_only_the_cluster_at_its_own_addresses() -> Result<()> {
+        assert_eq!(resolve(&[], &[])?.profile.as_deref(), Some("local"));
+        assert_eq!(resolve(&["--profile", "far", "-b", "x:1"], &[])?.profile, None);
+        assert_eq!(resolve(&[], &[("OTTLA_BOOTSTRAP", "env:1")])?.profile, None);
         Ok(())
     }
 

@@ -1,7 +1,8 @@
-// What the console's pages need beyond links and forms: the theme, keys, refreshing, and the live tail.
+// What the console's pages need beyond links and forms: the theme, keys, filtering, refreshing, and the live tail.
 "use strict";
 
 const THEME_KEY = "ottla-theme";
+const TYPING_PAUSE_MS = 150;
 const TAIL_PAUSE_MS = 250;
 const RETRY_PAUSE_MS = 3000;
 
@@ -51,7 +52,10 @@ async function refresh(seconds) {
     if (document.hidden) continue;
     let problem = "";
     try {
-      const loaded = await load(location.href);
+      const address = location.href;
+      const loaded = await load(address);
+      // The visitor has changed the search meanwhile.
+      if (address !== location.href) continue;
       for (const old of document.querySelectorAll("[data-live][id]")) {
         const current = loaded.getElementById(old.id);
         if (current && !isInUse(old) && !current.isEqualNode(old)) old.replaceWith(current);
@@ -105,6 +109,48 @@ async function tail(list) {
       await pause(RETRY_PAUSE_MS);
     }
   }
+}
+
+/**
+ * Shows what a search form finds while one types, with one request at a time. The server searches, since a page has only part of a list.
+ * @param {HTMLFormElement} form
+ */
+function filterWhileTyping(form) {
+  const wanted = () => {
+    const address = new URL(form.action);
+    for (const [name, value] of new FormData(form)) {
+      if (typeof value === "string" && value !== "") address.searchParams.append(name, value);
+    }
+    return address;
+  };
+  // The page of a refused form has another path, to which its links are relative.
+  if (wanted().pathname !== location.pathname) return;
+  const problem = document.createElement("small");
+  problem.setAttribute("role", "status");
+  form.append(problem);
+  let shown = "";
+  let isBusy = false;
+  const follow = async () => {
+    await pause(TYPING_PAUSE_MS);
+    while (shown !== wanted().href) {
+      const address = wanted().href;
+      const loaded = await load(address);
+      for (const old of document.querySelectorAll(":is([data-filtered], [data-live])[id]")) {
+        const current = loaded.getElementById(old.id);
+        if (current && !old.contains(form)) old.replaceWith(current);
+      }
+      history.replaceState(null, "", address);
+      shown = address;
+    }
+  };
+  form.addEventListener("input", () => {
+    if (isBusy) return;
+    isBusy = true;
+    problem.textContent = "";
+    void follow()
+      .catch((/** @type {unknown} */ error) => (problem.textContent = textOf(error)))
+      .finally(() => (isBusy = false));
+  });
 }
 
 function switchTheme() {
@@ -162,6 +208,8 @@ document.addEventListener("keydown", (event) => {
 document.addEventListener("DOMContentLoaded", () => {
   const seconds = document.querySelector("[data-refresh]")?.getAttribute("data-refresh");
   if (seconds) void refresh(Number(seconds));
+  const search = document.querySelector("form.search");
+  if (search instanceof HTMLFormElement) filterWhileTyping(search);
   const list = document.querySelector("[data-tail]");
   if (list instanceof HTMLElement) void tail(list);
 });

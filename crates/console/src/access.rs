@@ -9,7 +9,7 @@ use axum::routing::{get, post};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::visit::Visit;
+use crate::visit::{Fields, Visit};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Router {
 fn panel(visit: &Visit, title: &str, path: &str, fields: Markup, button: &str) -> Markup {
     html! {
         @if !visit.read_only {
-            details.panel {
+            details.panel open[visit.is_refused(path)] {
                 summary { (title) }
                 (visit.post(path, html! { div.toolbar { (fields) } div.row { button.primary { (button) } } }))
             }
@@ -42,11 +42,18 @@ fn delete_cell(visit: &Visit, path: &str, question: &str, fields: &[(&str, &str)
     html! { td.num.row-action { (visit.post_confirmed(path, question, content)) } }
 }
 
-fn text_field(label: &str, name: &str, placeholder: &str, is_required: bool) -> Markup {
-    let input = html! { input type="text" name=(name) placeholder=(placeholder) required[is_required] autocomplete="off"; };
+fn text_field(typed: &Fields, label: &str, name: &str, placeholder: &str, is_required: bool) -> Markup {
+    let input = html! { input type="text" name=(name) value=(typed.text(name)) placeholder=(placeholder) required[is_required] autocomplete="off"; };
     page::field(label, "", input)
 }
 
-fn select_field(label: &str, name: &str, options: &mut dyn Iterator<Item = &'static str>) -> Markup {
-    page::field(label, "", html! { select name=(name) { @for option in options { option { (option) } } } })
+fn select_field(
+    typed: &Fields,
+    label: &str,
+    name: &str,
+    options: &mut dyn Iterator<Item = &'static str>,
+) -> Markup {
+    let options =
+        html! { @for option in options { option selected[option == typed.text(name)] { (option) } } };
+    page::field(label, "", html! { select name=(name) { (options) } })
 }

@@ -21,7 +21,7 @@ use crate::layout::{self, Frame};
 use crate::page::{Failure, Page};
 use crate::sessions::{Session, Sessions, is_same_secret, lock};
 use crate::visit::{Fields, Visit};
-use crate::{Admission, Console, login};
+use crate::{Admission, Console, login, refusal};
 
 /// Room for a record of 1 MiB of which every byte is escaped.
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -184,12 +184,30 @@ impl Gate {
             base: base.to_owned(),
             path: path.to_owned(),
             session,
+            refusal: None,
         };
-        let inner = Request::builder().method(head.method).uri(path).extension(visit).body(Body::empty());
+        let sent = changes.then(|| visit.clone());
+        let mut response = self.page(head.method, visit).await?;
+        if let (Some(sent), Some(failure)) = (sent, response.extensions_mut().remove::<Failure>())
+            && let Some(form) = self.form_again(sent, &failure).await
+        {
+            return Ok(form);
+        }
+        Ok(response)
+    }
+
+    async fn page(&self, method: Method, visit: Visit) -> Result<Response, Failure> {
+        let inner = Request::builder().method(method).uri(&visit.path).extension(visit).body(Body::empty());
         let inner = inner.map_err(|error| Failure::bad_request(error.to_string()))?;
         // A router is always ready.
         let Ok(response) = self.pages.clone().call(inner).await;
         Ok(response)
+    }
+
+    async fn form_again(&self, sent: Visit, failure: &Failure) -> Option<Response> {
+        let visit = refusal::return_to_form(sent, failure)?;
+        let refused = visit.refusal.clone()?;
+        refusal::answer(self.page(Method::GET, visit).await.ok()?, &refused, failure)
     }
 
     fn begin(&self, session: Session, route: Route, path: &str, progress: &mut Progress) -> Arc<Session> {

@@ -1,6 +1,7 @@
 //! The list of groups of every type, and deleting one.
 
 mod detail;
+mod progress;
 mod reset;
 
 use axum::Router;
@@ -15,7 +16,11 @@ use ottla_client_sdk::GroupType;
 use crate::format;
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::Table;
 use crate::visit::Visit;
+
+/// For how many groups a page looks up members and offsets.
+pub(crate) const LOOKED_UP_MAX: usize = 5000;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -28,16 +33,32 @@ pub(crate) fn routes() -> Router {
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let groups = admin.list_groups().await?;
-    let listing = Listing::new(
-        &visit,
-        &mut groups
-            .iter()
-            .map(|group| format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())),
-    );
-    let shown: Vec<_> = listing.shown().iter().map(|index| &groups[*index]).collect();
-    let listed = lag::of_groups(&mut Lookups::partial(&admin, PATIENCE), &shown).await?;
+    let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"]);
+    let mut listing = Listing::new(table, groups.iter().collect(), |group| {
+        format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())
+    });
+    let mut lookups = Lookups::partial(&admin, PATIENCE);
+    let of_all = match listing.needs(&["Topics", "#Members", "#Lag"], LOOKED_UP_MAX) {
+        Some(groups) => Some(lag::of_groups(&mut lookups, groups).await?),
+        None => None,
+    };
+    listing.sort(|group| {
+        let known = of_all.as_ref().and_then(|listed| listed.get(&group.id));
+        [
+            group.id.as_str().into(),
+            group.state.as_deref().into(),
+            type_name(group.group_type, &group.protocol_type).into(),
+            known.and_then(|known| Some(known.partitions.first()?.place.topic.as_str())).into(),
+            known.map(|known| known.members).into(),
+            known.and_then(|known| Lag::in_records(&known.partitions).least()).into(),
+        ]
+    });
+    let listed = match of_all {
+        Some(listed) => listed,
+        None => lag::of_groups(&mut lookups, listing.shown()).await?,
+    };
     let rows = html! {
-        @for group in &shown {
+        @for group in listing.shown() {
             @let known = listed.get(&group.id);
             @let partitions = known.map_or(&[][..], |known| &known.partitions[..]);
             tr {
@@ -46,17 +67,16 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
                 td { (type_name(group.group_type, &group.protocol_type)) }
                 td { (topic_links(&visit, partitions)) }
                 td.num { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
-                td.num { (Lag::in_records(partitions).text(count_text)) }
+                td.num { (lag_cell(partitions)) }
             }
         }
     };
     let search = visit.query.text("q");
-    let headers = ["Group", "State", "Type", "Topics", "#Members", "#Lag"];
     let hint = "A group appears when a consumer joins it. If yours does not, search for its name.";
     let body = html! {
-        (listing.render(&visit, "groups", hint, &headers, rows))
-        @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
-            p.muted {
+        (listing.render("groups", hint, rows))
+        p.muted #missing data-filtered {
+            @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
                 "A consumer that fails early leaves no group. "
                 a href=(visit.link("/group", &[("name", search)])) { "Look for findings on " (search) }
             }
@@ -71,7 +91,7 @@ async fn delete(visit: Visit) -> Result<Response, Failure> {
     Ok(visit.done(&format!("The group {name} is deleted."), &visit.link("/groups", &[])))
 }
 
-fn state_badge(state: &str) -> Markup {
+pub(crate) fn state_badge(state: &str) -> Markup {
     let tone = match state {
         "Stable" => Tone::Ok,
         "Empty" | "unknown" => Tone::Neutral,
@@ -82,12 +102,25 @@ fn state_badge(state: &str) -> Markup {
 }
 
 /// Classic groups also serve other programs than consumers, such as Kafka Connect.
-fn type_name(group_type: GroupType, protocol_type: &str) -> String {
+pub(crate) fn type_name(group_type: GroupType, protocol_type: &str) -> String {
     match protocol_type {
         other if group_type == GroupType::Classic && !["", "consumer"].contains(&other) => {
             format!("classic ({other})")
         }
         _ => group_type.name().to_owned(),
+    }
+}
+
+/// The lag, and beside it what open transactions hold back.
+pub(crate) fn lag_cell(partitions: &[ConsumedPartition]) -> Markup {
+    html! { (Lag::in_records(partitions).text(count_text)) (held_back(lag::held_back(partitions))) }
+}
+
+fn held_back(count: Option<i64>) -> Markup {
+    html! {
+        @if let Some(count @ 1..) = count {
+            div.muted.small title="These records wait behind an open transaction." { "+ " (count_text(count)) " held back" }
+        }
     }
 }
 

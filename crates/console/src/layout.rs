@@ -9,7 +9,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::icons::Icon;
 use crate::page::{self, Page, Section, Tone};
-use crate::sessions::Session;
+use crate::sessions::{Session, lock};
 use crate::{Admission, Console};
 
 /// Path, type and text.
@@ -29,11 +29,13 @@ static ASSETS_HASH: LazyLock<u64> = LazyLock::new(|| {
     hasher.finish()
 });
 
-const NAVIGATION: [(Section, &str, &str, Icon); 7] = [
+const NAVIGATION: [(Section, &str, &str, Icon); 9] = [
     (Section::Overview, "Overview", "/", Icon::Overview),
+    (Section::Brokers, "Brokers", "/brokers", Icon::Brokers),
     (Section::Topics, "Topics", "/topics", Icon::Topics),
     (Section::Groups, "Groups", "/groups", Icon::Groups),
     (Section::Transactions, "Transactions", "/transactions", Icon::Transactions),
+    (Section::Errors, "Errors", "/errors", Icon::Alert),
     (Section::Users, "Users", "/users", Icon::User),
     (Section::Rights, "Rights", "/rights", Icon::Rights),
     (Section::Quotas, "Quotas", "/quotas", Icon::Quotas),
@@ -57,13 +59,16 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
     let base = frame.base;
     let asset = |name: &str| format!("{base}/assets/{name}?{:x}", *ASSETS_HASH);
     let brand = html! { a.brand href={ (base) "/" } { img src=(asset("logo.svg")) alt=""; "Ottla" span { "Console" } } };
+    // Whoever is not let in learns nothing about the cluster.
+    let id = frame.session.and_then(|session| lock(&session.cluster_id).clone());
+    let name = frame.session.and(frame.console.name.as_deref()).or(id.as_deref());
     html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (page.title) " · Ottla" }
+                title { (page.title) @if let Some(name) = name { " · " (name) } " · Ottla" }
                 link rel="icon" href=(asset("logo.svg"));
                 link rel="stylesheet" href=(asset("console.css"));
                 link rel="stylesheet" href=(asset("records.css"));
@@ -75,7 +80,7 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
             body.outside[frame.session.is_none()] {
                 @if let Some(session) = frame.session {
                     a.skip href="#main" { "Skip to content" }
-                    aside.side { (brand) (navigation(page, frame, session)) }
+                    aside.side { (brand) (cluster(name, id.as_deref())) (navigation(page, frame, session)) }
                 } @else {
                     (brand)
                 }
@@ -87,6 +92,18 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
                     @if page.refresh_seconds.is_some() { div.notice.warn role="status" data-refresh-status hidden {} }
                     (page.body)
                 }
+            }
+        }
+    }
+}
+
+fn cluster(name: Option<&str>, id: Option<&str>) -> Markup {
+    html! {
+        @if let Some(name) = name {
+            div.cluster title={ "Cluster " (id.unwrap_or(name)) } {
+                span { "Cluster" }
+                strong.clip { (name) }
+                @if let Some(id) = id.filter(|id| *id != name) { span.clip { (id) } }
             }
         }
     }

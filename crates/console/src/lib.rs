@@ -1,10 +1,12 @@
 //! A web console for an Ottla or Kafka cluster, as `ottla console` and the broker serve it. This crate has no stable interface.
 //!
 //! Everything goes over the wire, through a client of the visitor's own, so that the cluster decides what they may see and do. Pages are
-//! rendered here; one script adds live updates, the theme and keys. Every request passes `gate` before it reaches a page.
+//! rendered here; one script adds live updates, filtering, the theme and keys. Every request passes `gate` before it reaches a page.
 
 mod access;
+mod brokers;
 mod chart;
+mod errors;
 mod format;
 mod gate;
 mod groups;
@@ -17,10 +19,14 @@ mod login;
 mod overview;
 mod page;
 mod records;
+mod refusal;
 mod sessions;
+mod settings;
+mod table;
 mod topics;
 mod transactions;
 mod visit;
+mod why;
 
 #[cfg(test)]
 mod tests;
@@ -56,6 +62,8 @@ pub enum Admission {
 pub struct Console {
     /// How to reach the cluster. A login in here is that of every visitor, unless they log in themselves.
     pub client: ClientOptions,
+    /// What the operator calls the cluster. Its id is shown in any case.
+    pub name: Option<String>,
     /// Who is let in.
     pub admission: Admission,
     /// The path below which it is served, such as `/console`; empty for the root. A proxy may show it under any other.
@@ -73,10 +81,12 @@ impl Console {
     pub fn routes(self) -> Router {
         let pages = Router::new()
             .merge(overview::routes())
+            .merge(brokers::routes())
             .merge(topics::routes())
             .merge(records::routes())
             .merge(groups::routes())
             .merge(transactions::routes())
+            .merge(errors::routes())
             .merge(access::routes());
         self.around(pages)
     }

@@ -1,51 +1,89 @@
-//! Lists that are searched and shown page by page.
+//! Lists that are searched, sorted and shown page by page.
 
 use maud::{Markup, html};
+use ottla_admin::units::count_text;
 
-use crate::page::{self, Paging};
+use crate::page::{self, Paging, Tone};
+use crate::table::{Key, Table};
 use crate::visit::Visit;
 
-/// The items of a list that the visitor's search and page select.
-pub(crate) struct Listing {
-    total: usize,
-    found: Vec<usize>,
+/// The items of a list that the visitor's search selects.
+pub(crate) struct Listing<'a, T, const N: usize> {
+    table: Table<'a, N>,
+    is_empty: bool,
+    found: Vec<T>,
     paging: Paging,
+    /// How many are sorted, if not all.
+    sorted_max: Option<usize>,
 }
 
-impl Listing {
-    /// `texts` has what is searched, for each item.
-    pub fn new(visit: &Visit, texts: &mut dyn Iterator<Item = String>) -> Listing {
-        let search = visit.query.text("q").to_lowercase();
-        let (mut total, mut found) = (0, Vec::new());
-        for text in texts {
-            if has_all_words(&text, &search) {
-                found.push(total);
-            }
-            total += 1;
+impl<'a, T, const N: usize> Listing<'a, T, N> {
+    /// `text` is what is searched of an item.
+    pub fn new(table: Table<'a, N>, mut items: Vec<T>, text: impl Fn(&T) -> String) -> Self {
+        let is_empty = items.is_empty();
+        items.retain(|item| is_found(table.visit, &text(item)));
+        Listing {
+            paging: Paging::new(table.visit, items.len()),
+            table,
+            is_empty,
+            found: items,
+            sorted_max: None,
         }
-        Listing { total, paging: Paging::new(visit, found.len()), found }
     }
 
-    /// The indexes of the items on this page.
-    pub fn shown(&self) -> &[usize] {
+    /// For columns that have to be looked up. If the list is sorted by one of them, that is needed for these items, of all pages, before
+    /// [`Listing::sort`]; otherwise afterwards, and only for those that are shown.
+    pub fn needs(&mut self, headers: &[&str], items_max: usize) -> Option<&[T]> {
+        if !self.table.is_sorted_by(headers) {
+            return None;
+        }
+        self.sorted_max = Some(items_max).filter(|most| *most < self.found.len());
+        Some(&self.found[..self.found.len().min(items_max)])
+    }
+
+    pub fn sort(&mut self, keys: impl Fn(&T) -> [Key; N]) {
+        self.table.sort(&mut self.found, keys);
+    }
+
+    /// The items on this page.
+    pub fn shown(&self) -> &[T] {
         self.paging.of(&self.found)
     }
 
     /// The search field and the table. `what` is the plural of the items, `hint` says how to get a first one.
-    pub fn render(&self, visit: &Visit, what: &str, hint: &str, headers: &[&str], rows: Markup) -> Markup {
-        let content = if self.total == 0 {
+    pub fn render(&self, what: &str, hint: &str, rows: Markup) -> Markup {
+        html! { (self.search(what)) (self.results(what, hint, rows)) }
+    }
+
+    pub fn search(&self, what: &str) -> Markup {
+        page::search(self.table.visit, &format!("Search {what}"))
+    }
+
+    pub fn results(&self, what: &str, hint: &str, rows: Markup) -> Markup {
+        let content = if self.is_empty {
             page::empty(&format!("No {what}"), hint)
         } else if self.found.is_empty() {
             page::empty(&format!("No {what} match"), "Search for a part of a name.")
         } else {
-            page::table(headers, rows)
+            self.table.render(rows)
         };
         html! {
-            (page::search(visit, &format!("Search {what}")))
-            (page::card("", content))
-            (self.paging.links(visit))
+            div.stack #found data-filtered {
+                @if let Some(most) = self.sorted_max {
+                    (page::notice(Tone::Warn, html! {
+                        "Only the first " (count_text(most as i64)) " " (what) " are sorted by this column. Search to narrow the list."
+                    }))
+                }
+                (page::card("", content))
+                (self.paging.links(self.table.visit))
+            }
         }
     }
+}
+
+/// Whether the visitor's search finds this text.
+pub(crate) fn is_found(visit: &Visit, text: &str) -> bool {
+    visit.query.get("q").is_none_or(|search| has_all_words(text, &search.to_lowercase()))
 }
 
 /// `search` is in lower case.

@@ -3,7 +3,7 @@
 mod attention;
 mod throughput;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
@@ -11,17 +11,18 @@ use axum::Router;
 use axum::routing::get;
 
 use maud::{Markup, html};
-use ottla_admin::brokers::{Load, loads};
+use ottla_admin::brokers::loads;
 use ottla_admin::health::Health;
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::times;
 use ottla_admin::units::{bytes_text, count_text};
-use ottla_client_sdk::{Broker, Error, Isolation, LogDirectory, Position, Topic, TopicPartition};
-use tokio::time::timeout;
+use ottla_client_sdk::{Error, Isolation, LogDirectory, Position, Topic, TopicPartition};
 
+use crate::brokers::{self, Brokers};
 use crate::chart::{self, Unit};
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::sessions::lock;
 use crate::visit::Visit;
 use throughput::{Counters, Rate};
 
@@ -41,14 +42,14 @@ pub(crate) fn routes() -> Router {
 struct Memory {
     records: Rate,
     bytes: Rate,
-    /// The last survey, and until when it is shown.
-    shown: Option<(Instant, Markup)>,
+    /// The last survey, until when it is shown, and at which address, since that sorts its tables.
+    shown: Option<(Instant, String, Markup)>,
 }
 
 async fn show(visit: Visit) -> Result<Page, Failure> {
     let shown = visit.remember(|memory: &mut Memory| memory.shown.clone());
     let body = match shown {
-        Some((until, body)) if Instant::now() < until => body,
+        Some((until, address, body)) if Instant::now() < until && address == visit.link_with(&[]) => body,
         // A notice instead of an error page, which would not notice when the cluster is back.
         _ => survey(&visit).await.unwrap_or_else(|error| page::error(&error)),
     };
@@ -60,21 +61,16 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let admin = visit.admin();
     let topics = admin.list_topics().await?;
     let cluster = admin.describe_cluster().await?;
+    lock(&visit.session.cluster_id).clone_from(&cluster.id);
     let sampled = Sampled::of(&topics);
     let at_ms = times::now_ms();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let (ends, directories, health) = tokio::join!(
         lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
-        timeout(PATIENCE, admin.describe_log_directories()),
+        brokers::directories(&admin),
         Health::of(&admin, &cluster, &topics, PATIENCE),
     );
     let (ends, controller) = (ends?, health.controller);
-    let directories = match directories {
-        Ok(described) => described.map_err(|error| page::error(&error)),
-        Err(_elapsed) => {
-            Err(page::notice(Tone::Warn, html! { "A broker does not report the sizes of its logs." }))
-        }
-    };
     let known_directories = directories.as_deref().unwrap_or_default();
 
     let is_silent = ends.len() < sampled.keys.len();
@@ -101,6 +97,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let of_users = || topics.iter().filter(|topic| !topic.is_internal);
     let loads = loads(&topics, known_directories);
     let size = loads.values().filter_map(|load| load.bytes).reduce(i64::saturating_add);
+    let brokers = Brokers { online: cluster.brokers, offline: health.offline_brokers, controller, loads };
     let body = html! {
         (page::notice(tone, html! {
             strong { (word) } ": "
@@ -109,7 +106,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
             "."
         }))
         div.stats {
-            (page::stat("Brokers online", &cluster.brokers.len().to_string()))
+            (page::stat("Brokers online", &brokers.online.len().to_string()))
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))
             (page::stat("Topics", &count_text(of_users().count() as i64)))
             (page::stat("Partitions", &count_text(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
@@ -122,7 +119,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
                 Err(notice) => notice.clone(),
             }))
         }
-        (brokers(&cluster.brokers, &health.offline_brokers, controller, &loads))
+        (page::card("Brokers", brokers.table(visit)))
         (attention::card(visit, &health.troubled))
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
@@ -136,7 +133,8 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     // The second sample completes the first chart, and does not wait.
     let is_first = records.is_empty() && !is_silent;
     let rest = REST_PER_PARTITION.saturating_mul(if is_first { 0 } else { partitions as u32 }).min(REST_MAX);
-    visit.remember(|memory: &mut Memory| memory.shown = Some((Instant::now() + rest, body.clone())));
+    let shown = (Instant::now() + rest, visit.link_with(&[]), body.clone());
+    visit.remember(|memory: &mut Memory| memory.shown = Some(shown));
     Ok(body)
 }
 
@@ -176,31 +174,4 @@ impl Sampled {
         }
         sizes
     }
-}
-
-fn brokers(
-    online: &[Broker],
-    fenced: &[Broker],
-    controller: Option<i32>,
-    loads: &BTreeMap<i32, Load>,
-) -> Markup {
-    let rows = html! {
-        @for (index, broker) in online.iter().chain(fenced).enumerate() {
-            @let load = loads.get(&broker.id).copied().unwrap_or_default();
-            tr {
-                td { strong { (broker.id) } }
-                td {
-                    @if index < online.len() { (page::badge(Tone::Ok, "online")) } @else { (page::badge(Tone::Bad, "offline")) }
-                    @if controller == Some(broker.id) { " " (page::badge(Tone::Info, "controller")) }
-                }
-                td.mono { (broker.address()) }
-                td { (broker.rack.as_deref().unwrap_or(format::UNKNOWN)) }
-                td.num { (count_text(load.replicas)) }
-                td.num { (count_text(load.leaders)) }
-                td.num { (load.bytes.map_or(format::UNKNOWN.to_owned(), bytes_text)) }
-            }
-        }
-    };
-    let headers = ["Broker", "State", "Address", "Rack", "#Replicas", "#Leaders", "#Size"];
-    page::card("Brokers", page::table(&headers, rows))
 }

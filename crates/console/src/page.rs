@@ -19,9 +19,11 @@ const ROWS_PER_PAGE: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Section {
     Overview,
+    Brokers,
     Topics,
     Groups,
     Transactions,
+    Errors,
     Users,
     Rights,
     Quotas,
@@ -167,7 +169,9 @@ impl IntoResponse for Failure {
             div.failure role="alert" { (Icon::Alert) p { (self.text) } }
             p { button type="button" data-back { "Back" } }
         };
-        Page::outside(self.title, body).status(self.status).into_response()
+        let page = Page::outside(self.title, body).status(self.status);
+        // By which the gate knows a form that was refused.
+        (Extension(self), page).into_response()
     }
 }
 
@@ -218,20 +222,16 @@ pub(crate) fn stat(label: &str, value: &str) -> Markup {
     html! { div.stat { span { (label) } strong { (value) } } }
 }
 
-/// A header that begins with `#` is that of a column of numbers.
+/// For rows whose order is their meaning; others are in a [`Table`](crate::table::Table). A header that begins with `#` is that of numbers.
 pub(crate) fn table(headers: &[&str], rows: Markup) -> Markup {
-    html! {
-        div.table {
-            table {
-                thead { tr {
-                    @for header in headers {
-                        th.num[header.starts_with('#')] scope="col" { (header.trim_start_matches('#')) }
-                    }
-                } }
-                tbody { (rows) }
-            }
-        }
-    }
+    let headers = html! {
+        @for header in headers { th.num[header.starts_with('#')] scope="col" { (header.trim_start_matches('#')) } }
+    };
+    table_of(None, headers, rows)
+}
+
+pub(crate) fn table_of(id: Option<&str>, headers: Markup, rows: Markup) -> Markup {
+    html! { div.table id=[id] { table { thead { tr { (headers) } } tbody { (rows) } } } }
 }
 
 pub(crate) fn field(label: &str, hint: &str, control: Markup) -> Markup {
@@ -249,7 +249,7 @@ pub(crate) fn tabs(tabs: &[(&str, String, bool)]) -> Markup {
     }
 }
 
-/// A form for the parameter `q` of this page.
+/// A form for the parameter `q` of this page. While one types, the script replaces the elements that have `data-filtered` and an `id`.
 pub(crate) fn search(visit: &Visit, placeholder: &str) -> Markup {
     html! {
         form.search role="search" action=(visit.link(&visit.path, &[])) {
@@ -257,7 +257,8 @@ pub(crate) fn search(visit: &Visit, placeholder: &str) -> Markup {
                 input type="hidden" name=(name) value=(value);
             }
             (Icon::Search)
-            input type="search" name="q" value=(visit.query.text("q")) placeholder=(placeholder) aria-label=(placeholder) data-search;
+            input type="search" name="q" value=(visit.query.text("q")) placeholder=(placeholder) aria-label=(placeholder)
+                autocomplete="off" data-search;
             kbd aria-hidden="true" { "/" }
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_client_sdk::{Client, ClientOptions, Error};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::OnceCell;
@@ -46,20 +47,28 @@ pub(crate) struct Session {
     pub message: Mutex<Option<String>>,
     /// What pages keep between requests, one value of each type.
     pub memory: Mutex<Vec<Box<dyn Any + Send>>>,
-    options: ClientOptions,
+    /// As the cluster has last told it.
+    pub cluster_id: Mutex<Option<String>>,
+    pub options: ClientOptions,
     client: OnceCell<Client>,
 }
 
 impl Session {
     pub(crate) fn new(options: ClientOptions, user: Option<String>) -> Session {
         let (id, form_token) = (random_token(), random_token());
-        let (message, memory) = Default::default();
-        Session { id, form_token, user, message, memory, options, client: OnceCell::new() }
+        let (message, memory, cluster_id) = Default::default();
+        Session { id, form_token, user, message, memory, cluster_id, options, client: OnceCell::new() }
     }
 
     /// Connects if that has not succeeded yet.
     pub(crate) async fn client(&self) -> Result<Client, Error> {
-        self.client.get_or_try_init(|| self.options.clone().connect()).await.cloned()
+        let connect = async {
+            let client = self.options.clone().connect().await?;
+            let cluster = briefly(PATIENCE, client.admin().describe_cluster()).await;
+            *lock(&self.cluster_id) = cluster.and_then(|cluster| cluster.id);
+            Ok(client)
+        };
+        self.client.get_or_try_init(|| connect).await.cloned()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The protections, through the gate. The cluster is a script that answers the two requests of a connection.
 
+mod pages;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -75,10 +77,12 @@ impl Browser {
         };
         let pages =
             Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
+        let pages = pages.merge(pages::routes());
+        let name = Some("<b>shop".to_owned());
         let hosts = vec!["kafka.example".to_owned()];
         let is_trusted = Box::new(|peer| peer == IpAddr::from(TRUSTED));
         let routes =
-            Console { client, admission, base: "/console", hosts, is_trusted, read_only }.around(pages);
+            Console { client, name, admission, base: "/console", hosts, is_trusted, read_only }.around(pages);
         Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered }
     }
 
@@ -229,7 +233,8 @@ async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
     assert_eq!(browser.send("GET", "/", &proxied, "").await.status, 200);
     let (client, admission) = (Client::options(""), Admission::Open);
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
-    let console = Console { client, admission, base: "/console", hosts, is_trusted, read_only: false };
+    let console =
+        Console { client, name: None, admission, base: "/console", hosts, is_trusted, read_only: false };
     browser.routes = console.routes();
     assert_eq!(browser.get(asset).await.status, 200);
     for path in [asset, "/topics"] {

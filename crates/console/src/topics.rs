@@ -1,26 +1,37 @@
 //! The pages about topics, and what they share with those about records.
 
+mod consumers;
 mod create;
 mod figures;
 mod list;
 mod partitions;
+mod purge;
 mod settings;
+mod why;
 
 use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};
+use ottla_admin::copies;
 use ottla_admin::health::Trouble;
 use ottla_client_sdk::{Partition, Topic};
 
+use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::{Fields, Visit};
+use crate::why::with_code;
+
+const CLOSED: &str = "Closed by a copy";
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/topics", get(list::show))
         .route("/topics/new", get(create::show).post(create::create))
         .route("/topic", get(partitions::show))
-        .route("/topic/partitions", post(partitions::add))
+        .route("/topic/partitions", get(partitions::ask).post(partitions::add))
+        .route("/topic/consumers", get(consumers::show))
+        .route("/topic/why", get(why::show))
+        .route("/topic/purge", get(purge::ask).post(purge::purge))
         .route("/topic/settings", get(settings::show).post(settings::change))
         .route("/topic/delete", post(settings::delete))
 }
@@ -30,16 +41,20 @@ pub(crate) enum Tab {
     Partitions,
     Records,
     Tail,
+    Consumers,
+    Why,
     Settings,
     Send,
 }
 
 /// One of the pages of a topic, with tabs for the others.
-pub(crate) fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Markup) -> Page {
+pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Markup) -> Page {
     let all = [
         (Tab::Records, "Records", "/records", "topic"),
         (Tab::Tail, "Live tail", "/records/tail", "topic"),
         (Tab::Partitions, "Partitions", "/topic", "name"),
+        (Tab::Consumers, "Consumers", "/topic/consumers", "name"),
+        (Tab::Why, "Producers", "/topic/why", "name"),
         (Tab::Settings, "Settings", "/topic/settings", "name"),
         (Tab::Send, "Send a record", "/records/send", "topic"),
     ];
@@ -49,8 +64,25 @@ pub(crate) fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Markup) ->
         .filter(|(tab, ..)| *tab != Tab::Send || !visit.read_only)
         .map(|(tab, label, path, key)| (label, visit.link(path, &[(key, name)]), tab == current))
         .collect();
-    Page::new(Section::Topics, name, html! { (page::tabs(&tabs)) (body) })
+    let is_closed = copies::closed(&visit.admin()).await.contains(topic.name.as_str());
+    let body = html! {
+        @if is_closed { (page::notice(Tone::Warn, html! { strong { (CLOSED) ". " } (copies::CLOSED_MEANING) " " (with_code(copies::CLOSED_REMEDY)) })) }
+        (page::tabs(&tabs))
+        (body)
+    };
+    let purge = html! {
+        @if !visit.read_only && !topic.is_internal {
+            a.button href=(visit.link("/topic/purge", &[("name", name)])) { (Icon::Trash) "Purge…" }
+        }
+    };
+    Page::new(Section::Topics, name, body).parent("Topics", visit.link("/topics", &[])).actions(purge)
+}
+
+/// A page that asks before it changes a topic.
+fn question(visit: &Visit, name: &str, title: &str, body: Markup) -> Page {
+    Page::new(Section::Topics, title, body)
         .parent("Topics", visit.link("/topics", &[]))
+        .parent(name, visit.link("/records", &[("topic", name)]))
 }
 
 /// A form that is all there is to its page.
@@ -61,9 +93,24 @@ pub(crate) fn form_card(visit: &Visit, path: &str, content: Markup) -> Markup {
     }
 }
 
-/// Shows a form again with the reason for its refusal, so that what was typed is not lost.
-pub(crate) fn refused(failure: Failure, form: impl FnOnce(Markup) -> Page) -> Page {
-    form(failure.notice()).status(failure.status())
+/// The fields of a form that destroys records: the visitor has to type the topic's name.
+fn confirmation(typed: &Fields, name: &str, warning: &str) -> Markup {
+    html! {
+        input type="hidden" name="name" value=(name);
+        (page::field("Type the topic's name to confirm", warning, html! {
+            input type="text" name="confirm" value=(typed.text("confirm")) required autocomplete="off" spellcheck="false";
+        }))
+    }
+}
+
+fn confirmed_name<'a>(form: &'a Fields, verb: &str) -> Result<&'a str, Failure> {
+    let name = form.required("name")?;
+    if form.text("confirm").trim() != name {
+        return Err(Failure::bad_request(format!(
+            "Nothing was deleted. To {verb} the topic, type its name: {name}"
+        )));
+    }
+    Ok(name)
 }
 
 pub(crate) fn textarea(fields: &Fields, name: &str, rows: u8, placeholder: &str) -> Markup {
@@ -78,6 +125,11 @@ fn health(partitions: &[Partition]) -> Markup {
         Some(_) => page::badge(Tone::Warn, "Under-replicated"),
         None => page::badge(Tone::Ok, "In sync"),
     }
+}
+
+/// For sorting: the worse, the lower.
+fn health_rank(partitions: &[Partition]) -> i64 {
+    partitions.iter().filter_map(Trouble::of).min().map_or(i64::MAX, |trouble| trouble as i64)
 }
 
 fn replication_factor(topic: &Topic) -> usize {

@@ -12,27 +12,37 @@ use ottla_client_sdk::{DescribedTransaction, Error, ListedTransaction};
 use crate::format;
 use crate::listing::Listing;
 use crate::page::{self, Page, Section, Tone};
+use crate::table::Table;
 use crate::visit::Visit;
 
 /// The most partitions that are named in a row.
 const PARTITIONS_MAX: usize = 6;
+/// The most that are described in order to sort them.
+const DESCRIBED_MAX: usize = 10_000;
+const HEADERS: [&str; 8] = [
+    "Transactional id",
+    "State",
+    "#Open for",
+    "#Timeout",
+    "Partitions",
+    "#Producer",
+    "#Epoch",
+    "#Coordinator",
+];
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/transactions", get(list))
 }
 
 async fn list(visit: Visit) -> Page {
-    let body = match load(&visit).await {
-        Ok((listing, shown)) => table(&visit, &listing, &shown),
-        Err(error) => page::error(&error),
-    };
+    let body = load(&visit).await.unwrap_or_else(|error| page::error(&error));
     Page::new(Section::Transactions, "Transactions", body).subtitle(
         html! { "An open transaction holds back readers of committed records. The oldest comes first." },
     )
 }
 
-/// There may be millions of ids. Only the open ones are described, for their order, and those on the page.
-async fn load(visit: &Visit) -> Result<(Listing, Vec<DescribedTransaction>), Error> {
+/// There may be millions of ids. Only the open ones are described, those that the order needs, and those on the page.
+async fn load(visit: &Visit) -> Result<Markup, Error> {
     let admin = visit.admin();
     let mut listed = admin.list_transactional_ids(&[]).await?;
     let open: Vec<_> = listed.iter().filter(|one| one.is_open()).cloned().collect();
@@ -40,20 +50,38 @@ async fn load(visit: &Visit) -> Result<(Listing, Vec<DescribedTransaction>), Err
     listed.sort_by_cached_key(|one| {
         described.get(&one.id).and_then(|it| it.start_timestamp_ms).unwrap_or(i64::MAX)
     });
-    let listing = Listing::new(visit, &mut listed.iter().map(|one| format!("{} {}", one.id, one.state)));
-    let shown: Vec<&ListedTransaction> = listing.shown().iter().map(|index| &listed[*index]).collect();
-    let ended: Vec<_> = shown.iter().copied().filter(|one| !one.is_open()).cloned().collect();
-    described.extend(by_id(admin.describe_transactions(&ended).await?));
-    Ok((listing, shown.iter().filter_map(|one| described.remove(&one.id)).collect()))
+    let mut listing =
+        Listing::new(Table::new(visit, HEADERS), listed, |one| format!("{} {}", one.id, one.state));
+    if let Some(all) = listing.needs(&["#Timeout", "#Epoch"], DESCRIBED_MAX) {
+        described.extend(by_id(admin.describe_transactions(all).await?));
+    }
+    listing.sort(|one| {
+        let known = described.get(&one.id);
+        [
+            one.id.as_str().into(),
+            one.state.as_str().into(),
+            known.and_then(|known| known.start_timestamp_ms).map(i64::saturating_neg).into(),
+            known.map(|known| known.timeout.as_millis() as i64).into(),
+            known.and_then(|known| known.partitions.first()).map(ToString::to_string).into(),
+            one.producer_id.into(),
+            known.map(|known| i64::from(known.producer_epoch)).into(),
+            one.coordinator.into(),
+        ]
+    });
+    let missing = listing.shown().iter().filter(|one| !described.contains_key(&one.id));
+    let missing: Vec<ListedTransaction> = missing.cloned().collect();
+    described.extend(by_id(admin.describe_transactions(&missing).await?));
+    let shown: Vec<_> = listing.shown().iter().filter_map(|one| described.remove(&one.id)).collect();
+    Ok(listing.render("transactions", "Producers with a transactional.id appear here.", rows(visit, &shown)))
 }
 
 fn by_id(transactions: Vec<DescribedTransaction>) -> BTreeMap<String, DescribedTransaction> {
     transactions.into_iter().map(|one| (one.id.clone(), one)).collect()
 }
 
-fn table(visit: &Visit, listing: &Listing, shown: &[DescribedTransaction]) -> Markup {
+fn rows(visit: &Visit, shown: &[DescribedTransaction]) -> Markup {
     let now_ms = times::now_ms();
-    let rows = html! {
+    html! {
         @for one in shown {
             @let tone = match one.state.as_str() {
                 "CompleteCommit" => Tone::Ok,
@@ -76,19 +104,8 @@ fn table(visit: &Visit, listing: &Listing, shown: &[DescribedTransaction]) -> Ma
                 }
                 td.num { (one.producer_id) }
                 td.num { (one.producer_epoch) }
-                td.num { (one.coordinator) }
+                td.num { (visit.broker_link(one.coordinator)) }
             }
         }
-    };
-    let headers = [
-        "Transactional id",
-        "State",
-        "#Open for",
-        "#Timeout",
-        "Partitions",
-        "#Producer",
-        "#Epoch",
-        "#Coordinator",
-    ];
-    listing.render(visit, "transactions", "Producers with a transactional.id appear here.", &headers, rows)
+    }
 }

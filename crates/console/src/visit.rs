@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use ottla_client_sdk::{Admin, Client};
 
 use crate::page::Failure;
+use crate::refusal::{PAGE_FIELD, Refusal};
 use crate::sessions::{Session, lock};
 
 /// The parameters of an address, or the fields of a form.
@@ -60,6 +61,8 @@ pub(crate) struct Visit {
     /// Without the base.
     pub path: String,
     pub session: Arc<Session>,
+    /// If this page is shown because `form` was refused.
+    pub refusal: Option<Arc<Refusal>>,
 }
 
 impl FromRequestParts<()> for Visit {
@@ -76,8 +79,7 @@ impl Visit {
     }
 
     pub(crate) fn link(&self, path: &str, query: &[(&str, &str)]) -> String {
-        let query = serde_urlencoded::to_string(query).expect("pairs of text can be encoded");
-        format!("{}{path}{}{query}", self.base, if query.is_empty() { "" } else { "?" })
+        format!("{}{}", self.base, address(path, query))
     }
 
     /// The address of this page with these parameters replaced. An empty value removes one.
@@ -96,9 +98,28 @@ impl Visit {
         html! { a href=(self.link("/group", &[("name", id)])) { (id) } }
     }
 
-    /// A form that changes something; nothing in a read-only console.
+    pub(crate) fn broker_link(&self, id: i32) -> Markup {
+        html! { a href=(self.link("/broker", &[("id", &id.to_string())])) title={ "Broker " (id) } { (id) } }
+    }
+
+    /// A form that changes something; nothing in a read-only console. If it is refused, the first one for `path` shows why.
     pub(crate) fn post(&self, path: &str, content: Markup) -> Markup {
-        self.post_confirmed(path, "", content)
+        let notice = self.refusal_at(path).map(Refusal::notice).unwrap_or_default();
+        self.post_confirmed(path, "", html! { (notice) (content) })
+    }
+
+    /// The fields of the form for `path` if it was just refused, otherwise none.
+    pub(crate) fn typed(&self, path: &str) -> &Fields {
+        static NONE: Fields = Fields(Vec::new());
+        if self.is_refused(path) { &self.form } else { &NONE }
+    }
+
+    pub(crate) fn is_refused(&self, path: &str) -> bool {
+        self.refusal_at(path).is_some()
+    }
+
+    fn refusal_at(&self, path: &str) -> Option<&Refusal> {
+        self.refusal.as_deref().filter(|refusal| refusal.path == path)
     }
 
     /// The browser asks the `question` first, unless it is empty.
@@ -108,6 +129,7 @@ impl Visit {
             @if !self.read_only {
                 form.form method="post" action=(self.link(path, &[])) data-confirm=[question] {
                     input type="hidden" name="csrf" value=(self.session.form_token);
+                    input type="hidden" name=(PAGE_FIELD) value=(address(&self.path, &self.query.pairs().collect::<Vec<_>>()));
                     (content)
                 }
             }
@@ -128,4 +150,9 @@ impl Visit {
         }
         work(memory.iter_mut().find_map(|value| value.downcast_mut()).expect("it was just added"))
     }
+}
+
+fn address(path: &str, query: &[(&str, &str)]) -> String {
+    let query = serde_urlencoded::to_string(query).expect("pairs of text can be encoded");
+    format!("{path}{}{query}", if query.is_empty() { "" } else { "?" })
 }

@@ -72,6 +72,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
     let proxies = settings.trusted_proxies.clone();
     Some(Console {
         client,
+        name: None,
         admission,
         base: PATH,
         hosts: settings.hosts.clone(),

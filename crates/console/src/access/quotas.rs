@@ -2,13 +2,14 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use ottla_admin::units::bytes_text;
+use ottla_admin::units::{bytes_text, parse_bytes, per_second};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 
 use super::{delete_cell, panel, select_field, text_field};
 use crate::format;
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::{Key, Table};
 use crate::visit::{Fields, Visit};
 
 /// The parts of an entity: the label, the field with the name, and the field that says `default` or `given`. A name alone could not say
@@ -29,22 +30,29 @@ pub(super) async fn list(visit: Visit) -> Page {
 }
 
 fn table(visit: &Visit, quotas: &[Quota]) -> Markup {
-    let listing =
-        Listing::new(visit, &mut quotas.iter().map(|one| format!("{} {}", one.entity, one.key.name())));
-    let rows = html! { @for index in listing.shown() { (row(visit, &quotas[*index])) } };
+    let table = Table::new(visit, ["User", "Client id", "Address", "Quota", "#Limit", ""]);
+    let mut listing =
+        Listing::new(table, quotas.iter().collect(), |one| format!("{} {}", one.entity, one.key.name()));
+    listing.sort(|Quota { entity, key, value, .. }| {
+        // The default comes before all names.
+        let [user, client_id, ip] = [&entity.user, &entity.client_id, &entity.ip]
+            .map(|name| name.as_ref().map(|name| name.given().unwrap_or_default()).into());
+        [user, client_id, ip, key.name().into(), Key::Number((value * 1000.0) as i64), Key::Unknown]
+    });
+    let rows = html! { @for quota in listing.shown() { (row(visit, quota)) } };
+    let typed = visit.typed("/quotas");
     let fields = html! {
         @for (label, name, kind) in PARTS {
             div {
-                (text_field(label, name, "", false))
-                label.check { input type="checkbox" name=(kind) value="default"; "Default for each" }
+                (text_field(typed, label, name, "", false))
+                label.check { input type="checkbox" name=(kind) value="default" checked[typed.text(kind) == "default"]; "Default for each" }
             }
         }
-        (select_field("Quota", "key", &mut QuotaKey::ALL.iter().map(|key| key.name())))
-        (text_field("Limit", "value", "1048576", true))
+        (select_field(typed, "Quota", "key", &mut QuotaKey::ALL.iter().map(|key| key.name())))
+        (text_field(typed, "Limit", "value", "10MiB", true))
     };
-    let headers = ["User", "Client id", "Address", "Quota", "#Limit", ""];
     html! {
-        (listing.render(visit, "quotas", "No client is limited.", &headers, rows))
+        (listing.render("quotas", "No client is limited.", rows))
         (panel(visit, "Set a quota", "/quotas", fields, "Set quota"))
     }
 }
@@ -106,12 +114,23 @@ fn name_of(name: &str, kind: &str) -> Result<Option<QuotaName>, Failure> {
     }
 }
 
+fn limit(key: QuotaKey, text: &str) -> Result<f64, Failure> {
+    let text = per_second(text);
+    let number = match (key, text.parse::<f64>()) {
+        (_, Ok(number)) => Some(number),
+        (QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate, _) => {
+            Some(parse_bytes(text).map_err(Failure::bad_request)? as f64)
+        }
+        (QuotaKey::RequestPercentage, _) => text.trim_end_matches(['%', ' ']).parse().ok(),
+        _ => None,
+    };
+    let number = number.filter(|number| number.is_finite() && *number > 0.0);
+    number.ok_or_else(|| Failure::bad_request("The limit is a number greater than 0."))
+}
+
 pub(super) async fn set(visit: Visit) -> Result<Response, Failure> {
     let (entity, key) = read(&visit.form)?;
-    let value =
-        visit.form.text("value").trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value > 0.0);
-    let value =
-        value.ok_or_else(|| Failure::bad_request("The limit is a number greater than 0, without a unit."))?;
+    let value = limit(key, visit.form.text("value").trim())?;
     visit.admin().set_quotas(&entity, &[(key, value)]).await?;
     Ok(visit.done(&format!("Set {} of {entity}.", key.name()), &visit.link("/quotas", &[])))
 }
@@ -125,6 +144,20 @@ pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_takes_the_unit_of_its_quota() {
+        for (key, text, expected) in [
+            (QuotaKey::ProducerByteRate, "1.5 KiB/s", Some(1536.0)),
+            (QuotaKey::ConsumerByteRate, "1e6", Some(1e6)),
+            (QuotaKey::RequestPercentage, "12.5 %", Some(12.5)),
+            (QuotaKey::RequestPercentage, "1KiB", None),
+            (QuotaKey::ProducerByteRate, "0MiB", None),
+            (QuotaKey::ProducerByteRate, "inf", None),
+        ] {
+            assert_eq!(limit(key, text).ok(), expected, "{text}");
+        }
+    }
 
     #[test]
     fn the_default_differs_from_every_name() {

@@ -7,6 +7,7 @@ use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permis
 use super::{delete_cell, panel, select_field, text_field};
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::{Key, Table};
 use crate::visit::{Fields, Visit};
 
 pub(super) async fn list(visit: Visit) -> Page {
@@ -48,11 +49,16 @@ fn read(form: &Fields) -> Result<Acl, Failure> {
 }
 
 fn table(visit: &Visit, acls: &[Acl]) -> Markup {
-    let listing =
-        Listing::new(visit, &mut acls.iter().map(|acl| fields_of(acl).map(|(_, value)| value).join(" ")));
+    let table = Table::new(visit, ["Principal", "Permission", "Operation", "Type", "Resource", "Host", ""]);
+    let mut listing =
+        Listing::new(table, acls.iter().collect(), |acl| fields_of(acl).map(|(_, value)| value).join(" "));
+    listing.sort(|acl| {
+        let [principal, permission, operation, kind, _, resource, host] =
+            fields_of(acl).map(|(_, value)| value.into());
+        [principal, permission, operation, kind, resource, host, Key::Unknown]
+    });
     let rows = html! {
-        @for index in listing.shown() {
-            @let acl = &acls[*index];
+        @for acl in listing.shown() {
             @let tone = if acl.permission == Permission::Allow { Tone::Ok } else { Tone::Bad };
             tr {
                 td { (acl.principal) }
@@ -70,18 +76,18 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
     };
     // The choice that is made already should not be the one that allows most.
     let operations = Operation::ALL.iter().filter(|one| **one != Operation::All).chain(&[Operation::All]);
+    let typed = visit.typed("/rights");
     let fields = html! {
-        (text_field("Principal", "principal", "User:alice", true))
-        (select_field("Permission", "permission", &mut Permission::ALL.iter().rev().map(|one| one.name())))
-        (select_field("Operation", "operation", &mut operations.map(|one| one.name())))
-        (select_field("Type of resource", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))
-        (select_field("Pattern", "pattern", &mut PatternType::ALL.iter().map(|one| one.name())))
-        (text_field("Name or prefix", "resource", "orders, or * for all", false))
-        (text_field("Host", "host", "*", false))
+        (text_field(typed, "Principal", "principal", "User:alice", true))
+        (select_field(typed, "Permission", "permission", &mut Permission::ALL.iter().rev().map(|one| one.name())))
+        (select_field(typed, "Operation", "operation", &mut operations.map(|one| one.name())))
+        (select_field(typed, "Type of resource", "resource_type", &mut ResourceType::ALL.iter().map(|one| one.name())))
+        (select_field(typed, "Pattern", "pattern", &mut PatternType::ALL.iter().map(|one| one.name())))
+        (text_field(typed, "Name or prefix", "resource", "orders, or * for all", false))
+        (text_field(typed, "Host", "host", "*", false))
     };
-    let headers = ["Principal", "Permission", "Operation", "Type", "Resource", "Host", ""];
     html! {
-        (listing.render(visit, "rights", "The cluster has no access control entries.", &headers, rows))
+        (listing.render("rights", "The cluster has no access control entries.", rows))
         (panel(visit, "Add a right", "/rights", fields, "Add right"))
     }
 }

@@ -7,6 +7,7 @@ use ottla_client_sdk::{ScramMechanism, User};
 use super::{delete_cell, panel, text_field};
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::{Key, Table};
 use crate::visit::Visit;
 
 const NO_PASSWORDS: &str =
@@ -22,10 +23,14 @@ pub(super) async fn list(visit: Visit) -> Page {
 }
 
 fn table(visit: &Visit, users: &[User]) -> Markup {
-    let listing = Listing::new(visit, &mut users.iter().map(|user| user.name.clone()));
+    let table = Table::new(visit, ["User", "Logs in by", "", ""]);
+    let mut listing = Listing::new(table, users.iter().collect(), |user| user.name.clone());
+    listing.sort(|user| {
+        let mechanisms: String = user.mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
+        [user.name.as_str().into(), mechanisms.into(), Key::Unknown, Key::Unknown]
+    });
     let rows = html! {
-        @for index in listing.shown() {
-            @let User { name, mechanisms, .. } = &users[*index];
+        @for User { name, mechanisms, .. } in listing.shown() {
             tr {
                 td { strong { (name) } }
                 td { @for (mechanism, _) in mechanisms { (page::badge(Tone::Neutral, mechanism.name())) " " } }
@@ -34,12 +39,13 @@ fn table(visit: &Visit, users: &[User]) -> Markup {
             }
         }
     };
+    let typed = visit.typed("/users");
     let fields = html! {
-        (text_field("Name", "name", "", true))
+        (text_field(typed, "Name", "name", "", true))
         (page::field("Password", "", html! { input type="password" name="password" required autocomplete="new-password"; }))
     };
     html! {
-        (listing.render(visit, "users", "Nobody has a SCRAM password.", &["User", "Logs in by", "Rights", ""], rows))
+        (listing.render("users", "Nobody has a SCRAM password.", rows))
         @if visit.is_private {
             (panel(visit, "Add a user, or change a password", "/users", fields, "Save user"))
         } @else if !visit.read_only {

@@ -14,6 +14,8 @@ use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::records::chosen_partition;
+use crate::table::Table;
 use crate::visit::Visit;
 
 /// The most partitions in one reset. The preview shows all of them.
@@ -60,7 +62,8 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
         // Also those that have no start offset yet.
         known.extend(admin.share_offsets(name).await?.into_keys());
     }
-    let topics: BTreeSet<&str> = known.iter().map(|place| place.topic.as_str()).collect();
+    let topics = known.iter().map(|place| place.topic.as_str());
+    let topics: BTreeSet<&str> = topics.chain(visit.query.get("topic")).collect();
     let (topic, to) = (visit.query.text("topic"), visit.query.text("to"));
     let form = html! {
         form.toolbar method="get" action=(visit.link("/group/reset", &[])) {
@@ -70,6 +73,9 @@ pub(super) async fn preview(visit: Visit) -> Result<Page, Failure> {
                     option value="" { "All topics of the group" }
                     @for one in &topics { option value=(one) selected[*one == topic] { (one) } }
                 }
+            }))
+            (page::field("Partition", "", html! {
+                input.narrow type="number" name="partition" min="0" placeholder="All" value=(visit.query.text("partition"));
             }))
             (page::field("Reset to", "", html! {
                 select name="to" { @for (value, label) in TARGETS { option value=(value) selected[value == to] { (label) } } }
@@ -101,14 +107,7 @@ async fn plan(
 ) -> Result<Markup, Failure> {
     let target = parse_target(visit.query.text("to"), visit.query.text("value"))?;
     let admin = visit.admin();
-    let mut places = BTreeSet::new();
-    match visit.query.get("topic") {
-        Some(topic) => {
-            let count = admin.describe_topic(topic).await?.partitions_count();
-            places.extend((0..count).map(|index| TopicPartition::new(topic, index)));
-        }
-        None => places.clone_from(known),
-    }
+    let places = chosen_places(visit, known).await?;
     if places.is_empty() {
         return Err(Failure::bad_request("The group has no offsets to reset."));
     }
@@ -118,10 +117,26 @@ async fn plan(
         );
         return Err(Failure::bad_request(text));
     }
-    let plan = reset::plan(&mut Lookups::partial(&admin, PATIENCE), &places, committed, target).await?;
+    let mut plan = reset::plan(&mut Lookups::partial(&admin, PATIENCE), &places, committed, target).await?;
     let offsets = plan.offsets().into_iter();
     let offsets: String =
         offsets.map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
+    let table = Table::new(visit, ["Topic", "#Partition", "#Now", "#New", "Effect", "#Lag then"]);
+    table.sort(&mut plan.partitions, |(place, committed, outcome)| {
+        let (offset, lag) = match *outcome {
+            Outcome::Set { offset, lag } => (Some(offset), Some(lag)),
+            Outcome::NothingToShift | Outcome::Unanswered => (None, None),
+        };
+        let change = offset.zip(*committed).map(|(new, now)| new - now);
+        [
+            place.topic.as_str().into(),
+            place.partition.into(),
+            (*committed).into(),
+            offset.into(),
+            change.into(),
+            lag.into(),
+        ]
+    });
     let stays = |why: &str| html! { td.muted colspan="3" { "Left as it is: " (why) } };
     let rows = html! {
         @for (place, committed, outcome) in &plan.partitions {
@@ -141,10 +156,9 @@ async fn plan(
             }
         }
     };
-    let headers = ["Topic", "#Partition", "#Now", "#New", "Effect", "#Lag then"];
     Ok(html! {
         @for remark in &plan.remarks { (page::notice(Tone::Warn, html! { (remark) })) }
-        (page::card("Preview", page::table(&headers, rows)))
+        (page::card("Preview", table.render(rows)))
         @if group.members.is_empty() && !offsets.is_empty() {
             (visit.post("/group/reset", html! {
                 input type="hidden" name="name" value=(group.id);
@@ -156,6 +170,25 @@ async fn plan(
             }))
         }
     })
+}
+
+/// The partitions that the form selects, of those that the group is `known` to read or of a topic that it names.
+async fn chosen_places(
+    visit: &Visit,
+    known: &BTreeSet<TopicPartition>,
+) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let name = match (visit.query.get("topic"), known.first().zip(known.last())) {
+        (Some(name), _) => name,
+        (None, _) if visit.query.number("partition")?.is_none() => return Ok(known.clone()),
+        (None, Some((first, last))) if first.topic == last.topic => first.topic.as_str(),
+        (None, _) => return Err(Failure::bad_request("Choose the topic of this partition.")),
+    };
+    let topic = visit.admin().describe_topic(name).await?;
+    let indexes = match chosen_partition(&visit.query, &topic)? {
+        Some(index) => index..index + 1,
+        None => 0..topic.partitions_count(),
+    };
+    Ok(indexes.map(|index| TopicPartition::new(name, index)).collect())
 }
 
 fn effect(change: i64) -> String {

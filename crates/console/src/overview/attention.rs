@@ -5,6 +5,7 @@ use ottla_admin::health::{Trouble, Troubled};
 use ottla_admin::units::count_text;
 
 use crate::page::{self, Tone};
+use crate::table::Table;
 use crate::visit::Visit;
 
 const ROWS_MAX: usize = 50;
@@ -22,6 +23,18 @@ fn look(trouble: Trouble) -> (Tone, &'static str) {
 pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
     let mut troubled: Vec<&Troubled> = troubled.iter().collect();
     troubled.sort_by_key(|one| one.trouble);
+    let table =
+        Table::named(visit, "attention", ["Topic", "#Partition", "Trouble", "Leader", "Replicas", "In sync"]);
+    table.sort(&mut troubled, |Troubled { trouble, topic, partition, .. }| {
+        [
+            topic.to_string().into(),
+            partition.index.into(),
+            (*trouble as i64).into(),
+            partition.leader.into(),
+            format!("{:?}", partition.replicas).into(),
+            partition.in_sync_replicas.len().into(),
+        ]
+    });
     let ids =
         |ids: &[i32]| html! { @for (index, id) in ids.iter().enumerate() { @if index > 0 { ", " } (id) } };
     let rows = html! {
@@ -31,7 +44,7 @@ pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
                 td { (visit.topic_link(topic)) }
                 td.num { (partition.index) }
                 td { (page::badge(tone, word)) }
-                td { @if let Some(leader) = partition.leader { (leader) } @else { "none" } }
+                td { @if let Some(leader) = partition.leader { (visit.broker_link(leader)) } @else { "none" } }
                 td { (ids(&partition.replicas)) }
                 td { (ids(&partition.in_sync_replicas)) }
             }
@@ -46,7 +59,7 @@ pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
     let content = if troubled.is_empty() {
         page::empty("None", "Every partition has a leader, and all replicas are in sync.")
     } else {
-        page::table(&["Topic", "#Partition", "Trouble", "Leader", "Replicas", "In sync"], rows)
+        table.render(rows)
     };
     page::card("Partitions that need attention", content)
 }

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use maud::{Markup, html};
-use ottla_admin::lookups::PATIENCE;
+use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::units::{bytes_text, count_text};
-use ottla_client_sdk::{Admin, Error, ErrorCode, Isolation, Partition, Position, Topic, TopicPartition};
+use ottla_client_sdk::{
+    Admin, Error, ErrorCode, FoundOffset, Isolation, Partition, Position, Topic, TopicPartition,
+};
 use tokio::time::timeout;
 
 use crate::format;
 
 /// For how many partitions a page looks up offsets.
-const PARTITIONS_MAX: usize = 5000;
+const PARTITIONS_MAX: usize = 50_000;
 
 pub(super) struct Figures {
     offsets: BTreeMap<TopicPartition, Range<i64>>,
@@ -33,17 +35,17 @@ impl Figures {
             return figures;
         }
         if leaders.len() > PARTITIONS_MAX {
-            figures.gaps.push(format!("Records are counted in at most {PARTITIONS_MAX} partitions."));
+            let most = count_text(PARTITIONS_MAX as i64);
+            figures.gaps.push(format!("Records are counted, and sorted by, in at most {most} partitions."));
         }
-        let places: Vec<_> = leaders.keys().take(PARTITIONS_MAX).cloned().collect();
-        let (offsets, directories) = tokio::join!(
-            timeout(PATIENCE, offsets(admin, &places)),
-            timeout(PATIENCE, admin.describe_log_directories())
-        );
-        match offsets {
-            Ok(Ok(offsets)) => figures.offsets = offsets,
-            failed => figures.gaps.push(gap("Offsets", failed.ok().and_then(Result::err))),
+        let (mut asked, mut lookups) = (Leaders::default(), Lookups::partial(admin, PATIENCE));
+        for (place, leader) in leaders.iter().take(PARTITIONS_MAX) {
+            asked.add(*leader, place.clone());
         }
+        let (offsets, directories) =
+            tokio::join!(offsets(&mut lookups, &asked), timeout(PATIENCE, admin.describe_log_directories()));
+        figures.offsets = offsets.unwrap_or_default();
+        figures.gaps.extend(lookups.gaps.first().map(|(_, why)| format!("Offsets are missing: {why}.")));
         match directories {
             Ok(Ok(directories)) => {
                 for directory in directories {
@@ -53,7 +55,7 @@ impl Figures {
                         .extend(replicas.filter(|(place, _)| leaders.get(place) == Some(&directory.broker)));
                 }
             }
-            failed => figures.gaps.push(gap("Sizes", failed.ok().and_then(Result::err))),
+            failed => figures.gaps.push(without_sizes(failed.ok().and_then(Result::err))),
         }
         figures
     }
@@ -63,15 +65,20 @@ impl Figures {
     }
 
     /// The number of offsets, which is more than that of records after compaction and with transactions.
-    pub fn records(&self, topic: &Topic, partitions: &[Partition]) -> String {
-        let counts =
-            partitions.iter().map(|one| self.offsets(topic, one).map(|range| range.end - range.start));
-        or_unknown(counts.sum::<Option<i64>>().map(count_text))
+    pub fn records(&self, topic: &Topic, partitions: &[Partition]) -> Option<i64> {
+        partitions.iter().map(|one| self.offsets(topic, one).map(|range| range.end - range.start)).sum()
     }
 
-    pub fn size(&self, topic: &Topic, partitions: &[Partition]) -> String {
-        let sizes = partitions.iter().map(|one| self.sizes.get(&place(topic, one)).copied());
-        or_unknown(sizes.sum::<Option<i64>>().map(bytes_text))
+    pub fn size(&self, topic: &Topic, partitions: &[Partition]) -> Option<i64> {
+        partitions.iter().map(|one| self.sizes.get(&place(topic, one)).copied()).sum()
+    }
+
+    pub fn records_text(&self, topic: &Topic, partitions: &[Partition]) -> String {
+        or_unknown(self.records(topic, partitions).map(count_text))
+    }
+
+    pub fn size_text(&self, topic: &Topic, partitions: &[Partition]) -> String {
+        or_unknown(self.size(topic, partitions).map(bytes_text))
     }
 
     /// What the figures mean, and why some are missing.
@@ -94,27 +101,26 @@ fn place(topic: &Topic, partition: &Partition) -> TopicPartition {
 }
 
 async fn offsets(
-    admin: &Admin,
-    places: &[TopicPartition],
+    lookups: &mut Lookups<'_>,
+    leaders: &Leaders,
 ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
-    let at = |position| -> Vec<_> { places.iter().map(|place| (place.clone(), position)).collect() };
-    let starts = admin.find_offsets(&at(Position::Beginning), Isolation::Uncommitted).await?;
-    let ends = admin.find_offsets(&at(Position::End), Isolation::Uncommitted).await?;
-    Ok(starts
-        .into_iter()
-        .zip(ends.values())
-        .map(|((place, start), end)| (place, start.offset..end.offset))
-        .collect())
+    let starts = lookups.offsets(leaders, Position::Beginning, Isolation::Uncommitted).await?;
+    let ends = lookups.offsets(leaders, Position::End, Isolation::Uncommitted).await?;
+    let range = |(place, start): (TopicPartition, FoundOffset)| {
+        let end = ends.get(&place)?;
+        Some((place, start.offset..end.offset))
+    };
+    Ok(starts.into_iter().filter_map(range).collect())
 }
 
 /// `error` is `None` if the time was up.
-fn gap(what: &str, error: Option<Error>) -> String {
+fn without_sizes(error: Option<Error>) -> String {
     match error {
         Some(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            format!("{what} are unknown: they need the right Describe on the cluster.")
+            "Sizes are unknown: they need the right Describe on the cluster.".to_owned()
         }
-        Some(error) => format!("{what} are unknown: {error}."),
-        None => format!("{what} are unknown: a broker did not answer in time."),
+        Some(error) => format!("Sizes are unknown: {error}."),
+        None => "Sizes are unknown: a broker did not answer in time.".to_owned(),
     }
 }
 
@@ -133,9 +139,9 @@ mod tests {
             sizes: [(known, 0)].into(),
             gaps: Vec::new(),
         };
-        assert_eq!(figures.records(&topic, &topic.partitions[..1]), "7");
-        assert_eq!(figures.size(&topic, &topic.partitions[..1]), bytes_text(0));
-        assert_eq!(figures.records(&topic, &topic.partitions), format::UNKNOWN);
-        assert_eq!(figures.size(&topic, &topic.partitions), format::UNKNOWN);
+        assert_eq!(figures.records(&topic, &topic.partitions[..1]), Some(7));
+        assert_eq!(figures.size(&topic, &topic.partitions[..1]), Some(0));
+        assert_eq!(figures.records_text(&topic, &topic.partitions), format::UNKNOWN);
+        assert_eq!(figures.size_text(&topic, &topic.partitions), format::UNKNOWN);
     }
 }

@@ -1,62 +1,83 @@
 //! The list of topics.
 
 use maud::html;
+use ottla_admin::copies;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 use super::figures::Figures;
-use super::{health, replication_factor};
+use super::{CLOSED, health, health_rank, replication_factor};
 use crate::icons::Icon;
-use crate::page::{self, Failure, Page, Paging, Section, Tone};
+use crate::listing::{self, Listing};
+use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::Table;
 use crate::visit::Visit;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let all = admin.list_topics().await?;
-    let search = visit.query.text("q").trim().to_ascii_lowercase();
     let shows_internal = visit.query.get("internal").is_some();
-    let mut topics: Vec<&Topic> =
-        all.iter().filter(|topic| topic.name.to_ascii_lowercase().contains(&search)).collect();
-    let internal_count = topics.iter().filter(|topic| topic.is_internal).count();
-    topics.retain(|topic| shows_internal || !topic.is_internal);
-    let paging = Paging::new(&visit, topics.len());
-    let shown = paging.of(&topics);
-    let figures = Figures::of(&admin, shown).await;
+    let internal_count =
+        all.iter().filter(|topic| topic.is_internal && listing::is_found(&visit, &topic.name)).count();
+    let topics: Vec<&Topic> = all.iter().filter(|topic| shows_internal || !topic.is_internal).collect();
+    let closed = copies::closed(&admin).await;
+    let table = Table::new(&visit, ["Name", "State", "#Partitions", "#Replicas", "#Records", "#Size"]);
+    let mut listing = Listing::new(table, topics, |topic| topic.name.to_string());
+    // The figures have a limit of their own.
+    let of_all = match listing.needs(&["#Records", "#Size"], usize::MAX) {
+        Some(topics) => Some(Figures::of(&admin, topics).await),
+        None => None,
+    };
+    listing.sort(|topic| {
+        [
+            topic.name.as_str().into(),
+            health_rank(&topic.partitions).saturating_sub(closed.contains(topic.name.as_str()).into()).into(),
+            topic.partitions_count().into(),
+            replication_factor(topic).into(),
+            of_all.as_ref().and_then(|figures| figures.records(topic, &topic.partitions)).into(),
+            of_all.as_ref().and_then(|figures| figures.size(topic, &topic.partitions)).into(),
+        ]
+    });
+    let figures = match of_all {
+        Some(figures) => figures,
+        None => Figures::of(&admin, listing.shown()).await,
+    };
 
     let rows = html! {
-        @for topic in shown {
+        @for topic in listing.shown() {
             tr {
                 td {
                     (visit.topic_link(&topic.name))
                     @if topic.is_internal { " " (page::badge(Tone::Neutral, "Internal")) }
                 }
-                td { (health(&topic.partitions)) }
-                td.num { (count_text(topic.partitions_count().into())) }
-                td.num { (replication_factor(topic)) }
-                td.num { a href=(visit.link("/records", &[("topic", &topic.name)])) title="Show the records" {
-                    (figures.records(topic, &topic.partitions))
+                td {
+                    @if closed.contains(topic.name.as_str()) {
+                        span title=(copies::CLOSED_MEANING) { (page::badge(Tone::Warn, CLOSED)) } " "
+                    }
+                    (health(&topic.partitions))
+                }
+                td.num { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show the partitions" {
+                    (count_text(topic.partitions_count().into()))
                 } }
-                td.num { (figures.size(topic, &topic.partitions)) }
+                td.num { (replication_factor(topic)) }
+                td.num { (figures.records_text(topic, &topic.partitions)) }
+                td.num { (figures.size_text(topic, &topic.partitions)) }
             }
         }
-    };
-    let content = match (shown.is_empty(), search.is_empty()) {
-        (false, _) => page::table(&["Name", "State", "#Partitions", "#Replicas", "#Records", "#Size"], rows),
-        (true, true) => page::empty("No topics", "There are none yet, or none that you may describe."),
-        (true, false) => page::empty("No such topic", "No name contains that text."),
     };
     let toggle = visit.link_with(&[("internal", if shows_internal { "" } else { "on" }), ("page", "")]);
     let body = html! {
         div.row {
-            (page::search(&visit, "Search topics"))
+            (listing.search("topics"))
             span.spacer {}
-            @if internal_count > 0 {
-                a.button href=(toggle) { (if shows_internal { "Hide" } else { "Show" }) " internal topics (" (internal_count) ")" }
+            span #internal data-filtered {
+                @if internal_count > 0 {
+                    a.button href=(toggle) { (if shows_internal { "Hide" } else { "Show" }) " internal topics (" (internal_count) ")" }
+                }
             }
         }
-        (page::card("", content))
-        (paging.links(&visit))
-        @if !shown.is_empty() { (figures.footnote()) }
+        (listing.results("topics", "There are none yet, or none that you may describe.", rows))
+        div #footnote data-filtered { @if !listing.shown().is_empty() { (figures.footnote()) } }
     };
     let create = html! {
         @if !visit.read_only { a.button.primary href=(visit.link("/topics/new", &[])) { (Icon::Plus) "Create topic" } }

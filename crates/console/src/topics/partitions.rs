@@ -1,80 +1,142 @@
-//! A topic's partitions.
+//! A topic's partitions, and adding some.
 
 use std::slice;
 
 use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::units::count_text;
-use ottla_client_sdk::Partition;
+use ottla_client_sdk::{Partition, Topic};
 
 use super::figures::{Figures, or_unknown};
-use super::{Tab, frame, health, positive, replication_factor};
+use super::{Tab, form_card, frame, health, health_rank, positive, question, replication_factor};
+use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
-use crate::visit::Visit;
+use crate::table::Table;
+use crate::visit::{Fields, Visit};
+
+const HEADERS: [&str; 9] = [
+    "Partition",
+    "State",
+    "Leader",
+    "Replicas",
+    "#In sync",
+    "#Start offset",
+    "#End offset",
+    "#Records",
+    "#Size",
+];
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let topic = admin.describe_topic(visit.query.required("name")?).await?;
     let figures = Figures::of(&admin, &[&topic]).await;
-    let paging = Paging::new(&visit, topic.partitions.len());
+    let table = Table::new(&visit, HEADERS);
+    let mut partitions: Vec<&Partition> = topic.partitions.iter().collect();
+    table.sort(&mut partitions, |partition| {
+        let (alone, offsets) = (slice::from_ref(*partition), figures.offsets(&topic, partition));
+        [
+            partition.index.into(),
+            health_rank(alone).into(),
+            partition.leader.into(),
+            format!("{:?}", partition.replicas).into(),
+            partition.in_sync_replicas.len().into(),
+            offsets.map(|range| range.start).into(),
+            offsets.map(|range| range.end).into(),
+            figures.records(&topic, alone).into(),
+            figures.size(&topic, alone).into(),
+        ]
+    });
+    let paging = Paging::new(&visit, partitions.len());
     let rows = html! {
-        @for partition in paging.of(&topic.partitions) {
-            @let (index, alone) = (partition.index.to_string(), slice::from_ref(partition));
+        @for partition in paging.of(&partitions) {
+            @let (index, alone) = (partition.index.to_string(), slice::from_ref(*partition));
             @let offsets = figures.offsets(&topic, partition);
             tr {
                 td { a href=(visit.link("/records", &[("topic", &topic.name), ("partition", &index)])) title="Show the records" { (index) } }
                 td { (health(alone)) }
-                td { (or_unknown(partition.leader.map(|leader| leader.to_string()))) }
+                td { @if let Some(leader) = partition.leader { (visit.broker_link(leader)) } @else { (format::UNKNOWN) } }
                 td { (replicas(partition)) }
                 td.num { (partition.in_sync_replicas.len()) " of " (partition.replicas.len()) }
                 td.num { (or_unknown(offsets.map(|range| range.start.to_string()))) }
                 td.num { (or_unknown(offsets.map(|range| range.end.to_string()))) }
-                td.num { (figures.records(&topic, alone)) }
-                td.num { (figures.size(&topic, alone)) }
+                td.num { (figures.records_text(&topic, alone)) }
+                td.num { (figures.size_text(&topic, alone)) }
             }
         }
-    };
-    let columns = [
-        "Partition",
-        "State",
-        "Leader",
-        "Replicas",
-        "#In sync",
-        "#Start offset",
-        "#End offset",
-        "#Records",
-        "#Size",
-    ];
-    let more = i64::from(topic.partitions_count()) + 1;
-    let add = html! {
-        input type="hidden" name="name" value=(topic.name.as_str());
-        (page::field("Partitions in total", "Keys may go to other partitions afterwards. Partitions cannot be removed.", html! {
-            input.narrow type="number" name="count" min=(more) value=(more) required;
-        }))
-        div.row { button.primary { "Add partitions" } }
     };
     let body = html! {
         div.stats {
             (page::stat("Partitions", &count_text(topic.partitions_count().into())))
             (page::stat("Replicas", &replication_factor(&topic).to_string()))
-            (page::stat("Records", &figures.records(&topic, &topic.partitions)))
-            (page::stat("Size", &figures.size(&topic, &topic.partitions)))
+            (page::stat("Records", &figures.records_text(&topic, &topic.partitions)))
+            (page::stat("Size", &figures.size_text(&topic, &topic.partitions)))
         }
-        (page::card("", page::table(&columns, rows)))
+        (page::card("", table.render(rows)))
         (paging.links(&visit))
         (figures.footnote())
-        @if !visit.read_only { (page::card("More partitions", visit.post("/topic/partitions", add))) }
+        @if !visit.read_only { (page::card("More partitions", count_form(&visit, &topic))) }
     };
-    Ok(frame(&visit, &topic, Tab::Partitions, body))
+    Ok(frame(&visit, &topic, Tab::Partitions, body).await)
+}
+
+/// Leads to the question, and changes nothing.
+fn count_form(visit: &Visit, topic: &Topic) -> Markup {
+    let least = (i64::from(topic.partitions_count()) + 1).to_string();
+    html! {
+        form.toolbar method="get" action=(visit.link("/topic/partitions", &[])) {
+            input type="hidden" name="name" value=(topic.name.as_str());
+            (page::field("Partitions in total", "", html! {
+                input type="number" name="count" min=(least) value=(visit.query.get("count").unwrap_or(&least)) required;
+            }))
+            button { "Add partitions…" }
+        }
+    }
+}
+
+pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
+    let name = visit.query.required("name")?;
+    let topic = visit.admin().describe_topic(name).await?;
+    let now = topic.partitions_count();
+    let count = count_in(&visit.query).and_then(|count| match count > now {
+        true => Ok(count),
+        false => Err(Failure::bad_request(format!("Enter more than {now}: partitions cannot be removed."))),
+    });
+    let count = match count {
+        Ok(count) => count,
+        Err(failure) => {
+            let body = html! { (failure.notice()) (page::card("", count_form(&visit, &topic))) };
+            return Ok(question(&visit, name, "Add partitions", body).status(failure.status()));
+        }
+    };
+    let content = html! {
+        input type="hidden" name="name" value=(name);
+        input type="hidden" name="count" value=(count);
+        p { "Go from " strong { (count_text(now.into())) } " to " strong { (count_text(count.into())) } " partitions of " strong { (name) } "?" }
+        (page::notice(Tone::Warn, html! {
+            strong { "This cannot be undone. " }
+            "New records of a key may go to another partition than its old ones, so consumers may get them out of order."
+        }))
+        div.row {
+            button.primary { "Add partitions" }
+            a.button href=(visit.link("/topic", &[("name", name)])) { "Cancel" }
+        }
+    };
+    let body = html! {
+        (form_card(&visit, "/topic/partitions", content))
+        @if visit.is_refused("/topic/partitions") { (page::card("Another number", count_form(&visit, &topic))) }
+    };
+    Ok(question(&visit, name, "Add partitions", body))
 }
 
 pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
-    let name = visit.form.required("name")?;
-    let count = positive(&visit.form, "count")?;
-    let count = count.ok_or_else(|| Failure::bad_request("Enter the number of partitions."))?;
+    let (name, count) = (visit.form.required("name")?, count_in(&visit.form)?);
     visit.admin().create_partitions(name, count).await?;
     Ok(visit
         .done(&format!("The topic has {count} partitions now."), &visit.link("/topic", &[("name", name)])))
+}
+
+fn count_in(fields: &Fields) -> Result<i32, Failure> {
+    positive(fields, "count")?.ok_or_else(|| Failure::bad_request("Enter the number of partitions."))
 }
 
 fn replicas(partition: &Partition) -> Markup {

@@ -1,0 +1,56 @@
+//! Purging: deleting the records of a topic, and keeping the topic.
+
+use futures_util::{StreamExt, stream};
+use ottla_client_sdk::{Admin, Error, Resource, TopicPartition};
+
+use crate::lookups::{PATIENCE, briefly};
+
+const PARTITIONS_AT_ONCE_MAX: usize = 16;
+
+/// What a topic's `cleanup.policy` means for a purge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compaction {
+    None,
+    /// A purge also deletes the latest record of each key.
+    WithDeletion,
+    /// Brokers refuse a purge.
+    Only,
+}
+
+impl Compaction {
+    /// `None` if the topic's settings cannot be read.
+    pub async fn of(admin: &Admin, topic: &str) -> Option<Compaction> {
+        let entries = briefly(PATIENCE, admin.describe_configs(&Resource::Topic(topic.to_owned()))).await?;
+        let policy = entries.into_iter().find(|entry| entry.key == "cleanup.policy")?.value?;
+        Some(Compaction::of_policy(&policy))
+    }
+
+    fn of_policy(policy: &str) -> Compaction {
+        let has = |wanted: &str| policy.split(',').any(|word| word.trim() == wanted);
+        match (has("compact"), has("delete")) {
+            (false, _) => Compaction::None,
+            (true, true) => Compaction::WithDeletion,
+            (true, false) => Compaction::Only,
+        }
+    }
+}
+
+/// Deletes all records that the partitions have now. Returns an error for each partition that may have kept them.
+pub async fn delete_all(admin: &Admin, places: &[TopicPartition]) -> Vec<Error> {
+    let deletions: Vec<_> = places.iter().map(|place| admin.delete_records(place, -1)).collect();
+    let results: Vec<_> = stream::iter(deletions).buffered(PARTITIONS_AT_ONCE_MAX).collect().await;
+    results.into_iter().filter_map(Result::err).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_compaction_without_deletion_prevents_a_purge() {
+        assert_eq!(
+            ["delete", "", "compact", "delete, compact"].map(Compaction::of_policy),
+            [Compaction::None, Compaction::None, Compaction::Only, Compaction::WithDeletion]
+        );
+    }
+}

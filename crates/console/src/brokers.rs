@@ -1,0 +1,113 @@
+//! The list of brokers.
+
+mod detail;
+
+use std::collections::BTreeMap;
+
+use axum::Router;
+use axum::routing::{get, post};
+use maud::{Markup, html};
+use ottla_admin::brokers::{self, Load};
+use ottla_admin::lookups::PATIENCE;
+use ottla_admin::units::{bytes_text, count_text};
+use ottla_client_sdk::{Admin, Broker, Error, LogDirectory};
+use tokio::time::timeout;
+
+use crate::format;
+use crate::page::{self, Failure, Page, Section, Tone};
+use crate::table::Table;
+use crate::visit::Visit;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/brokers", get(list))
+        .route("/broker", get(detail::show))
+        .route("/broker/settings", post(detail::change))
+}
+
+async fn list(visit: Visit) -> Result<Page, Failure> {
+    let admin = visit.admin();
+    let (brokers, directories) = Brokers::look_up(&admin).await?;
+    let body = html! { (page::card("", brokers.table(&visit))) (directories.err().unwrap_or_default()) };
+    Ok(Page::new(Section::Brokers, "Brokers", body))
+}
+
+/// The log directories of all brokers, or a notice of why they are unknown.
+pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Markup> {
+    match timeout(PATIENCE, admin.describe_log_directories()).await {
+        Ok(described) => described.map_err(|error| page::error(&error)),
+        Err(_elapsed) => {
+            Err(page::notice(Tone::Warn, html! { "A broker does not report the sizes of its logs." }))
+        }
+    }
+}
+
+pub(crate) struct Brokers {
+    pub online: Vec<Broker>,
+    pub offline: Vec<Broker>,
+    pub controller: Option<i32>,
+    pub loads: BTreeMap<i32, Load>,
+}
+
+impl Brokers {
+    async fn look_up(admin: &Admin) -> Result<(Brokers, Result<Vec<LogDirectory>, Markup>), Error> {
+        let cluster = admin.describe_cluster().await?;
+        let (topics, offline, controller, directories) = tokio::join!(
+            admin.list_topics(),
+            brokers::offline(admin, &cluster),
+            brokers::controller(admin, &cluster, PATIENCE),
+            directories(admin),
+        );
+        let loads = brokers::loads(&topics?, directories.as_deref().unwrap_or_default());
+        Ok((Brokers { online: cluster.brokers, offline: offline?, controller, loads }, directories))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Broker> {
+        self.online.iter().chain(&self.offline)
+    }
+
+    fn is_online(&self, id: i32) -> bool {
+        self.online.iter().any(|broker| broker.id == id)
+    }
+
+    fn load(&self, id: i32) -> Load {
+        self.loads.get(&id).copied().unwrap_or_default()
+    }
+
+    fn state(&self, id: i32) -> Markup {
+        html! {
+            @if self.is_online(id) { (page::badge(Tone::Ok, "online")) } @else { (page::badge(Tone::Bad, "offline")) }
+            @if self.controller == Some(id) { " " (page::badge(Tone::Info, "controller")) }
+        }
+    }
+
+    pub fn table(&self, visit: &Visit) -> Markup {
+        let headers = ["Broker", "State", "Address", "Rack", "#Replicas", "#Leaders", "#Size"];
+        let table = Table::named(visit, "brokers", headers);
+        let mut all: Vec<_> = self.all().map(|broker| (broker, self.load(broker.id))).collect();
+        table.sort(&mut all, |(broker, load)| {
+            [
+                broker.id.into(),
+                i64::from(self.is_online(broker.id)).into(),
+                broker.address().into(),
+                broker.rack.as_deref().into(),
+                load.replicas.into(),
+                load.leaders.into(),
+                load.bytes.into(),
+            ]
+        });
+        table.render(html! {
+            @for (broker, load) in &all {
+                tr {
+                    td.nowrap { a href=(visit.link("/broker", &[("id", &broker.id.to_string())])) { "Broker " (broker.id) } }
+                    td.nowrap { (self.state(broker.id)) }
+                    td.mono { (broker.address()) }
+                    td { (broker.rack.as_deref().unwrap_or(format::UNKNOWN)) }
+                    td.num { (count_text(load.replicas)) }
+                    td.num { (count_text(load.leaders)) }
+                    td.num { (load.bytes.map_or(format::UNKNOWN.to_owned(), bytes_text)) }
+                }
+            }
+        })
+    }
+}

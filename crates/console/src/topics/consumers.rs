@@ -1,0 +1,98 @@
+//! The groups that read a topic.
+
+use std::collections::BTreeSet;
+
+use maud::html;
+use ottla_admin::lag::{self, ConsumedPartition, Lag};
+use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::units::count_text;
+use ottla_client_sdk::GroupListing;
+
+use super::{Tab, frame};
+use crate::groups::{LOOKED_UP_MAX, lag_cell, state_badge, type_name};
+use crate::listing::{self, Listing};
+use crate::page::{self, Failure, Page, Tone};
+use crate::table::{Key, Table};
+use crate::visit::Visit;
+
+/// A group, as far as it concerns the topic.
+struct Consumer<'a> {
+    group: &'a GroupListing,
+    partitions: Vec<ConsumedPartition>,
+}
+
+impl Consumer<'_> {
+    fn state(&self) -> &str {
+        self.group.state.as_deref().unwrap_or("unknown")
+    }
+
+    /// Those that have partitions of the topic.
+    fn members(&self) -> usize {
+        let ids = self.partitions.iter().filter_map(|partition| Some(&partition.member.as_ref()?.id));
+        ids.collect::<BTreeSet<_>>().len()
+    }
+}
+
+/// No request tells the groups of a topic, so all are asked for their offsets.
+pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
+    let (admin, name) = (visit.admin(), visit.query.required("name")?);
+    let topic = admin.describe_topic(name).await?;
+    let all = admin.list_groups().await?;
+    let mut groups: Vec<_> = all.iter().filter(|group| listing::is_found(&visit, &group.id)).collect();
+    let is_cut = groups.len() > LOOKED_UP_MAX;
+    groups.truncate(LOOKED_UP_MAX);
+    let mut lookups = Lookups::partial(&admin, PATIENCE);
+    let mut listed = lag::of_groups(&mut lookups, &groups).await?;
+    let mut consumers = Vec::new();
+    for group in groups {
+        let mut partitions = listed.remove(&group.id).map(|listed| listed.partitions).unwrap_or_default();
+        partitions.retain(|partition| partition.place.topic == topic.name);
+        if !partitions.is_empty() {
+            consumers.push(Consumer { group, partitions });
+        }
+    }
+
+    let table = Table::new(&visit, ["Group", "State", "Type", "#Members", "#Partitions", "#Lag", ""]);
+    let mut listing = Listing::new(table, consumers, |one| one.group.id.clone());
+    listing.sort(|one| {
+        [
+            one.group.id.as_str().into(),
+            one.state().into(),
+            type_name(one.group.group_type, &one.group.protocol_type).into(),
+            one.members().into(),
+            one.partitions.len().into(),
+            Lag::in_records(&one.partitions).least().into(),
+            Key::Unknown,
+        ]
+    });
+    let rows = html! {
+        @for one in listing.shown() {
+            tr {
+                td { (visit.group_link(&one.group.id)) }
+                td { (state_badge(one.state())) }
+                td { (type_name(one.group.group_type, &one.group.protocol_type)) }
+                td.num { (one.members()) }
+                td.num { (one.partitions.len()) " of " (topic.partitions.len()) }
+                td.num { (lag_cell(&one.partitions)) }
+                td { @if !visit.read_only { div.row.setting-actions {
+                    a.button.small href=(visit.link("/group/reset", &[("name", &one.group.id), ("topic", name)])) { "Reset offsets" }
+                } } }
+            }
+        }
+    };
+    let hint = match visit.query.get("q") {
+        Some(_) => "No group of such a name reads this topic.",
+        None => "No group that you may describe has members or offsets for this topic.",
+    };
+    let body = html! {
+        (listing.render("consumers", hint, rows))
+        div.stack #gaps data-filtered {
+            @if is_cut {
+                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " groups were asked. Search for the others." }))
+            }
+            @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are left out: " (why) })) }
+            p.muted.small { "Members and lag are those in this topic. Consumers that neither join a group nor commit offsets are not listed." }
+        }
+    };
+    Ok(frame(&visit, &topic, Tab::Consumers, body).await)
+}
