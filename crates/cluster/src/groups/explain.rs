@@ -22,6 +22,8 @@ use super::{DeletedTopics, Event, StoreError};
 
 /// The reason for the owners of a group that was loaded.
 const LOADED: &str = "the log says so";
+/// The generation of a partition that has an offset, but no known owner.
+const NO_GENERATION: i32 = -1;
 
 /// The recent history of a group's rebalances.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ pub struct PartitionExplanation {
     pub member: Option<Str>,
     /// The previous owner; `None` when there was none.
     pub before: Option<Str>,
-    /// The generation in which the owner changed.
+    /// The generation in which the owner changed; -1 if no owner is known.
     pub generation: i32,
     /// The reason for that generation.
     because: Str,
@@ -91,6 +93,9 @@ impl PartitionExplanation {
             (Some(from), Some(to)) => format!("moved from {from} to {to}"),
             (None, Some(to)) => format!("went to {to}"),
             (Some(from), None) => format!("was taken from {from}"),
+            (None, None) if *generation == NO_GENERATION => {
+                return format!("no owner of partition {topic}-{partition} is known");
+            }
             (None, None) => {
                 return format!("nobody has partition {topic}-{partition} since generation {generation}");
             }
@@ -383,7 +388,22 @@ impl History {
                 because: ownership.because.clone(),
                 commit_timestamp_ms: offsets.get(topic, *partition).map(|offset| offset.commit_timestamp_ms),
             });
-        explanations.collect()
+        // A group that commits without members has no owners, nor has one that was loaded without any.
+        let unowned = offsets
+            .iter()
+            .filter(|(topic, partition, _)| !self.ownerships.contains_key(&((*topic).clone(), *partition)))
+            .map(|(topic, partition, offset)| PartitionExplanation {
+                topic: topic.clone(),
+                partition,
+                member: None,
+                before: None,
+                generation: NO_GENERATION,
+                because: Str::default(),
+                commit_timestamp_ms: Some(offset.commit_timestamp_ms),
+            });
+        let mut explained: Vec<_> = explanations.chain(unowned).take(PARTITIONS_EXPLAINED_MAX).collect();
+        explained.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        explained
     }
 }
 

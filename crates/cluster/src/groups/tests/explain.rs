@@ -50,6 +50,21 @@ fn partitions_that_move_say_why() {
 }
 
 #[test]
+fn a_commit_without_a_member_has_its_time() {
+    check(
+        "
+        > at 700
+        > commit g of=t-1:5
+        store g t-1:5
+        #1 commit t-1:NONE
+        > explain g
+        Empty 0
+        no owner of partition t-1 is known; committed at 700
+        ",
+    );
+}
+
+#[test]
 fn a_partition_tells_when_it_was_committed() {
     check(
         "
