@@ -1,5 +1,5 @@
-//! No public interface: what `ottla migrate`, `backup` and `restore` need to send requests of their own with this crate's metadata,
-//! connections and retries. Anything here may change or vanish in any release.
+//! No public interface: what `ottla` needs to send requests of its own with this crate's metadata, connections and retries, and to
+//! word findings of its own. Anything here may change or vanish in any release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::wire::{Message, Str};
 
+pub use crate::admin::findings::wording::{command, option};
 use crate::connection::{Connection, api_key};
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{

@@ -68,6 +68,18 @@ pub(super) struct Log {
     pub share_lag: Option<i64>,
 }
 
+impl Log {
+    /// The first offset that the group has not read.
+    pub fn next(&self) -> i64 {
+        self.committed.unwrap_or(0).max(self.start)
+    }
+
+    /// How many records the group could read; negative if its offset is beyond them.
+    pub fn waiting(&self) -> i64 {
+        self.share_lag.unwrap_or(self.stable - self.next())
+    }
+}
+
 /// Where a connection reads.
 pub(super) type Reader<'a> = (&'a ExplainedConnection, &'a ExplainedPosition);
 pub(super) type Readers<'a> = BTreeMap<(&'a str, i32), Vec<Reader<'a>>>;
@@ -86,12 +98,14 @@ impl Evidence {
     }
 
     /// How long a healthy member may go without a commit. By default consumers commit every 5 s, Kafka Streams every 30 s, and Kafka
-    /// Connect every 60 s.
+    /// Connect every 60 s. Programs that commit without joining, such as Flink at its checkpoints, get a minute.
     pub fn patience_ms(&self) -> i64 {
         let is_streams =
             |group: &DescribedGroup| group.group_type == GroupType::Streams || group.assignor == "stream";
         if self.id.starts_with("connect-") || self.group.as_ref().is_some_and(is_streams) {
             90_000
+        } else if self.members().is_empty() {
+            RECENT_MS
         } else {
             12_000
         }

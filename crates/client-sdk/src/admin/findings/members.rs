@@ -1,8 +1,8 @@
-//! Rules about members: those that have nothing to do, do not do it, or disturb the others.
+//! Rules about members: those that are missing, have nothing to do, do not do it, or disturb the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::evidence::{Evidence, Readers, is_of, is_open, is_within, may_be_observer, readers_of};
+use super::evidence::{Evidence, RECENT_MS, Readers, is_of, is_open, is_within, may_be_observer, readers_of};
 use super::wording::{self, command, seen, span};
 use super::{Cause, Finding};
 use crate::admin::{GroupEvent, GroupMember};
@@ -21,6 +21,7 @@ const OVERDUE_MS: i64 = 15_000;
 /// `found` are the findings of other rules, which may explain why a member does nothing.
 pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
     let mut findings = endless_rebalances(evidence);
+    findings.extend(nobody_reads(evidence));
     if evidence.group.as_ref().is_none_or(|group| group.state != "Stable") {
         return findings;
     }
@@ -43,6 +44,41 @@ pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Always a hint: the program may run now and then, or read without joining and commit rarely.
+fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
+    if evidence.group.is_none() || !evidence.members().is_empty() || !evidence.has_offsets {
+        return None;
+    }
+    let logs = || evidence.logs.values();
+    let commit_ms = logs().filter_map(|log| log.commit_ms).max();
+    let has_commits = !evidence.is_share() && logs().any(|log| log.committed.is_some());
+    let event_ms = evidence.events.last().filter(|_| !has_commits).map(|event| event.timestamp_ms);
+    let silence = match commit_ms.or(event_ms).map(|ms| evidence.age_ms(ms)) {
+        Some(..RECENT_MS) => return None,
+        Some(ms) if has_commits => format!("its last commit was {} ago", span(ms)),
+        Some(ms) => format!("it has had no members for {}", span(ms)),
+        None if logs().any(|log| log.committed.is_some() && log.aged > Some(log.next() + 1)) => format!(
+            "unread records are older than {}; the cluster does not tell when it last committed",
+            span(evidence.patience_ms())
+        ),
+        None => return None,
+    };
+    let waiting = evidence.logs.iter().filter(|(_, log)| log.waiting() > 0);
+    let mut lines = vec![silence];
+    lines.extend(waiting.map(|(place, log)| format!("{} records wait in {place}", log.waiting())));
+    let count = logs().map(|log| log.waiting().max(0)).fold(0, i64::saturating_add);
+    let finding = Finding::new(
+        Cause::NobodyReads,
+        format!("Nobody seems to read: the group has no members, and is {count} behind."),
+        lines,
+        format!(
+            "Start its consumers, or delete the group if it is not needed: {}. A program that does not join may be running: Flink commits only at checkpoints.",
+            command("group delete", &evidence.id, "")
+        ),
+    );
+    (count > 0).then(|| finding.hint_if(true))
 }
 
 fn spare_members(evidence: &Evidence) -> Option<Finding> {
@@ -109,8 +145,7 @@ fn not_fetching(evidence: &Evidence, member: &GroupMember, stable_ms: i64) -> Op
         .filter(|age| *age >= 0)
         .fold(stable_ms.min(connected_ms).min(evidence.complete_ms), i64::min);
     let waiting = member.partitions.iter().filter_map(|place| {
-        let log = evidence.logs.get(place)?;
-        let lag = log.share_lag.unwrap_or(log.stable - log.committed.unwrap_or(0).max(log.start));
+        let lag = evidence.logs.get(place)?.waiting();
         (lag > 0).then(|| format!("{lag} records wait in {place}"))
     });
     let mut lines: Vec<String> = waiting.collect();

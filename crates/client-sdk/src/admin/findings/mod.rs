@@ -9,7 +9,7 @@ mod partitions;
 mod refusals;
 #[cfg(test)]
 mod tests;
-mod wording;
+pub(crate) mod wording;
 
 use std::fmt;
 
@@ -49,6 +49,8 @@ pub enum Cause {
     Throttled,
     /// No partition is left for some members.
     MoreMembersThanPartitions,
+    /// Records wait, but the group has no members and has not committed for a minute.
+    NobodyReads,
 }
 
 impl Cause {
@@ -68,6 +70,7 @@ impl Cause {
             Cause::NotCommitting => "not-committing",
             Cause::Throttled => "throttled",
             Cause::MoreMembersThanPartitions => "more-members-than-partitions",
+            Cause::NobodyReads => "nobody-reads",
         }
     }
 }

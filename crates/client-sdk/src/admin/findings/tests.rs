@@ -254,6 +254,32 @@ fn a_commit_is_missed_only_when_it_is_due() {
 }
 
 #[test]
+fn a_backlog_without_members_counts_after_a_minute_without_a_commit() {
+    let mut evidence = healthy();
+    group(&mut evidence).members.clear();
+    check(&evidence, "");
+    (log(&mut evidence).end, log(&mut evidence).stable) = (15, 15);
+    let said = check(&evidence, "nobody-reads?");
+    assert!(
+        said.contains("last commit was 90 s ago") && said.contains("5 records wait in orders-0"),
+        "{said}"
+    );
+    log(&mut evidence).commit_ms = Some(NOW_MS - 59_000);
+    check(&evidence, "");
+
+    // Kafka does not tell the time of a commit.
+    log(&mut evidence).commit_ms = None;
+    check(&evidence, "");
+    log(&mut evidence).aged = Some(15);
+    assert!(check(&evidence, "nobody-reads?").contains("does not tell when"));
+
+    log(&mut evidence).committed = None;
+    assert!(check(&evidence, "nobody-reads?").contains("no members for 100 s"));
+    evidence.events.push(event("left", 1, 5_000));
+    check(&evidence, "");
+}
+
+#[test]
 fn spare_members_leaders_and_quotas() {
     let mut evidence = healthy();
     group(&mut evidence).members.push(GroupMember::default());

@@ -59,12 +59,14 @@ pub(super) fn quoted(word: &str) -> String {
 }
 
 /// An option with a value, which may look like an option itself.
-pub(super) fn option(name: &str, value: &str) -> String {
+#[must_use]
+pub fn option(name: &str, value: &str) -> String {
     format!("--{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quoted(value))
 }
 
 /// A command of `ottla` about a name, which may look like an option.
-pub(super) fn command(words: &str, name: &str, options: &str) -> String {
+#[must_use]
+pub fn command(words: &str, name: &str, options: &str) -> String {
     let (quoted, blank) = (quoted(name), if options.is_empty() { "" } else { " " });
     if name.starts_with('-') {
         format!("`ottla {words} {options}{blank}-- {quoted}`")
