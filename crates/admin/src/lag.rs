@@ -84,8 +84,6 @@ pub struct ConsumedPartition {
     pub end: Option<i64>,
     /// The end including open transactions.
     pub log_end: Option<i64>,
-    /// Whether an open transaction begins at `end`.
-    pub is_held_back: bool,
     /// In a share group one of those that have it.
     pub member: Option<Arc<GroupMember>>,
     /// The age of the first unread record, once [`measure_time`] has found it.
@@ -103,6 +101,16 @@ impl ConsumedPartition {
         let lag = self.share_lag.or_else(|| Some((self.end? - self.committed?).max(0)));
         lag.filter(|_| !self.is_beyond_end())
     }
+
+    /// The records that wait behind an open transaction, which are no part of the lag: the log's end minus its last stable offset.
+    pub fn held_back(&self) -> Option<i64> {
+        Some(self.log_end? - self.end?)
+    }
+}
+
+/// The sum of what is held back in the partitions whose leaders have answered; `None` if none has.
+pub fn held_back(partitions: &[ConsumedPartition]) -> Option<i64> {
+    partitions.iter().filter_map(ConsumedPartition::held_back).reduce(i64::saturating_add)
 }
 
 /// The committed offsets of a group, or the start offsets and lags of a share group.
@@ -190,7 +198,6 @@ fn with_ends(
         share_lag: committed.get(&place).and_then(|(_, lag)| *lag),
         end: ends.get(&place).map(|end| end.offset),
         log_end: ends.get(&place).map(|end| end.log_end),
-        is_held_back: ends.get(&place).is_some_and(|end| end.is_held_back),
         member: owners.get(&place).cloned(),
         lag_ms: None,
         place,
@@ -210,7 +217,6 @@ mod tests {
             share_lag: None,
             end: ends.map(|[end, _]| end),
             log_end: ends.map(|[_, log_end]| log_end),
-            is_held_back: ends.is_some_and(|[end, log_end]| end < log_end),
             member: None,
             lag_ms: None,
         });
@@ -234,6 +240,13 @@ mod tests {
         assert_eq!([lag(&[]), lag(&[done]), lag(&[behind, behind])], ["unknown", "0", "6"]);
         assert_eq!(lag(&[done, (None, Some([0, 0]))]), "0", "there is nothing to read");
         assert_eq!(lag(&[(Some(7), Some([5, 8]))]), "0", "it reads open transactions");
+    }
+
+    #[test]
+    fn records_behind_an_open_transaction_stand_beside_the_lag() {
+        let partitions = [(Some(5), Some([5, 5005])), (None, Some([0, 7])), (Some(5), None)];
+        assert_eq!((lag(&partitions[..1]), held_back(&consumed(&partitions))), ("0".to_owned(), Some(5007)));
+        assert_eq!(held_back(&consumed(&partitions[2..])), None);
     }
 
     #[test]

@@ -1,314 +1,68 @@
-//! Why a group is as it is: its findings, and whether each of its partitions makes progress. Uses the broker's own explanations, or, if
-//! there are none, what every broker reports.
+//! Why a [`group`] gets nothing, and why nothing arrives in a [`topic`]. The command and the console show the same answers.
+
+mod aborted;
+pub mod group;
+pub mod progress;
+pub mod topic;
 
 use std::time::Duration;
 
-use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, Finding, GroupExplanation, GroupType, PartitionExplanation,
-};
-use tokio::time::Instant;
+use ottla_protocol::settings::typed::{distance, letters};
 
-use crate::lag::{self, ConsumedPartition};
-use crate::lookups::Lookups;
 use crate::times::now_ms;
 use crate::units::duration_in_sentence;
 
-/// Clients commit every 5 seconds by default. Partitions whose last commit is older are watched for this long.
-pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
-/// How often committed offsets are checked meanwhile.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-
-/// All findings on a group, the most pressing first. The group need not exist.
-///
-/// # Errors
-/// The lack of the right to describe the group; errors that keep its coordinator from answering.
-pub async fn findings(admin: &Admin, id: &str) -> Result<Vec<Finding>, Error> {
-    admin.diagnose_group(id).await
-}
-
-/// Whether a group gets further in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    Moving,
-    Done,
-    Stuck,
-}
-
-impl Progress {
+/// Something that is wrong with a group or a topic, as in [`ottla_client_sdk::Finding`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
     /// For programs; it does not change.
-    pub fn name(self) -> &'static str {
-        match self {
-            Progress::Moving => "moving",
-            Progress::Done => "done",
-            Progress::Stuck => "stuck",
-        }
+    pub cause: &'static str,
+    pub text: String,
+    pub evidence: Vec<String>,
+    /// Settings and commands stand between backticks.
+    pub remedy: String,
+    pub topic: Option<String>,
+    /// Whether it may be intended.
+    pub is_hint: bool,
+}
+
+impl From<ottla_client_sdk::Finding> for Finding {
+    fn from(found: ottla_client_sdk::Finding) -> Finding {
+        let ottla_client_sdk::Finding { cause, text, evidence, remedy, topic, is_hint, .. } = found;
+        Finding { cause: cause.name(), text, evidence, remedy, topic, is_hint }
     }
 }
 
-/// What is known of a group.
-pub struct Why {
-    pub group: DescribedGroup,
-    /// `None` if the broker keeps no explanations.
-    pub explanation: Option<GroupExplanation>,
-    pub partitions: Vec<WatchedPartition>,
-}
-
-impl Why {
-    /// # Errors
-    /// A group that does not exist; errors that keep brokers from answering.
-    pub async fn ask(admin: &Admin, id: &str) -> Result<Why, Error> {
-        let explanation = match admin.explain_group(id).await {
-            Err(Error::Unsupported { .. }) => None,
-            explanation => Some(explanation?),
-        };
-        let group = admin.describe_group(id).await?;
-        let now_ms = now_ms();
-        let consumed = lag::of_group(&mut Lookups::complete(admin), &group).await?.into_iter();
-        let told = explanation.as_ref().map_or(&[][..], |explanation| &explanation.partitions);
-        let partitions = consumed.map(|consumed| WatchedPartition::new(consumed, told, now_ms)).collect();
-        Ok(Why { group, explanation, partitions })
-    }
-
-    /// Whether [`Why::watch`] has anything to wait for.
-    pub fn may_be_stuck(&self) -> bool {
-        self.partitions.iter().any(WatchedPartition::may_be_stuck)
-    }
-
-    /// Watches partitions that may be stuck, until all of them make progress or it is clear that they do not.
-    ///
-    /// # Errors
-    /// Errors that keep the coordinator from answering.
-    pub async fn watch(&mut self, admin: &Admin) -> Result<(), Error> {
-        let until = Instant::now() + COMMITS_APART_MAX;
-        while self.may_be_stuck() && Instant::now() < until {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let committed = lag::committed(admin, &self.group).await?;
-            for partition in &mut self.partitions {
-                if let Some((offset, share_lag)) = committed.get(&partition.consumed.place) {
-                    partition.observe(*offset, *share_lag);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The progress of one of the partitions, and the reason, followed by the broker's own.
-    pub fn verdict(&self, partition: &WatchedPartition) -> (Progress, String) {
-        let (progress, judged) = judge(self.group.group_type, &self.group.state, partition);
-        match partition.told.as_ref().filter(|told| !told.reason.is_empty()) {
-            Some(told) => (progress, format!("{judged}; {}", told.reason)),
-            None => (progress, judged),
-        }
-    }
-}
-
-/// Explains a state.
-pub fn state_meaning(group: &DescribedGroup) -> &'static str {
-    match group.state.as_str() {
-        "Stable" if group.group_type == GroupType::Share => "its members share the partitions",
-        "Stable" => "each partition has its member",
-        "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
-        "Empty" => "nobody is in it; its offsets are kept",
-        "PreparingRebalance" => "it waits for all members to join",
-        "CompletingRebalance" => "its leader is deciding who gets what",
-        "Assigning" => "its coordinator is deciding who gets what",
-        "Reconciling" => "its members are letting go of partitions and taking others over",
-        _ => "see the events",
-    }
-}
-
-/// What is known of a partition.
-pub struct WatchedPartition {
-    pub consumed: ConsumedPartition,
-    /// The broker's explanation, if it keeps any.
-    pub told: Option<PartitionExplanation>,
-    /// How long ago its offset was committed, if the broker reports that.
-    committed_ago: Option<Duration>,
-    /// Whether its offset was committed while it was watched.
-    has_moved: bool,
-}
-
-impl WatchedPartition {
-    fn new(consumed: ConsumedPartition, told: &[PartitionExplanation], now_ms: i64) -> WatchedPartition {
-        let told = told.iter().find(|told| told.place == consumed.place);
-        // The clocks of the two machines may differ in either direction.
-        let ago = |at: i64| Duration::from_millis(now_ms.abs_diff(at));
-        let committed_ago = told.and_then(|told| told.commit_timestamp_ms).map(ago);
-        WatchedPartition { consumed, told: told.cloned(), committed_ago, has_moved: false }
-    }
-
-    fn is_done(&self) -> bool {
-        self.consumed.share_lag == Some(0)
-            || self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
-    }
-
-    /// One record can hold back the start offset of a share group while later ones are acknowledged.
-    fn observe(&mut self, offset: i64, share_lag: Option<i64>) {
-        let has_less_lag = share_lag.zip(self.consumed.share_lag).is_some_and(|(now, before)| now < before);
-        self.has_moved |= has_less_lag || Some(offset) > self.consumed.committed;
-    }
-
-    fn moves(&self) -> bool {
-        self.has_moved || self.committed_ago.is_some_and(|ago| ago <= COMMITS_APART_MAX)
-    }
-
-    fn may_be_stuck(&self) -> bool {
-        self.consumed.member.is_some() && self.consumed.end.is_some() && !self.is_done() && !self.moves()
-    }
-}
-
-/// Whether a partition makes progress, and why.
-fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (Progress, String) {
-    let consumed = &partition.consumed;
-    if consumed.end.is_none() {
-        let why = "the topic was deleted, or the partition has no leader, or you may not describe it";
-        return (Progress::Stuck, why.to_owned());
-    }
-    // Behind an open transaction the log goes on, and a reader of uncommitted records with it.
-    if let Some((offset, end)) = consumed.committed.zip(consumed.log_end)
-        && offset > end
-    {
-        return (Progress::Stuck, format!("its offset {offset} is beyond the end of the log, {end}"));
-    }
-    if partition.is_done() && consumed.is_held_back {
-        let list = format!("`ottla transaction list --topic {}`", consumed.place.topic);
-        return (
-            Progress::Done,
-            format!("all that can be read has been; an open transaction holds back the rest: {list}"),
-        );
-    }
-    if partition.is_done() {
-        return (Progress::Done, "all that is there has been read".to_owned());
-    }
-    let is_shared = group_type == GroupType::Share;
-    if partition.has_moved && is_shared {
-        return (Progress::Moving, "its records are being acknowledged".to_owned());
-    }
-    if partition.has_moved {
-        return (Progress::Moving, "its committed offset is moving".to_owned());
-    }
-    let Some(member) = &consumed.member else {
-        let why = match state {
-            "Empty" => "the group has no members: start one",
-            "Stable" => "no member reads this topic",
-            "NotReady" => "the group waits for the topics of its topology",
-            _ => "the group is rebalancing: nobody has the partition now",
-        };
-        return (Progress::Stuck, why.to_owned());
+/// Whether one topic may be meant by the name of another: a third of the letters differ at most, or one lacks a prefix or a suffix.
+pub(crate) fn is_near(name: &str, other: &str) -> bool {
+    let extends = |long: &str, short: &str| {
+        let is_separator = |sign| "._-".contains(sign);
+        long.strip_prefix(short).is_some_and(|rest| rest.starts_with(is_separator))
+            || long.strip_suffix(short).is_some_and(|rest| rest.ends_with(is_separator))
     };
-    if partition.moves() {
-        return (Progress::Moving, format!("{} committed just now", member.client_id));
-    }
-    if is_shared {
-        let why = match consumed.committed.zip(consumed.lag()) {
-            Some((start, lag)) => format!(
-                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or release them"
-            ),
-            None => "no member has fetched from it yet".to_owned(),
-        };
-        return (Progress::Stuck, why);
-    }
-    let ago =
-        partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
-    let last = match (consumed.committed, consumed.lag()) {
-        (Some(offset), Some(lag)) => format!("committed {offset} last{ago}, {lag} behind"),
-        _ => "has not committed anything yet".to_owned(),
+    let is_misspelled = || {
+        name.len().abs_diff(other.len()) <= name.len() / 2 && distance(name, other) <= letters(name).len() / 3
     };
-    let why = if consumed.committed.is_some() {
-        "its program hangs, is busy with a record, or does not commit"
-    } else {
-        "no record has arrived since it started, or its program hangs or does not commit"
-    };
-    (Progress::Stuck, format!("{} has it and {last}: {why}", member.client_id))
+    name != other && (extends(name, other) || extends(other, name) || is_misspelled())
+}
+
+/// `3 min ago`
+fn ago(timestamp_ms: i64) -> String {
+    let ms = now_ms().saturating_sub(timestamp_ms).try_into().unwrap_or(0);
+    format!("{} ago", duration_in_sentence(Duration::from_millis(ms)))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use ottla_client_sdk::{GroupMember, TopicPartition};
-
     use super::*;
 
-    fn partition(committed: Option<i64>, end: Option<i64>, has_member: bool) -> WatchedPartition {
-        let member = has_member.then(|| {
-            let mut member = GroupMember::default();
-            member.client_id = "app".to_owned();
-            Arc::new(member)
-        });
-        let consumed = ConsumedPartition {
-            share_lag: None,
-            place: TopicPartition::new("t", 0),
-            committed,
-            end,
-            log_end: end,
-            is_held_back: false,
-            member,
-            lag_ms: None,
-        };
-        WatchedPartition { consumed, told: None, committed_ago: None, has_moved: false }
-    }
-
-    fn judged(state: &str, partition: &WatchedPartition) -> String {
-        let (progress, why) = judge(GroupType::Classic, state, partition);
-        format!("{}: {why}", progress.name())
-    }
-
     #[test]
-    fn a_partition_stands_for_a_reason() {
-        let cases = [
-            ("Stable", partition(Some(5), None, true), "stuck: the topic was deleted"),
-            ("Stable", partition(Some(5), Some(5), true), "done: all that is there"),
-            ("Stable", partition(Some(6), Some(5), true), "stuck: its offset 6 is beyond the end"),
-            ("Stable", partition(None, Some(0), true), "done: all that is there"),
-            ("Empty", partition(Some(5), Some(9), false), "stuck: the group has no members"),
-            ("Stable", partition(Some(5), Some(9), false), "stuck: no member reads"),
-            ("PreparingRebalance", partition(None, Some(9), false), "stuck: the group is rebalancing"),
-            ("Stable", partition(None, Some(9), true), "stuck: app has it and has not committed anything"),
-            ("Stable", partition(Some(5), Some(9), true), "stuck: app has it and committed 5 last, 4 behind"),
-        ];
-        for (state, partition, expected) in cases {
-            let judged = judged(state, &partition);
-            assert!(judged.starts_with(expected), "{state}: {judged}");
+    fn names_are_near_by_a_slip_or_by_an_affix() {
+        for other in ["ordres", "Orders", "order", "prod.orders", "orders-v2"] {
+            assert!(is_near("orders", other) && is_near(other, "orders"), "{other}");
         }
-    }
-
-    #[test]
-    fn an_open_transaction_hides_no_offset_beyond_the_end() {
-        for (committed, expected) in [(8, "done: "), (9, "stuck: its offset 9 is beyond the end")] {
-            let mut partition = partition(Some(committed), Some(5), true);
-            (partition.consumed.log_end, partition.consumed.is_held_back) = (Some(8), true);
-            let judged = judged("Stable", &partition);
-            assert!(judged.starts_with(expected), "{judged}");
+        for other in ["orders", "offers-eu", "reorders-all", "users", ""] {
+            assert!(!is_near("orders", other), "{other}");
         }
-    }
-
-    #[test]
-    fn a_shared_partition_moves_while_its_lag_falls() {
-        let mut partition = partition(Some(5), Some(20), true);
-        partition.consumed.share_lag = Some(9);
-        partition.observe(5, Some(9));
-        let (progress, why) = judge(GroupType::Share, "Stable", &partition);
-        assert!(
-            progress == Progress::Stuck && why.starts_with("9 records from offset 5 on are not"),
-            "{why}"
-        );
-        partition.observe(5, Some(8));
-        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, Progress::Moving);
-        partition.consumed.share_lag = Some(0);
-        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, Progress::Done);
-    }
-
-    #[test]
-    fn a_partition_moves_while_its_member_commits() {
-        let mut partition = partition(Some(5), Some(1005), true);
-        partition.committed_ago = Some(Duration::from_secs(3600));
-        let expected = "stuck: app has it and committed 5 last, 60 min ago, 1000 behind: its program hangs";
-        assert!(judged("Stable", &partition).starts_with(expected), "{}", judged("Stable", &partition));
-        partition.has_moved = true;
-        assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
-        partition.has_moved = false;
-        partition.committed_ago = Some(Duration::from_secs(4));
-        assert_eq!(judged("Stable", &partition), "moving: app committed just now");
     }
 }

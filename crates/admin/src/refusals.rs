@@ -1,0 +1,317 @@
+//! The errors that brokers remember, and which of them concern a group or a topic.
+//!
+//! Most requests name either a group or a topic, and some neither. The rest is tied by client id and host, which programs may share.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_sdk::{Admin, Error, ErrorCode, ErrorFilter, RememberedError, Report, TopicWriter};
+
+use crate::times::now_ms;
+use crate::why::is_near;
+
+/// What to say of a cluster that answers [`Error::Unsupported`].
+pub const NOT_REMEMBERED: &str =
+    "this cluster does not remember the errors that it answers (Kafka and older releases of Ottla do not)";
+/// An error that last occurred longer ago may be mended. Clients ask for metadata this often by default.
+const RECENT_MS: i64 = 300_000;
+/// The most errors that are shown for a group or a topic.
+const RELATED_MAX: usize = 20;
+
+/// Errors, the most recent first.
+pub struct Refusals<T> {
+    pub entries: Vec<T>,
+    /// Why there may be more, in sentences.
+    pub gaps: Vec<String>,
+}
+
+/// The errors of the whole cluster. Those that differ only in their broker are one, with the broker that answered it last.
+///
+/// # Errors
+/// [`Error::Unsupported`] for Kafka; errors that keep all brokers from answering.
+pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<RememberedError>, Error> {
+    let report = admin.list_errors(filter).await?;
+    Ok(Refusals { gaps: gaps(&report), entries: merged(report.entries) })
+}
+
+/// Why a report may lack errors.
+pub fn gaps(report: &Report<RememberedError>) -> Vec<String> {
+    let silent = report.silent_brokers.iter().map(|id| format!("broker {id} does not tell its errors"));
+    let others = [
+        (report.is_own_only, "errors of other users are left out: they need Describe on the cluster"),
+        (report.is_incomplete, "some errors were left out or forgotten for lack of room"),
+    ];
+    silent.chain(others.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())).collect()
+}
+
+/// What tells the errors of one broker apart.
+pub type Identity = ([String; 3], [Option<String>; 5]);
+
+pub fn identity(one: &RememberedError) -> Identity {
+    (
+        [&one.client_id, &one.host, &one.error].map(String::clone),
+        [&one.user, &one.api, &one.topic, &one.group, &one.transactional_id].map(Option::clone),
+    )
+}
+
+/// `entries` has the most recent first.
+fn merged(entries: Vec<RememberedError>) -> Vec<RememberedError> {
+    let (mut merged, mut indexes) = (Vec::<RememberedError>::new(), BTreeMap::new());
+    for one in entries {
+        match indexes.entry(identity(&one)) {
+            Entry::Vacant(vacant) => {
+                vacant.insert(merged.len());
+                merged.push(one);
+            }
+            Entry::Occupied(index) => {
+                let same = &mut merged[*index.get()];
+                same.count = same.count.saturating_add(one.count);
+                same.first_timestamp_ms = same.first_timestamp_ms.min(one.first_timestamp_ms);
+            }
+        }
+    }
+    merged
+}
+
+/// `10.0.0.7 as alice`; nothing is said of an anonymous user.
+pub fn origin(host: &str, user: Option<&str>) -> String {
+    match user.map(|user| user.strip_prefix("User:").unwrap_or(user)) {
+        None | Some("" | "ANONYMOUS") => host.to_owned(),
+        Some(user) => format!("{host} as {user}"),
+    }
+}
+
+/// Whether it may still occur.
+pub fn is_recent(one: &RememberedError) -> bool {
+    now_ms().saturating_sub(one.last_timestamp_ms) <= RECENT_MS
+}
+
+/// How an error is tied to a group or a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tie {
+    /// The request has named the group.
+    Group,
+    /// Its client has the id of one of the group's.
+    Member,
+    /// It concerns the topic, or a topic of the group, or a client that writes there.
+    Topic,
+    /// Its client has failed before it named what is asked about, and may be any program.
+    Unknown,
+}
+
+impl Tie {
+    /// For programs; it does not change.
+    pub fn name(self) -> &'static str {
+        match self {
+            Tie::Group => "group",
+            Tie::Member => "member",
+            Tie::Topic => "topic",
+            Tie::Unknown => "unknown",
+        }
+    }
+
+    /// What a reader has to know of it.
+    pub fn doubt(self) -> Option<&'static str> {
+        match self {
+            Tie::Group | Tie::Topic => None,
+            Tie::Member => Some("tied to the group only by its client id"),
+            Tie::Unknown => Some("it may be another program"),
+        }
+    }
+}
+
+/// The errors of a group or a topic.
+pub type Related = Refusals<(Tie, RememberedError)>;
+
+/// A group with its topics, or a topic.
+#[derive(Default)]
+pub(crate) struct Subject<'a> {
+    pub group: Option<&'a str>,
+    /// The client ids of the group's members, each with its host unless it has left.
+    pub members: BTreeSet<(&'a str, Option<&'a str>)>,
+    pub topics: BTreeSet<&'a str>,
+    pub writers: &'a [TopicWriter],
+    /// Whether the group has no members.
+    pub lacks_readers: bool,
+    /// Whether nothing has been written lately.
+    pub lacks_writers: bool,
+}
+
+impl Subject<'_> {
+    /// What the cluster does not tell is a gap.
+    pub async fn errors(&self, admin: &Admin) -> Related {
+        match list(admin, &ErrorFilter::default()).await {
+            Ok(all) => self.select(all),
+            Err(error) => {
+                let gap = match error {
+                    Error::Unsupported { .. } => NOT_REMEMBERED.to_owned(),
+                    error => format!("the brokers do not tell their errors: {error}"),
+                };
+                Related { entries: Vec::new(), gaps: vec![gap] }
+            }
+        }
+    }
+
+    fn select(&self, all: Refusals<RememberedError>) -> Related {
+        let Refusals { mut entries, mut gaps } = all;
+        entries.retain(|one| !is_of_a_tool(one));
+        // Those that were refused the group never became members.
+        let mut members = self.members.clone();
+        let refused = entries.iter().filter(|one| one.group.is_some() && one.group.as_deref() == self.group);
+        members.extend(refused.map(|one| (one.client_id.as_str(), Some(one.host.as_str()))));
+        let tied = entries.iter().filter_map(|one| Some((self.tie(one, &members)?, one.clone())));
+        let mut entries: Vec<_> = tied.collect();
+        // Strangers must not crowd out what is certain.
+        entries.sort_by_key(|(tie, _)| *tie == Tie::Unknown);
+        if entries.len() > RELATED_MAX {
+            gaps.push(format!("`ottla errors` lists {} more", entries.len() - RELATED_MAX));
+            entries.truncate(RELATED_MAX);
+        }
+        Related { entries, gaps }
+    }
+
+    fn tie(&self, one: &RememberedError, members: &BTreeSet<(&str, Option<&str>)>) -> Option<Tie> {
+        let api = one.api.as_deref().unwrap_or_default();
+        let id = one.client_id.as_str();
+        let is_member = members.contains(&(id, Some(&one.host))) || members.contains(&(id, None));
+        let is_writer = |writer: &TopicWriter| match &one.transactional_id {
+            Some(_) => writer.transactional_id == one.transactional_id,
+            None => writer.client_id == one.client_id && writer.host == one.host,
+        };
+        let is_of_producer = one.transactional_id.is_some() || matches!(api, "Produce" | "InitProducerId");
+        if self.group.is_some() && one.group.is_some() {
+            return (one.group.as_deref() == self.group).then_some(Tie::Group);
+        }
+        match one.topic.as_deref() {
+            Some(topic) if self.topics.contains(topic) => match self.group {
+                Some(_) if is_member && !is_of_producer => Some(Tie::Member),
+                // Readers of other groups are none of its business. Metadata is where a producer is refused first.
+                Some(_) if !is_of_producer && api != "Metadata" => None,
+                _ => Some(Tie::Topic),
+            },
+            Some(_) if is_member && !is_of_producer && self.topics.is_empty() => Some(Tie::Member),
+            Some(topic) => {
+                let is_misspelled = one.code == Some(ErrorCode::UnknownTopicOrPartition)
+                    && self.topics.iter().any(|own| is_near(own, topic));
+                (is_misspelled && self.lacks_writers && is_recent(one)).then_some(Tie::Unknown)
+            }
+            None if one.group.is_some() => None,
+            None if is_member && !is_of_producer => Some(Tie::Member),
+            None if self.writers.iter().any(is_writer) => Some(Tie::Topic),
+            None => {
+                let is_missed = self.lacks_writers || (self.lacks_readers && !is_of_producer);
+                (is_missed && is_recent(one)).then_some(Tie::Unknown)
+            }
+        }
+    }
+}
+
+/// Whether it is the answer to a tool, which has shown it, and not to a producer or a consumer.
+fn is_of_a_tool(one: &RememberedError) -> bool {
+    const VERBS: [&str; 9] =
+        ["Describe", "List", "Explain", "Create", "Delete", "Alter", "Incremental", "Elect", "OffsetDelete"];
+    match one.api.as_deref() {
+        None | Some("ListOffsets") => false,
+        // The command and the console, when they look for a topic.
+        Some("Metadata") => matches!(one.client_id.as_str(), "ottla-cli" | "ottla-console"),
+        Some(api) => api.ends_with("Describe") || VERBS.iter().any(|verb| api.starts_with(verb)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `CLIENT API TOPIC GROUP TRANSACTIONAL-ID`, with `-` for none.
+    fn error(words: &str) -> RememberedError {
+        let mut words = words.split(' ').map(|word| (word != "-").then(|| word.to_owned()));
+        let mut next = || words.next().flatten();
+        let mut one = RememberedError::default();
+        (one.client_id, one.api, one.topic, one.group, one.transactional_id) =
+            (next().unwrap_or_default(), next(), next(), next(), next());
+        (one.host, one.count, one.last_timestamp_ms) = ("h".to_owned(), 1, i64::MAX);
+        one.code = Some(ErrorCode::UnknownTopicOrPartition);
+        one
+    }
+
+    #[track_caller]
+    fn check(subject: &Subject<'_>, cases: &[(&str, &str)]) {
+        let entries = cases.iter().map(|(words, _)| error(words)).collect();
+        let related = subject.select(Refusals { entries, gaps: Vec::new() });
+        for (words, expected) in cases {
+            let tied = related.entries.iter().find(|(_, one)| *one == error(words));
+            assert_eq!(tied.map_or("", |(tie, _)| tie.name()), *expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_group_has_its_own_errors_and_those_of_members_and_producers() {
+        let mut writer = TopicWriter::default();
+        writer.transactional_id = Some("sink".to_owned());
+        let subject = Subject {
+            group: Some("g"),
+            members: [("app", Some("h"))].into(),
+            topics: ["orders"].into(),
+            writers: &[writer],
+            ..Subject::default()
+        };
+        let cases = [
+            ("new JoinGroup - g", "group"),
+            ("app JoinGroup - other", ""),
+            ("app Fetch orders", "member"),
+            ("app Fetch other", ""),
+            ("app -", "member"),
+            ("stranger Fetch orders", ""),
+            ("stranger Produce orders", "topic"),
+            ("stranger Metadata orders", "topic"),
+            ("stranger EndTxn - - sink", "topic"),
+            ("stranger EndTxn - - other", ""),
+            ("stranger SaslAuthenticate", ""),
+            ("ottla-cli Metadata orders", ""),
+            ("ottla ConsumerGroupDescribe - g", ""),
+            ("ottla DeleteGroups - g", ""),
+        ];
+        check(&subject, &cases);
+    }
+
+    #[test]
+    fn a_group_that_never_came_to_exist_has_errors() {
+        let subject = Subject { group: Some("g"), lacks_readers: true, ..Subject::default() };
+        let cases = [
+            ("app JoinGroup - g", "group"),
+            ("app ListOffsets orders", "member"),
+            ("stranger SaslAuthenticate", "unknown"),
+            ("stranger InitProducerId", ""),
+        ];
+        check(&subject, &cases);
+    }
+
+    #[test]
+    fn a_silent_topic_has_the_errors_of_those_that_did_not_get_as_far() {
+        let mut subject = Subject { topics: ["orders"].into(), ..Subject::default() };
+        for tie in ["", "unknown"] {
+            let cases = [
+                ("a Produce orders", "topic"),
+                ("a Produce other", ""),
+                ("a JoinGroup - g", ""),
+                ("a Metadata ordres", tie),
+                ("a InitProducerId - - sink", tie),
+                ("- -", tie),
+            ];
+            check(&subject, &cases);
+            subject.lacks_writers = true;
+        }
+    }
+
+    #[test]
+    fn an_error_of_several_brokers_is_one() {
+        let at = |broker, first_ms, words| {
+            let mut one = error(words);
+            (one.broker, one.first_timestamp_ms) = (broker, first_ms);
+            one
+        };
+        let all = merged(vec![at(2, 9, "a Produce t"), at(2, 8, "a Produce u"), at(1, 5, "a Produce t")]);
+        let all: Vec<_> = all.iter().map(|one| (one.broker, one.count, one.first_timestamp_ms)).collect();
+        assert_eq!(all, [(2, 2, 5), (2, 1, 8)]);
+    }
+}

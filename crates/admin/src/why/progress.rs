@@ -1,0 +1,433 @@
+//! Whether each partition of a group makes progress. Uses the broker's own explanations, or, if there are none, what every broker reports.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_client_sdk::internals::option;
+use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupExplanation, GroupType, PartitionExplanation};
+use tokio::time::Instant;
+
+use crate::lag::{self, ConsumedPartition};
+use crate::lookups::Lookups;
+use crate::times::now_ms;
+use crate::units::duration_in_sentence;
+
+/// Clients commit every 5 seconds by default. Partitions whose last commit is older are watched for this long.
+pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
+/// How often committed offsets are checked meanwhile.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Programs that commit without joining do so rarely: Flink at its checkpoints, Spark after its batches.
+const OUTSIDE_COMMITS_APART_MAX: Duration = Duration::from_secs(60);
+
+/// Whether a group gets further in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    Moving,
+    Done,
+    Stuck,
+    /// Only [`Why::watch`] can tell.
+    Unknown,
+}
+
+impl Progress {
+    /// For programs; it does not change.
+    pub fn name(self) -> &'static str {
+        match self {
+            Progress::Moving => "moving",
+            Progress::Done => "done",
+            Progress::Stuck => "stuck",
+            Progress::Unknown => "unknown",
+        }
+    }
+}
+
+/// What is known of a group.
+pub struct Why {
+    pub group: DescribedGroup,
+    /// `None` if the broker keeps no explanations.
+    pub explanation: Option<GroupExplanation>,
+    pub partitions: Vec<WatchedPartition>,
+}
+
+impl Why {
+    /// # Errors
+    /// A group that does not exist; errors that keep brokers from answering.
+    pub async fn ask(lookups: &mut Lookups<'_>, id: &str) -> Result<Why, Error> {
+        let admin = lookups.admin;
+        let explanation = match admin.explain_group(id).await {
+            Err(Error::Unsupported { .. }) => None,
+            explanation => Some(explanation?),
+        };
+        let group = admin.describe_group(id).await?;
+        let now_ms = now_ms();
+        let consumed = lag::of_group(lookups, &group).await?;
+        Ok(Why::new(group, explanation, consumed, now_ms))
+    }
+
+    fn new(
+        group: DescribedGroup,
+        explanation: Option<GroupExplanation>,
+        consumed: Vec<ConsumedPartition>,
+        now_ms: i64,
+    ) -> Why {
+        let (told, events) =
+            explanation.as_ref().map_or((&[][..], &[][..]), |it| (&it.partitions, &it.events));
+        let left_ms = events.iter().rfind(|event| event.member_id.is_some()).map(|event| event.timestamp_ms);
+        let partitions = consumed.into_iter().map(|consumed| {
+            let told = told.iter().find(|told| told.place == consumed.place).cloned();
+            let commit_ms = told.as_ref().and_then(|told| told.commit_timestamp_ms);
+            // Offset 0 is that of a reset: nothing was read.
+            let is_read_outside = group.members.is_empty()
+                && group.group_type != GroupType::Share
+                && consumed.committed > Some(0)
+                && (commit_ms.is_none() || commit_ms > left_ms);
+            WatchedPartition {
+                // The clocks of the two machines may differ in either direction.
+                committed_ago: commit_ms.map(|at| Duration::from_millis(now_ms.abs_diff(at))),
+                told: told.filter(|told| told.since_generation >= 0),
+                consumed,
+                commit_ms,
+                is_read_outside,
+                is_watched: false,
+                has_moved: false,
+                waits_its_turn: false,
+            }
+        });
+        let mut why = Why { partitions: partitions.collect(), group, explanation };
+        why.find_turns();
+        why
+    }
+
+    /// A reader that is getting on with the backlog of one partition may leave its others for later.
+    fn find_turns(&mut self) {
+        let reader =
+            |partition: &WatchedPartition| partition.consumed.member.as_ref().map(|it| it.id.clone());
+        let busy: BTreeSet<_> =
+            self.partitions.iter().filter(|it| it.moves() && !it.is_done()).map(reader).collect();
+        let has_members = !self.group.members.is_empty();
+        for partition in &mut self.partitions {
+            let reader = reader(partition);
+            partition.waits_its_turn = reader.is_some() == has_members && busy.contains(&reader);
+        }
+    }
+
+    /// Whether [`Why::watch`] has anything to wait for.
+    pub fn may_be_stuck(&self) -> bool {
+        self.partitions.iter().any(WatchedPartition::may_be_stuck)
+    }
+
+    /// Watches partitions that may be stuck, until all of them make progress or it is clear that they do not.
+    ///
+    /// # Errors
+    /// Errors that keep the coordinator from answering.
+    pub async fn watch(&mut self, admin: &Admin) -> Result<(), Error> {
+        let until = Instant::now() + COMMITS_APART_MAX;
+        while self.may_be_stuck() && Instant::now() < until {
+            tokio::time::sleep(LOOK_EVERY).await;
+            let committed = lag::committed(admin, &self.group).await?;
+            for partition in &mut self.partitions {
+                if let Some((offset, share_lag)) = committed.get(&partition.consumed.place) {
+                    partition.observe(*offset, *share_lag);
+                }
+            }
+            self.find_turns();
+        }
+        self.partitions.iter_mut().for_each(|partition| partition.is_watched = true);
+        Ok(())
+    }
+
+    /// The progress of one of the partitions, and the reason.
+    pub fn verdict(&self, partition: &WatchedPartition) -> (Progress, String) {
+        judge(self.group.group_type, &self.group.state, partition)
+    }
+}
+
+/// Explains a state.
+pub fn state_meaning(group: &DescribedGroup) -> &'static str {
+    match group.state.as_str() {
+        "Stable" if group.group_type == GroupType::Share => "its members share the partitions",
+        "Stable" => "each partition has its member",
+        "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
+        "Empty" => "nobody is in it; its offsets are kept",
+        "PreparingRebalance" => "it waits for all members to join",
+        "CompletingRebalance" => "its leader is deciding who gets what",
+        "Assigning" => "its coordinator is deciding who gets what",
+        "Reconciling" => "its members are letting go of partitions and taking others over",
+        _ => "see the events",
+    }
+}
+
+/// What is known of a partition.
+pub struct WatchedPartition {
+    pub consumed: ConsumedPartition,
+    /// The broker's explanation of its owner, if it keeps any.
+    pub told: Option<PartitionExplanation>,
+    /// When and how long ago its offset was committed, if the broker reports that.
+    pub commit_ms: Option<i64>,
+    committed_ago: Option<Duration>,
+    /// Whether its offset may be that of a program that reads without joining: no member has left since the commit.
+    is_read_outside: bool,
+    is_watched: bool,
+    /// Whether its offset was committed while it was watched.
+    has_moved: bool,
+    /// Whether its reader is busy with another partition.
+    waits_its_turn: bool,
+}
+
+impl WatchedPartition {
+    fn is_done(&self) -> bool {
+        self.consumed.share_lag == Some(0)
+            || self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
+    }
+
+    /// One record can hold back the start offset of a share group while later ones are acknowledged.
+    fn observe(&mut self, offset: i64, share_lag: Option<i64>) {
+        let has_less_lag = share_lag.zip(self.consumed.share_lag).is_some_and(|(now, before)| now < before);
+        self.has_moved |= has_less_lag || Some(offset) > self.consumed.committed;
+    }
+
+    fn moves(&self) -> bool {
+        let is_within = |limit| self.committed_ago.is_some_and(|ago| ago <= limit);
+        self.has_moved
+            || (self.consumed.member.is_some() && is_within(COMMITS_APART_MAX))
+            || (self.is_read_outside && is_within(OUTSIDE_COMMITS_APART_MAX))
+    }
+
+    fn may_be_stuck(&self) -> bool {
+        let may_be_read =
+            self.consumed.member.is_some() || (self.is_read_outside && self.committed_ago.is_none());
+        may_be_read && self.consumed.end.is_some() && !self.is_done() && !self.moves() && !self.waits_its_turn
+    }
+}
+
+/// Whether a partition makes progress, and why.
+fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (Progress, String) {
+    let consumed = &partition.consumed;
+    if consumed.end.is_none() {
+        let why =
+            "the topic was deleted, or the partition has no leader that answers, or you may not describe it";
+        return (Progress::Stuck, why.to_owned());
+    }
+    // Behind an open transaction the log goes on, and a reader of uncommitted records with it.
+    if let Some((offset, end)) = consumed.committed.zip(consumed.log_end)
+        && offset > end
+    {
+        return (Progress::Stuck, format!("its offset {offset} is beyond the end of the log, {end}"));
+    }
+    if partition.is_done() && consumed.held_back() > Some(0) {
+        let list = format!("`ottla transaction list {}`", option("topic", &consumed.place.topic));
+        return (
+            Progress::Done,
+            format!("all that can be read has been; an open transaction holds back the rest: {list}"),
+        );
+    }
+    if partition.is_done() {
+        return (Progress::Done, "all that is there has been read".to_owned());
+    }
+    let is_shared = group_type == GroupType::Share;
+    if partition.has_moved && is_shared {
+        return (Progress::Moving, "its records are being acknowledged".to_owned());
+    }
+    if partition.has_moved {
+        return (Progress::Moving, "its committed offset is moving".to_owned());
+    }
+    let ago =
+        partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
+    if partition.moves() {
+        let why = match &consumed.member {
+            Some(member) => format!("{} committed just now", member.client_id),
+            None => format!(
+                "it was committed without a member{ago}: by a program that does not join, such as Flink or Spark, or by a reset"
+            ),
+        };
+        return (Progress::Moving, why);
+    }
+    if partition.waits_its_turn {
+        let reader = consumed.member.as_ref().map_or("its reader", |member| &member.client_id);
+        return (
+            Progress::Moving,
+            format!("it waits its turn: {reader} is working through another partition"),
+        );
+    }
+    // A commit that is overdue by a whole watch needs none.
+    let is_overdue = partition.committed_ago.is_some_and(|ago| ago > 2 * COMMITS_APART_MAX);
+    if partition.may_be_stuck() && !partition.is_watched && !is_overdue {
+        return (
+            Progress::Unknown,
+            "records wait; `ottla group why` watches whether they are read".to_owned(),
+        );
+    }
+    let Some(member) = &consumed.member else {
+        let why = match state {
+            "Empty" if partition.is_read_outside => {
+                "the group has no members: start one, unless a program such as Flink reads without joining and commits rarely"
+            }
+            "Empty" => "the group has no members: start one",
+            "Stable" => "no member reads this topic",
+            "NotReady" => "the group waits for the topics of its topology",
+            _ => "the group is rebalancing: nobody has the partition now",
+        };
+        return (Progress::Stuck, why.to_owned());
+    };
+    if is_shared {
+        let why = match consumed.committed.zip(consumed.lag()) {
+            Some((start, lag)) => format!(
+                "{lag} records from offset {start} on are not acknowledged: its members hang, are busy, or release them"
+            ),
+            None => "no member has fetched from it yet".to_owned(),
+        };
+        return (Progress::Stuck, why);
+    }
+    let last = match (consumed.committed, consumed.lag()) {
+        (Some(offset), Some(lag)) => format!("committed {offset} last{ago}, {lag} behind"),
+        _ => "has not committed anything yet".to_owned(),
+    };
+    let why = if consumed.committed.is_some() {
+        "its program hangs, is busy with a record, or does not commit"
+    } else {
+        "no record has arrived since it started, or its program hangs or does not commit"
+    };
+    (Progress::Stuck, format!("{} has it and {last}: {why}", member.client_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_client_sdk::{GroupMember, TopicPartition};
+
+    use super::*;
+
+    fn partition(committed: Option<i64>, end: Option<i64>, has_member: bool) -> WatchedPartition {
+        let member = has_member.then(|| {
+            let mut member = GroupMember::default();
+            member.client_id = "app".to_owned();
+            Arc::new(member)
+        });
+        let consumed = ConsumedPartition {
+            share_lag: None,
+            place: TopicPartition::new("t", 0),
+            committed,
+            end,
+            log_end: end,
+            member,
+            lag_ms: None,
+        };
+        WatchedPartition {
+            consumed,
+            told: None,
+            commit_ms: None,
+            committed_ago: None,
+            is_read_outside: false,
+            is_watched: true,
+            has_moved: false,
+            waits_its_turn: false,
+        }
+    }
+
+    fn judged(state: &str, partition: &WatchedPartition) -> String {
+        let (progress, why) = judge(GroupType::Classic, state, partition);
+        format!("{}: {why}", progress.name())
+    }
+
+    #[test]
+    fn a_partition_stands_for_a_reason() {
+        let cases = [
+            ("Stable", partition(Some(5), None, true), "stuck: the topic was deleted"),
+            ("Stable", partition(Some(5), Some(5), true), "done: all that is there"),
+            ("Stable", partition(Some(6), Some(5), true), "stuck: its offset 6 is beyond the end"),
+            ("Stable", partition(None, Some(0), true), "done: all that is there"),
+            ("Empty", partition(Some(5), Some(9), false), "stuck: the group has no members"),
+            ("Stable", partition(Some(5), Some(9), false), "stuck: no member reads"),
+            ("PreparingRebalance", partition(None, Some(9), false), "stuck: the group is rebalancing"),
+            ("Stable", partition(None, Some(9), true), "stuck: app has it and has not committed anything"),
+            ("Stable", partition(Some(5), Some(9), true), "stuck: app has it and committed 5 last, 4 behind"),
+        ];
+        for (state, partition, expected) in cases {
+            let judged = judged(state, &partition);
+            assert!(judged.starts_with(expected), "{state}: {judged}");
+        }
+    }
+
+    #[test]
+    fn an_open_transaction_hides_no_offset_beyond_the_end() {
+        for (committed, expected) in [(8, "done: "), (9, "stuck: its offset 9 is beyond the end")] {
+            let mut partition = partition(Some(committed), Some(5), true);
+            partition.consumed.log_end = Some(8);
+            let judged = judged("Stable", &partition);
+            assert!(judged.starts_with(expected), "{judged}");
+        }
+    }
+
+    #[test]
+    fn a_shared_partition_moves_while_its_lag_falls() {
+        let mut partition = partition(Some(5), Some(20), true);
+        partition.consumed.share_lag = Some(9);
+        partition.observe(5, Some(9));
+        let (progress, why) = judge(GroupType::Share, "Stable", &partition);
+        assert!(
+            progress == Progress::Stuck && why.starts_with("9 records from offset 5 on are not"),
+            "{why}"
+        );
+        partition.observe(5, Some(8));
+        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, Progress::Moving);
+        partition.consumed.share_lag = Some(0);
+        assert_eq!(judge(GroupType::Share, "Stable", &partition).0, Progress::Done);
+    }
+
+    #[test]
+    fn a_program_that_commits_without_joining_is_not_stuck() {
+        let mut partition = partition(Some(5), Some(9), false);
+        partition.committed_ago = Some(Duration::from_secs(2));
+        assert_eq!(
+            judged("Empty", &partition),
+            "stuck: the group has no members: start one",
+            "it has just left"
+        );
+        partition.is_read_outside = true;
+        for (seconds, expected) in
+            [(59, "moving: it was committed without a member, 59 s ago"), (61, "stuck: ")]
+        {
+            partition.committed_ago = Some(Duration::from_secs(seconds));
+            assert!(judged("Empty", &partition).starts_with(expected), "{}", judged("Empty", &partition));
+        }
+        partition.committed_ago = None;
+        assert!(partition.may_be_stuck(), "Kafka tells no time, so it is watched");
+        partition.observe(6, None);
+        assert!(judged("Empty", &partition).starts_with("moving"));
+    }
+
+    #[test]
+    fn partitions_wait_their_turn_while_their_member_works_through_another() {
+        let consumed = |member: &str, committed| {
+            let mut consumed = partition(Some(committed), Some(9), true).consumed;
+            Arc::make_mut(consumed.member.as_mut().expect("a member")).id = member.to_owned();
+            consumed
+        };
+        let mut group = DescribedGroup::default();
+        (group.state, group.members) = ("Stable".to_owned(), vec![GroupMember::default()]);
+        let all = vec![consumed("a", 1), consumed("a", 1), consumed("b", 9), consumed("b", 1)];
+        let mut why = Why::new(group, None, all, 0);
+        let verdicts =
+            |why: &Why| why.partitions.iter().map(|it| why.verdict(it).0.name()).collect::<Vec<_>>();
+        assert_eq!(verdicts(&why), ["unknown", "unknown", "done", "unknown"]);
+        why.partitions[0].observe(2, None);
+        why.partitions[2].committed_ago = Some(Duration::ZERO);
+        why.partitions[3].committed_ago = Some(Duration::from_secs(13));
+        why.find_turns();
+        assert_eq!(verdicts(&why), ["moving", "moving", "done", "stuck"]);
+    }
+
+    #[test]
+    fn a_partition_moves_while_its_member_commits() {
+        let mut partition = partition(Some(5), Some(1005), true);
+        partition.committed_ago = Some(Duration::from_secs(3600));
+        let expected = "stuck: app has it and committed 5 last, 60 min ago, 1000 behind: its program hangs";
+        assert!(judged("Stable", &partition).starts_with(expected), "{}", judged("Stable", &partition));
+        partition.has_moved = true;
+        assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
+        partition.has_moved = false;
+        partition.committed_ago = Some(Duration::from_secs(4));
+        assert_eq!(judged("Stable", &partition), "moving: app committed just now");
+    }
+}

@@ -1,0 +1,280 @@
+//! Why nothing arrives in a topic. This file asks the cluster; the `rules` are pure. Only the topic's metadata is needed: any other question
+//! may remain unanswered, and then leads to fewer findings.
+
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client_sdk::{
+    Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction, Position,
+    Resource, Topic, TopicPartition, TopicWriter,
+};
+use ottla_protocol::settings::typed::distance;
+
+use super::aborted::{self, Aborted};
+use super::{Finding, ago, is_near};
+use crate::copies;
+use crate::health::{self, Trouble};
+use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
+use crate::refusals::{Related, Subject};
+use crate::times::now_ms;
+
+/// A topic without a record for this long is silent.
+const SILENT_MS: i64 = 60_000;
+/// The most topics with a near name that are looked at.
+const NEAR_TOPICS_MAX: usize = 10;
+
+/// What is known of a topic.
+pub struct TopicWhy {
+    /// The most pressing first.
+    pub findings: Vec<Finding>,
+    pub errors: Related,
+    /// The most recent first; `None` if the cluster does not tell.
+    pub writers: Option<Vec<TopicWriter>>,
+    /// What it holds and when it was last written to, in a sentence; the error if it does not exist.
+    pub summary: Result<String, Error>,
+}
+
+impl TopicWhy {
+    /// The topic need not exist.
+    ///
+    /// # Errors
+    /// The lack of the right to describe the topic; errors that keep brokers from answering.
+    pub async fn ask(client: &Client, name: &str) -> Result<TopicWhy, Error> {
+        let evidence = Evidence::gather(client, name).await?;
+        let subject = Subject {
+            topics: [name].into(),
+            writers: evidence.writers.as_deref().unwrap_or_default(),
+            lacks_writers: evidence.is_silent(),
+            ..Subject::default()
+        };
+        let errors = subject.errors(&client.admin()).await;
+        let findings = evidence.findings(&errors);
+        let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
+        Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
+    }
+}
+
+/// Who has lately written to the topics, once for all brokers, the most recent first.
+pub(super) async fn writers(admin: &Admin, topics: &[&str]) -> Option<Vec<TopicWriter>> {
+    if topics.is_empty() {
+        return Some(Vec::new());
+    }
+    let mut writers = admin.list_writers(topics).await.ok()?.entries;
+    let mut seen = BTreeSet::new();
+    writers.retain(|it| {
+        seen.insert((
+            [&it.topic, &it.client_id, &it.user, &it.host].map(String::clone),
+            it.transactional_id.clone(),
+        ))
+    });
+    Some(writers)
+}
+
+/// What the cluster has told about a topic.
+#[derive(Default)]
+pub(super) struct Evidence {
+    name: String,
+    now_ms: i64,
+    /// The error of a topic that does not exist.
+    missing: Option<Error>,
+    partitions_count: usize,
+    /// Those whose leaders have answered.
+    logs: BTreeMap<TopicPartition, Log>,
+    writers: Option<Vec<TopicWriter>>,
+    written_ms: Option<i64>,
+    is_closed: bool,
+    /// Partitions that take no records, each with a line of evidence.
+    troubled: Vec<(Trouble, String)>,
+    /// Each with its coordinator's view, if one tells it.
+    open: Vec<(OpenTransaction, Option<DescribedTransaction>)>,
+    aborted: Option<Aborted>,
+    /// The settings that delete records, as `key=value`; only if none are left.
+    retention: Vec<String>,
+    /// The nearest first.
+    near: Vec<Near>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Log {
+    start: i64,
+    /// The last stable offset.
+    stable: i64,
+    end: i64,
+}
+
+/// A topic with a similar name.
+#[derive(Default)]
+struct Near {
+    name: String,
+    written_ms: Option<i64>,
+    writers: Vec<TopicWriter>,
+}
+
+impl Evidence {
+    pub async fn gather(client: &Client, name: &str) -> Result<Evidence, Error> {
+        let admin = client.admin();
+        let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
+        match admin.describe_topic(name).await {
+            // Boxed, since unoptimized builds copy this large future onto the stack of each caller.
+            Ok(topic) => Box::pin(evidence.gather_topic(client, topic)).await,
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+                ) =>
+            {
+                evidence.missing = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+        evidence.near = Box::pin(near(&admin, name)).await;
+        Ok(evidence)
+    }
+
+    async fn gather_topic(&mut self, client: &Client, topic: Topic) {
+        let (admin, names, topics) = (client.admin(), [self.name.as_str()], [topic]);
+        let (logs, newest, writers, closed, troubled) = tokio::join!(
+            logs(&admin, &topics),
+            offsets(&admin, &topics, Position::MaxTimestamp),
+            writers(&admin, &names),
+            copies::closed(&admin),
+            health::troubled(&admin, &topics, PATIENCE),
+        );
+        self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
+        (self.logs, self.writers, self.is_closed) = (logs, writers, closed.contains(&self.name));
+        self.partitions_count = topics[0].partitions.len();
+        for one in troubled {
+            let (index, in_sync) = (one.partition.index, &one.partition.in_sync_replicas);
+            let needed = one.min_isr.map(|count| format!(", and needs {count}")).unwrap_or_default();
+            let line = format!(
+                "{}-{index} has replicas on brokers {:?}, in sync on {in_sync:?}{needed}",
+                one.topic, one.replicas
+            );
+            self.troubled.push((one.trouble, line));
+        }
+        self.gather_transactions(client).await;
+        if self.is_emptied() {
+            let settings =
+                briefly(PATIENCE, admin.describe_configs(&Resource::Topic(self.name.clone()))).await;
+            let settings = settings.into_iter().flatten().filter(|it| it.key.starts_with("retention."));
+            self.retention = settings.filter_map(|it| Some(format!("{}={}", it.key, it.value?))).collect();
+        }
+    }
+
+    /// Records are read only where transactions have ended, and only by a user who may read.
+    async fn gather_transactions(&mut self, client: &Client) {
+        let admin = client.admin();
+        let places = |is_wanted: fn(&Log) -> bool| -> Vec<TopicPartition> {
+            self.logs.iter().filter(|(_, log)| is_wanted(log)).map(|(place, _)| place.clone()).collect()
+        };
+        let (held, filled) = (places(|log| log.stable < log.end), places(|log| log.start < log.stable));
+        if !held.is_empty() {
+            let (open, described) = tokio::join!(
+                briefly(PATIENCE, admin.open_transactions(&held)),
+                briefly(PATIENCE, admin.list_transactions(&["Ongoing", "PrepareCommit", "PrepareAbort"])),
+            );
+            for one in open.into_iter().flatten() {
+                let own = described.iter().flatten().find(|it| Some(&it.id) == one.transactional_id.as_ref());
+                self.open.push((one, own.cloned()));
+            }
+        }
+        if filled.is_empty() {
+            return;
+        }
+        let producers = briefly(PATIENCE, admin.describe_producers(&filled)).await.unwrap_or_default();
+        if producers.values().flatten().any(|producer| producer.coordinator_epoch.is_some()) {
+            let logs: Vec<_> =
+                self.logs.iter().map(|(place, log)| (place.clone(), log.start, log.stable)).collect();
+            self.aborted = aborted::find(client, &logs).await;
+        }
+    }
+
+    /// Whether it is known that nothing has been written lately.
+    pub fn is_silent(&self) -> bool {
+        match self.written_ms {
+            Some(ms) => self.now_ms.saturating_sub(ms) >= SILENT_MS,
+            None => self.is_known() && self.logs.values().all(|log| log.start == log.end),
+        }
+    }
+
+    fn is_known(&self) -> bool {
+        self.logs.len() == self.partitions_count
+    }
+
+    /// Whether it has had records, and all are deleted.
+    fn is_emptied(&self) -> bool {
+        self.is_known()
+            && self.logs.values().all(|log| log.start == log.end)
+            && self.logs.values().any(|log| log.end > 0)
+    }
+
+    fn summary(&self) -> String {
+        let offsets = self.logs.values().map(|log| log.end - log.start).fold(0, i64::saturating_add);
+        let least = if self.is_known() { "" } else { "at least " };
+        let written = self.written_ms.map(|ms| format!(", last written to {}", ago(ms))).unwrap_or_default();
+        format!("partitions {}, offsets in use {least}{offsets}{written}", self.partitions_count)
+    }
+}
+
+/// The time of the last write that brokers remember, or the highest timestamp of a record if that is later.
+fn written_ms(
+    name: &str,
+    newest: &BTreeMap<TopicPartition, FoundOffset>,
+    writers: &[TopicWriter],
+) -> Option<i64> {
+    let seen = writers.iter().filter(|writer| writer.topic == name).map(|writer| writer.last_timestamp_ms);
+    let stamped =
+        newest.iter().filter(|(place, _)| place.topic == name).filter_map(|(_, it)| it.timestamp_ms);
+    // Producers choose timestamps, also ones that are still to come.
+    seen.chain(stamped.filter(|ms| (0..=now_ms() + SILENT_MS).contains(ms))).max()
+}
+
+fn leaders(topics: &[Topic]) -> Leaders {
+    let mut leaders = Leaders::default();
+    for topic in topics {
+        for partition in &topic.partitions {
+            if let Some(leader) = partition.leader {
+                leaders.add(leader, TopicPartition { topic: topic.name.clone(), partition: partition.index });
+            }
+        }
+    }
+    leaders
+}
+
+async fn offsets(
+    admin: &Admin,
+    topics: &[Topic],
+    position: Position,
+) -> BTreeMap<TopicPartition, FoundOffset> {
+    let mut lookups = Lookups::partial(admin, PATIENCE);
+    lookups.offsets(&leaders(topics), position, Isolation::Uncommitted).await.unwrap_or_default()
+}
+
+async fn logs(admin: &Admin, topics: &[Topic]) -> BTreeMap<TopicPartition, Log> {
+    // In this order, no start is beyond its end.
+    let starts = offsets(admin, topics, Position::Beginning).await;
+    let ends = Lookups::partial(admin, PATIENCE).ends(&leaders(topics)).await.unwrap_or_default();
+    let logs = ends.into_iter().filter_map(|(place, end)| {
+        let log = Log { start: starts.get(&place)?.offset, stable: end.offset, end: end.log_end };
+        Some((place, log))
+    });
+    logs.collect()
+}
+
+async fn near(admin: &Admin, name: &str) -> Vec<Near> {
+    let mut topics = briefly(PATIENCE, admin.list_topics()).await.unwrap_or_default();
+    topics.retain(|topic| !topic.is_internal && is_near(name, &topic.name));
+    topics.sort_by_cached_key(|topic| distance(name, &topic.name));
+    topics.truncate(NEAR_TOPICS_MAX);
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let (newest, writers) =
+        tokio::join!(offsets(admin, &topics, Position::MaxTimestamp), writers(admin, &names));
+    let writers = writers.unwrap_or_default();
+    let near = names.iter().map(|name| Near {
+        name: (*name).to_owned(),
+        written_ms: written_ms(name, &newest, &writers),
+        writers: writers.iter().filter(|writer| writer.topic == *name).cloned().collect(),
+    });
+    near.collect()
+}

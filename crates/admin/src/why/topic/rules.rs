@@ -1,0 +1,378 @@
+//! The findings on a topic. One that gets records has none, so a rule that lacks evidence says nothing.
+
+use ottla_client_sdk::OpenTransaction;
+use ottla_client_sdk::internals::{command, option};
+
+use super::{Evidence, Near};
+use crate::copies::{CLOSED_MEANING, CLOSED_REMEDY};
+use crate::health::Trouble;
+use crate::refusals::{self, Related, Tie};
+use crate::why::{Finding, ago};
+
+const EVIDENCE_LINES_MAX: usize = 6;
+/// Transactions of healthy programs are open all the time, each for a moment.
+const TRANSACTION_MS_MIN: i64 = 2_000;
+const BROKERS_REMEDY: &str =
+    "`ottla cluster brokers` and `ottla cluster health` show which are offline or behind.";
+
+impl Evidence {
+    /// The most pressing first.
+    pub(in crate::why) fn findings(&self, errors: &Related) -> Vec<Finding> {
+        let found = [
+            self.topic_missing(),
+            self.closed_by_copy(),
+            self.no_leader(),
+            self.too_few_replicas(),
+            self.producer_refused(errors),
+            self.open_transaction(),
+            self.only_aborted(),
+            self.records_deleted(),
+            self.similar_topic(),
+        ];
+        let mut findings: Vec<Finding> = found.into_iter().flatten().collect();
+        if findings.is_empty() {
+            findings.extend(self.nobody_writes());
+        }
+        findings
+    }
+
+    /// Those that a group's own findings lack. A topic that is merely idle is no fault of a group.
+    pub(in crate::why) fn findings_for_readers(&self) -> Vec<Finding> {
+        let found = [
+            self.closed_by_copy().map(hint),
+            self.too_few_replicas(),
+            self.only_aborted(),
+            self.records_deleted(),
+            self.similar_topic().filter(|_| self.is_silent()),
+        ];
+        found.into_iter().flatten().collect()
+    }
+
+    fn finding(
+        &self,
+        cause: &'static str,
+        text: String,
+        mut evidence: Vec<String>,
+        remedy: String,
+    ) -> Finding {
+        if evidence.len() > EVIDENCE_LINES_MAX {
+            let more = evidence.split_off(EVIDENCE_LINES_MAX - 1).len();
+            evidence.push(format!("and {more} more"));
+        }
+        Finding { cause, text, evidence, remedy, topic: Some(self.name.clone()), is_hint: false }
+    }
+
+    fn topic_missing(&self) -> Option<Finding> {
+        self.missing.as_ref()?;
+        let question =
+            self.near.first().map(|near| format!(" Did you mean {}?", near.name)).unwrap_or_default();
+        Some(self.finding(
+            "topic-missing",
+            format!("Topic {} does not exist.{question}", self.name),
+            Vec::new(),
+            format!(
+                "Correct the name (`ottla topic list`), or create the topic: {}.",
+                command("topic create", &self.name, "")
+            ),
+        ))
+    }
+
+    fn closed_by_copy(&self) -> Option<Finding> {
+        let text = format!("Topic {} is closed. {CLOSED_MEANING}", self.name);
+        self.is_closed.then(|| self.finding("closed-by-copy", text, Vec::new(), CLOSED_REMEDY.to_owned()))
+    }
+
+    /// The evidence of the partitions with this trouble, and how many of all they are.
+    fn troubled(&self, trouble: Trouble) -> Option<(Vec<String>, String)> {
+        let lines: Vec<String> =
+            self.troubled.iter().filter(|(own, _)| *own == trouble).map(|(_, line)| line.clone()).collect();
+        let some =
+            format!("{} of the {} partitions of topic {}", lines.len(), self.partitions_count, self.name);
+        (!lines.is_empty()).then_some((lines, some))
+    }
+
+    fn no_leader(&self) -> Option<Finding> {
+        let (lines, some) = self.troubled(Trouble::NoLeader)?;
+        let text = format!("Nobody can write to {some}, for lack of a leader.");
+        Some(self.finding(
+            "no-leader",
+            text,
+            lines,
+            format!("Start a broker that has an in-sync replica. {BROKERS_REMEDY}"),
+        ))
+    }
+
+    fn too_few_replicas(&self) -> Option<Finding> {
+        let (lines, some) = self.troubled(Trouble::UnderMinIsr)?;
+        Some(self.finding(
+            "too-few-replicas",
+            format!("Too few replicas are in sync in {some}: writes with acks=all are refused, and others stay invisible."),
+            lines,
+            format!("Bring their brokers back, or lower `min.insync.replicas`. {BROKERS_REMEDY}"),
+        ))
+    }
+
+    fn producer_refused(&self, errors: &Related) -> Option<Finding> {
+        let refused = errors.entries.iter().filter(|(tie, one)| {
+            let is_write = one.api.as_deref() == Some("Produce") || one.transactional_id.is_some();
+            // Metadata is where a producer is refused first, but readers ask for it, too.
+            let may_be_write = one.api.as_deref() == Some("Metadata") && self.is_silent();
+            *tie == Tie::Topic && (is_write || may_be_write) && refusals::is_recent(one)
+        });
+        let (mut lines, mut is_hint) = (Vec::new(), true);
+        for (_, one) in refused {
+            let has_written_since = self.writers.iter().flatten().any(|it| {
+                it.client_id == one.client_id
+                    && it.host == one.host
+                    && it.last_timestamp_ms > one.last_timestamp_ms
+            });
+            is_hint &= has_written_since || one.api.as_deref() == Some("Metadata");
+            lines.push(format!(
+                "client {} at {} got {} {}{}",
+                one.client_id,
+                refusals::origin(&one.host, one.user.as_deref()),
+                one.error,
+                ago(one.last_timestamp_ms),
+                if has_written_since { ", and has written since" } else { "" }
+            ));
+        }
+        if lines.is_empty() {
+            return None;
+        }
+        let finding = self.finding(
+            "producer-refused",
+            format!("Brokers have refused writes to topic {}.", self.name),
+            lines,
+            "The errors below have the reasons. A producer learns of them only from its delivery reports, and with `acks=0` never.".to_owned(),
+        );
+        Some(Finding { is_hint, ..finding })
+    }
+
+    fn open_transaction(&self) -> Option<Finding> {
+        let lines = self.open.iter().filter_map(|(open, described)| {
+            let (who, since, ms) = match described {
+                Some(it) => (format!("transaction {}", it.id), "began", it.start_timestamp_ms?),
+                None => {
+                    (format!("producer {}", open.producer.id), "last wrote", open.producer.last_timestamp_ms?)
+                }
+            };
+            let line = format!(
+                "{who}, which {since} {}, holds {} at offset {}",
+                ago(ms),
+                open.place,
+                open.start_offset
+            );
+            (self.now_ms.saturating_sub(ms) >= TRANSACTION_MS_MIN).then_some(line)
+        });
+        let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
+        let count = self.logs.values().map(|log| log.end - log.stable).fold(0, i64::saturating_add);
+        Some(self.finding(
+            "open-transaction",
+            format!("An open transaction hides {count} records of topic {} from readers of committed records.", self.name),
+            lines,
+            format!(
+                "Let its producer commit, or find it with `ottla transaction list --open {}` and abort it. {}",
+                option("topic", &self.name),
+                OpenTransaction::ABORT_WARNING
+            ),
+        ))
+    }
+
+    /// After committed records it is a hint: a healthy program aborts now and then.
+    fn only_aborted(&self) -> Option<Finding> {
+        let aborted = self.aborted?;
+        let mut lines = vec![match aborted.committed_ms {
+            Some(ms) => {
+                format!("{} records were aborted since the last committed one, {}", aborted.count, ago(ms))
+            }
+            None => format!("the last {} records were all aborted", aborted.count),
+        }];
+        lines.extend(self.writers.iter().flatten().filter_map(|writer| {
+            Some(format!(
+                "client {} writes with transactional id {}",
+                writer.client_id,
+                writer.transactional_id.as_ref()?
+            ))
+        }));
+        let finding = self.finding(
+            "only-aborted",
+            format!("The newest records of topic {} are in aborted transactions, which readers of committed records skip.", self.name),
+            lines,
+            "Let the producer commit. The broker aborts a transaction that outlasts `transaction.timeout.ms`, or whose `transactional.id` another producer takes.".to_owned(),
+        );
+        Some(Finding { is_hint: aborted.committed_ms.is_some(), ..finding })
+    }
+
+    fn records_deleted(&self) -> Option<Finding> {
+        let finding = self.finding(
+            "records-deleted",
+            format!("Topic {} has had records, but all of them are deleted.", self.name),
+            self.retention.clone(),
+            "Unless it was purged, raise `retention.ms`. It counts from a record's own timestamp, so old ones, and seconds in place of milliseconds, expire at once.".to_owned(),
+        );
+        self.is_emptied().then(|| hint(finding))
+    }
+
+    /// While this topic gets records, another counts only if its writers began after the last of them.
+    fn similar_topic(&self) -> Option<Finding> {
+        let has_taken_over =
+            |near: &Near| near.writers.iter().map(|writer| writer.first_timestamp_ms).min() > self.written_ms;
+        let busy: Vec<&Near> = self
+            .near
+            .iter()
+            .filter(|near| near.written_ms > self.written_ms && (self.is_silent() || has_taken_over(near)))
+            .collect();
+        let lines = busy.iter().filter_map(|near| {
+            let writer = near.writers.first().map(|it| {
+                format!(" by client {} at {}", it.client_id, refusals::origin(&it.host, Some(&it.user)))
+            });
+            Some(format!(
+                "topic {} was written to {}{}",
+                near.name,
+                ago(near.written_ms?),
+                writer.unwrap_or_default()
+            ))
+        });
+        Some(hint(self.finding(
+            "similar-topic",
+            format!("Records go to topic {}, not to {}.", busy.first()?.name, self.name),
+            lines.collect(),
+            "Give producers and consumers the same name. With `auto.create.topics.enable`, a misspelled name becomes a topic.".to_owned(),
+        )))
+    }
+
+    fn nobody_writes(&self) -> Option<Finding> {
+        let text = match self.written_ms {
+            Some(ms) => format!("Nobody writes to topic {}: its last record came {}.", self.name, ago(ms)),
+            None => format!("Nobody has written to topic {}.", self.name),
+        };
+        let remedy = format!(
+            "Check that the producer runs, connects to this cluster, and flushes before it ends. Run `ottla doctor {}` on its host, with its address and login.",
+            option("topic", &self.name)
+        );
+        self.is_silent().then(|| hint(self.finding("nobody-writes", text, Vec::new(), remedy)))
+    }
+}
+
+fn hint(finding: Finding) -> Finding {
+    Finding { is_hint: true, ..finding }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_sdk::{Error, RememberedError, TopicPartition, TopicWriter};
+
+    use super::super::Log;
+    use super::*;
+    use crate::why::aborted::Aborted;
+
+    /// Far ahead, so that errors are recent by any clock.
+    const NOW_MS: i64 = 1 << 50;
+
+    fn writer(age_ms: i64) -> TopicWriter {
+        let mut writer = TopicWriter::default();
+        writer.client_id = "app".to_owned();
+        (writer.first_timestamp_ms, writer.last_timestamp_ms) = (NOW_MS - age_ms, NOW_MS - age_ms);
+        writer
+    }
+
+    fn topic(log: Log, written_age_ms: Option<i64>) -> Evidence {
+        Evidence {
+            name: "orders".to_owned(),
+            now_ms: NOW_MS,
+            partitions_count: 1,
+            logs: [(TopicPartition::new("orders", 0), log)].into(),
+            writers: Some(written_age_ms.map(writer).into_iter().collect()),
+            written_ms: written_age_ms.map(|ms| NOW_MS - ms),
+            ..Evidence::default()
+        }
+    }
+
+    fn healthy() -> Evidence {
+        topic(Log { start: 0, stable: 5, end: 5 }, Some(1_000))
+    }
+
+    fn no_errors() -> Related {
+        Related { entries: Vec::new(), gaps: Vec::new() }
+    }
+
+    /// The causes, with a question mark for a hint.
+    fn causes(findings: &[Finding]) -> String {
+        let causes = findings.iter().map(|it| format!("{}{}", it.cause, if it.is_hint { "?" } else { "" }));
+        causes.collect::<Vec<_>>().join(" ")
+    }
+
+    #[track_caller]
+    fn check(evidence: &Evidence, of_topic: &str, for_readers: &str) {
+        assert_eq!(causes(&evidence.findings(&no_errors())), of_topic);
+        assert_eq!(causes(&evidence.findings_for_readers()), for_readers);
+    }
+
+    #[test]
+    fn silence_is_a_finding_only_if_it_is_known_and_unexplained() {
+        check(&healthy(), "", "");
+        check(&topic(Log { start: 0, stable: 5, end: 5 }, Some(60_000)), "nobody-writes?", "");
+        let mut empty = topic(Log::default(), None);
+        check(&empty, "nobody-writes?", "");
+        empty.is_closed = true;
+        check(&empty, "closed-by-copy", "closed-by-copy?");
+        (empty.is_closed, empty.partitions_count) = (false, 2);
+        check(&empty, "", "");
+        check(&topic(Log { start: 5, stable: 5, end: 5 }, None), "records-deleted?", "records-deleted?");
+    }
+
+    #[test]
+    fn replicas_count_only_if_writes_fail() {
+        let mut evidence = healthy();
+        evidence.troubled = vec![(Trouble::UnderReplicated, String::new())];
+        check(&evidence, "", "");
+        evidence.troubled.extend([(Trouble::UnderMinIsr, String::new()), (Trouble::NoLeader, String::new())]);
+        check(&evidence, "no-leader too-few-replicas", "too-few-replicas");
+    }
+
+    #[test]
+    fn aborted_records_are_a_hint_after_committed_ones() {
+        let mut evidence = healthy();
+        evidence.aborted = Some(Aborted { count: 3, committed_ms: None });
+        check(&evidence, "only-aborted", "only-aborted");
+        evidence.aborted = Some(Aborted { count: 3, committed_ms: Some(0) });
+        check(&evidence, "only-aborted?", "only-aborted?");
+    }
+
+    #[test]
+    fn a_near_topic_counts_if_the_records_go_there() {
+        let near = |first_age_ms| Near {
+            name: "ordres".to_owned(),
+            written_ms: Some(NOW_MS),
+            writers: vec![writer(first_age_ms)],
+        };
+        check(&Evidence { near: vec![near(5_000)], ..healthy() }, "", "");
+        check(&Evidence { near: vec![near(500)], ..healthy() }, "similar-topic?", "");
+        let empty = || topic(Log::default(), None);
+        check(&Evidence { near: vec![near(5_000)], ..empty() }, "similar-topic?", "similar-topic?");
+        check(&Evidence { near: vec![Near::default()], ..empty() }, "nobody-writes?", "");
+        let missing = Evidence {
+            missing: Some(Error::Options(String::new())),
+            near: vec![near(5_000)],
+            ..Evidence::default()
+        };
+        let findings = missing.findings(&no_errors());
+        assert_eq!(causes(&findings), "topic-missing similar-topic?");
+        assert!(findings[0].text.ends_with("Did you mean ordres?"));
+    }
+
+    #[test]
+    fn a_refusal_is_a_hint_once_its_client_has_written() {
+        for (api, age_ms, expected) in [
+            ("Produce", 500, "producer-refused"),
+            ("Produce", 5_000, "producer-refused?"),
+            ("Fetch", 500, ""),
+        ] {
+            let mut one = RememberedError::default();
+            (one.client_id, one.api) = ("app".to_owned(), Some(api.to_owned()));
+            one.last_timestamp_ms = NOW_MS - age_ms;
+            let errors = Related { entries: vec![(Tie::Topic, one)], gaps: Vec::new() };
+            assert_eq!(causes(&healthy().findings(&errors)), expected);
+        }
+    }
+}
