@@ -1,22 +1,25 @@
-//! The page of one group: findings, lag, members and partitions.
+//! The page of one group: findings, errors, lag, members, partitions and events.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag, TIMED_PARTITIONS_MAX};
-use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::lookups::{Lookups, PATIENCE, briefly};
 use ottla_admin::times;
 use ottla_admin::units::{count_text, duration_text};
-use ottla_admin::why;
-use ottla_client_sdk::{DescribedGroup, Error, ErrorCode, Finding, GroupMember, GroupType, TopicPartition};
+use ottla_admin::why::group::{self, Surroundings};
+use ottla_admin::why::progress::Why;
+use ottla_client_sdk::{DescribedGroup, Error, ErrorCode, GroupMember, GroupType, TopicPartition};
 
-use super::type_name;
+use super::{held_back, progress, type_name};
 use crate::chart::{self, Unit};
 use crate::format;
 use crate::history::History;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Paging, Section, Tone};
+use crate::table::{Key, Table};
 use crate::visit::Visit;
+use crate::why;
 
 const REFRESH_SECONDS: u32 = 4;
 /// The most groups whose lag a session keeps for charts.
@@ -45,33 +48,31 @@ impl Memory {
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
-    let described = async {
-        let group = admin.describe_group(name).await?;
-        let details = details(&visit, &group).await;
-        Ok::<_, Error>(details)
-    };
-    let (findings, described) = tokio::join!(why::findings(&admin, name), described);
+    let mut lookups = Lookups::partial(&admin, PATIENCE);
+    let (findings, described) = tokio::join!(group::findings(&admin, name), Why::ask(&mut lookups, name));
+    let (around, details) = tokio::join!(
+        Surroundings::of(
+            &visit.client,
+            name,
+            findings.as_deref().unwrap_or_default(),
+            described.as_ref().ok()
+        ),
+        details(&visit, name, described.as_ref()),
+    );
     let body = html! {
         div.stack #findings data-live {
             @match &findings {
-                Ok(findings) if findings.is_empty() => @if described.is_ok() {
-                    (page::notice(Tone::Ok, html! { strong { "No findings" } ": none of the usual causes keeps this group from reading." }))
+                Ok(findings) => {
+                    @if let Ok(described) = &described { (progress::notice(described, findings, &around)) }
+                    (why::findings(findings))
+                    (why::findings(&around.topic_findings))
+                    (why::related_errors(&visit, &around.errors))
                 },
-                Ok(findings) => @for one in findings { (finding(one)) },
                 // Otherwise the same error stands below.
                 Err(error) => @if described.as_ref().err().map(Error::code) != Some(error.code()) { (page::error(error)) },
             }
         }
-        div.stack #group data-live {
-            @match &described {
-                Ok(details) => (details),
-                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => (page::card("", page::empty(
-                    "This group does not exist",
-                    "No consumer has joined it or committed an offset. Check group.id, and which cluster the consumer connects to.",
-                ))),
-                Err(error) => (page::error(error)),
-            }
-        }
+        div.stack #group data-live { (details) }
     };
     let actions = html! {
         @if described.is_ok() && !visit.read_only {
@@ -86,28 +87,21 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(page.actions(actions).refresh(REFRESH_SECONDS))
 }
 
-fn finding(finding: &Finding) -> Markup {
-    let tone = if finding.is_hint { Tone::Info } else { Tone::Warn };
-    html! {
-        div.finding.hint[finding.is_hint] data-cause=(finding.cause.name()) {
-            h3 { (page::badge(tone, finding.cause.name())) " " (finding.text) }
-            @if !finding.evidence.is_empty() { ul { @for line in &finding.evidence { li { (line) } } } }
-            p { strong { "What to do: " } (with_code(&finding.remedy)) }
+async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Markup {
+    let why = match described {
+        Ok(why) => why,
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            let hint = "No consumer has joined it or committed an offset. Check group.id, and which cluster the consumer connects to.";
+            return page::card("", page::empty("This group does not exist", hint));
         }
-    }
-}
-
-/// Shows what stands between backticks as code.
-fn with_code(text: &str) -> Markup {
-    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
-}
-
-async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
-    let admin = visit.admin();
-    let mut partitions = match lag::of_group(&mut Lookups::partial(&admin, PATIENCE), group).await {
-        Ok(partitions) => partitions,
-        Err(error) => return html! { (page::error(&error)) (members(visit, group)) },
+        // Its offsets may be all that is unknown.
+        Err(error) => {
+            let group = briefly(PATIENCE, visit.admin().describe_group(id)).await;
+            return html! { (page::error(error)) @if let Some(group) = group { (members(visit, &group)) } };
+        }
     };
+    let group = &why.group;
+    let mut partitions: Vec<_> = why.partitions.iter().map(|partition| partition.consumed.clone()).collect();
     lag::measure_time(&visit.client, &mut partitions).await;
     let (records, time) = (Lag::in_records(&partitions), Lag::in_time(&partitions));
     let histories =
@@ -127,6 +121,9 @@ async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
             (page::stat("State", &group.state))
             (page::stat("Members", &group.members.len().to_string()))
             (page::stat("Lag in records", &records.text(count_text)))
+            @if let Some(count @ 1..) = lag::held_back(&partitions) {
+                (page::stat("Held back by open transactions", &count_text(count)))
+            }
             (page::stat("Lag in time", &time.text(duration_text)))
         }
         div.grid {
@@ -136,7 +133,8 @@ async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
                 "It takes a committed offset within the log, and the right to read the topic."))
         }
         (members(visit, group))
-        (partitions_card(visit, group, &partitions))
+        (partitions_card(visit, why, &partitions))
+        @if let Some(explanation) = &why.explanation { (progress::events(&explanation.events)) }
         p.muted.small {
             "Type " (type_name(group.group_type, &group.protocol_type))
             @if !group.assignor.is_empty() { ", assignor " (group.assignor) }
@@ -149,8 +147,19 @@ async fn details(visit: &Visit, group: &DescribedGroup) -> Markup {
 }
 
 fn members(visit: &Visit, group: &DescribedGroup) -> Markup {
+    let table = Table::named(visit, "members", ["Client", "Member", "Host", "Assignment"]);
+    let mut members: Vec<&GroupMember> = group.members.iter().collect();
+    table.sort(&mut members, |member| {
+        let first = member.partitions.iter().min().map(ToString::to_string);
+        [
+            member.client_id.as_str().into(),
+            member.id.as_str().into(),
+            member.host.as_str().into(),
+            first.into(),
+        ]
+    });
     let rows = html! {
-        @for member in group.members.iter().take(MEMBERS_MAX) {
+        @for member in members.iter().take(MEMBERS_MAX) {
             tr {
                 td { (member.client_id) @if let Some(instance) = &member.instance_id { " " (page::badge(Tone::Info, instance)) } }
                 td.mono.small { (member.id) }
@@ -165,7 +174,7 @@ fn members(visit: &Visit, group: &DescribedGroup) -> Markup {
     let content = if group.members.is_empty() {
         page::empty("No members", "No consumer of this group is running.")
     } else {
-        page::table(&["Client", "Member", "Host", "Assignment"], rows)
+        table.render(rows)
     };
     page::card("Members", content)
 }
@@ -194,7 +203,9 @@ fn ranges(mut indexes: Vec<i32>) -> String {
     runs.collect::<Vec<_>>().join(", ")
 }
 
-fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &[ConsumedPartition]) -> Markup {
+/// `partitions` are those of `why`, with their lags in time.
+fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -> Markup {
+    let group = &why.group;
     if partitions.is_empty() {
         return page::card("Partitions", page::empty("No partitions", "Nothing is assigned or committed."));
     }
@@ -209,16 +220,45 @@ fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &[Consumed
     let lag_ms_max = partitions.iter().filter_map(|progress| progress.lag_ms).max();
     let bar = |value: Option<i64>, max: Option<i64>, format: fn(i64) -> String| {
         html! {
-            td.num.nowrap {
-                @if let Some(value) = value {
-                    (format(value)) progress.lag value=(value) max=(max.unwrap_or(0).max(1)) aria-hidden="true" {}
-                } @else { span.muted { "unknown" } }
-            }
+            @if let Some(value) = value {
+                (format(value)) progress.lag value=(value) max=(max.unwrap_or(0).max(1)) aria-hidden="true" {}
+            } @else { span.muted { "unknown" } }
         }
     };
     let offset = |offset: Option<i64>| offset.map_or(format::UNKNOWN.to_owned(), count_text);
+    let committed = if group.group_type == GroupType::Share { "#Start" } else { "#Committed" };
+    let headers = [
+        "Topic",
+        "#Partition",
+        "Read by",
+        committed,
+        "#End",
+        "#Lag in records",
+        "#Lag in time",
+        "Progress",
+        "",
+    ];
+    let table = Table::new(visit, headers).at("partitions");
+    let mut partitions: Vec<_> = partitions.iter().zip(&why.partitions).collect();
+    table.sort(&mut partitions, |(one, watched)| {
+        [
+            one.place.topic.as_str().into(),
+            one.place.partition.into(),
+            readers.get(&one.place).map(|(client, _)| *client).into(),
+            one.committed.into(),
+            one.end.into(),
+            one.lag().into(),
+            one.lag_ms.into(),
+            why.verdict(watched).0.name().into(),
+            Key::Unknown,
+        ]
+    });
+    let reset = |place: &TopicPartition| {
+        let index = place.partition.to_string();
+        visit.link("/group/reset", &[("name", &group.id), ("topic", &place.topic), ("partition", &index)])
+    };
     let rows = html! {
-        @for progress in paging.of(partitions) {
+        @for (progress, watched) in paging.of(&partitions) {
             @let place = &progress.place;
             tr {
                 td { (visit.topic_link(&place.topic)) }
@@ -232,14 +272,16 @@ fn partitions_card(visit: &Visit, group: &DescribedGroup, partitions: &[Consumed
                 }
                 td.num { (offset(progress.committed)) }
                 td.num { (offset(progress.end)) }
-                (bar(progress.lag(), lag_max, count_text))
-                (bar(progress.lag_ms, lag_ms_max, duration_text))
+                td.num.nowrap { (bar(progress.lag(), lag_max, count_text)) (held_back(progress.held_back())) }
+                td.num.nowrap { (bar(progress.lag_ms, lag_ms_max, duration_text)) }
+                (progress::cell(why, watched))
+                td { @if !visit.read_only { div.row.setting-actions {
+                    a.button.small href=(reset(place)) aria-label={ "Reset " (place.to_string()) } { "Reset" }
+                } } }
             }
         }
     };
-    let committed = if group.group_type == GroupType::Share { "#Start" } else { "#Committed" };
-    let headers = ["Topic", "#Partition", "Read by", committed, "#End", "#Lag in records", "#Lag in time"];
-    html! { (page::card("Partitions", page::table(&headers, rows))) (paging.links(visit)) }
+    html! { (page::card("Partitions", table.render(rows))) (paging.links(visit)) }
 }
 
 #[cfg(test)]
@@ -249,11 +291,6 @@ mod tests {
     #[test]
     fn partitions_are_shown_as_ranges() {
         assert_eq!(ranges(vec![7, 1, 0, 2, 9, 10]), "0–2, 7, 9–10");
-    }
-
-    #[test]
-    fn a_remedy_stays_text_around_its_commands() {
-        assert_eq!(with_code("<b> `x <i>` y").into_string(), "&lt;b&gt; <code>x &lt;i&gt;</code> y");
     }
 
     #[test]

@@ -1,0 +1,74 @@
+//! Whether a group gets further, and what has happened to it, as `ottla group why` shows them.
+
+use maud::{Markup, html};
+use ottla_admin::refusals;
+use ottla_admin::why::Finding;
+use ottla_admin::why::group::Surroundings;
+use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
+use ottla_client_sdk::GroupEvent;
+
+use crate::format;
+use crate::page::{self, Tone};
+use crate::why::with_code;
+
+const EVENTS_MAX: usize = 10;
+
+/// What stands above a group without findings. It is green only if the group is known to be well.
+pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
+    let verdicts: Vec<_> = why.partitions.iter().map(|partition| why.verdict(partition)).collect();
+    let with =
+        |wanted| verdicts.iter().filter(move |(progress, _)| *progress == wanted).map(|(_, reason)| reason);
+    let has_errors = around
+        .errors
+        .entries
+        .iter()
+        .any(|(tie, one)| *tie != refusals::Tie::Unknown && refusals::is_recent(one));
+    let (tone, title, text) = if !findings.is_empty() || !around.topic_findings.is_empty() {
+        return html! {};
+    } else if let Some(reason) = with(Progress::Stuck).next() {
+        let title =
+            format!("No progress in {} of {} partitions", with(Progress::Stuck).count(), verdicts.len());
+        (Tone::Warn, title, reason.as_str())
+    } else if has_errors {
+        (
+            Tone::Warn,
+            "Recent errors".to_owned(),
+            "brokers have refused its clients, or producers to its topics",
+        )
+    } else if let Some(reason) = with(Progress::Unknown).next() {
+        (Tone::Neutral, "Progress is unknown".to_owned(), reason.as_str())
+    } else {
+        (Tone::Ok, "No findings".to_owned(), "none of the usual causes keeps this group from reading")
+    };
+    page::notice(tone, html! { strong { (title) } ": " (with_code(text)) "." })
+}
+
+pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Markup {
+    let (progress, reason) = why.verdict(partition);
+    let tone = match progress {
+        Progress::Moving | Progress::Done => Tone::Ok,
+        Progress::Stuck => Tone::Bad,
+        Progress::Unknown => Tone::Neutral,
+    };
+    let assigned = partition.told.as_ref().map(|told| &told.reason);
+    html! { td title=[assigned] { (page::badge(tone, progress.name())) div.muted.small { (with_code(&reason)) } } }
+}
+
+/// The most recent first.
+pub(super) fn events(events: &[GroupEvent]) -> Markup {
+    let rows = html! {
+        @for event in events.iter().rev().take(EVENTS_MAX) {
+            tr {
+                td.nowrap { (format::time(event.timestamp_ms)) }
+                td.num { (event.generation) }
+                td.nowrap { (event.kind) }
+                td.small { (event.text) }
+            }
+        }
+    };
+    html! {
+        @if !events.is_empty() {
+            (page::card("Recent events", page::table(&["Time", "#Generation", "Event", "What happened"], rows)))
+        }
+    }
+}
