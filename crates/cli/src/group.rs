@@ -53,7 +53,7 @@ pub enum GroupCommand {
         #[arg(long)]
         time_lag: bool,
     },
-    /// Explains the state of a group: shows its last rebalances, and why partitions make no progress
+    /// Explains why a group gets nothing: findings, errors of its clients, last rebalances, progress of each partition
     Why {
         /// The group's id
         group: String,
@@ -104,6 +104,8 @@ struct GroupRow<'a> {
     lag: Option<i64>,
     /// The sum of those partitions whose lag is known.
     lag_min: Option<i64>,
+    /// The records behind open transactions, which are no part of the lag.
+    held_back: Option<i64>,
     /// Only for the table.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_shown: Option<Value>,
@@ -119,6 +121,11 @@ fn highlight_state(state: &Value) -> Highlight {
         Some("Dead") => Highlight::Bad,
         _ => Highlight::Plain,
     }
+}
+
+/// Only while there are records behind an open transaction.
+fn held_back_column(mut counts: impl Iterator<Item = Option<i64>>) -> Option<Column> {
+    counts.any(|count| count > Some(0)).then_some(Column::new("held_back", "HELD BACK"))
 }
 
 async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -> Result<()> {
@@ -145,6 +152,7 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
                 group_type: group.group_type.name(),
                 lag: lag.exact(),
                 lag_min: lag.least(),
+                held_back: listed.get(&group.id).and_then(|group| lag::held_back(&group.partitions)),
                 lag_shown: (!session.out.is_json()).then(|| match lag {
                     Lag::AtLeast(lag) => format!("{lag}+").into(),
                     Lag::Exactly(_) | Lag::Unknown => lag.exact().into(),
@@ -159,6 +167,7 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         Column::new("group_type", "GROUP-TYPE"),
     ];
     columns.extend(with_lag.then_some(Column::new("lag_shown", "LAG")));
+    columns.extend(held_back_column(rows.iter().map(|row| row.held_back)));
     let none = if groups.is_empty() {
         "no groups yet; `ottla consume TOPIC --group ID` makes one"
     } else {
@@ -179,6 +188,7 @@ struct PartitionRow<'a> {
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    held_back: Option<i64>,
     lag_ms: Option<i64>,
     member_id: Option<&'a str>,
     instance_id: Option<&'a str>,
@@ -227,6 +237,7 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
             committed: partition.committed,
             end: partition.end,
             lag: partition.lag(),
+            held_back: partition.held_back(),
             lag_ms: partition.lag_ms,
             member_ids: readers.remove(&partition.place).unwrap_or_default(),
             ..PartitionRow::of(&group, partition.member.as_deref())
@@ -256,6 +267,11 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
     if idle > 0 {
         session.out.line(&format!("members without a partition: {idle}"))?;
     }
+    if let Some(count @ 1..) = lag::held_back(&consumed_partitions) {
+        session
+            .out
+            .line(&format!("records held back by open transactions: {count}; see `ottla group why`"))?;
+    }
     let beyond = consumed_partitions.iter().filter(|partition| partition.is_beyond_end()).count();
     if beyond > 0 {
         session.out.line(&format!("offsets beyond the end of their log: {beyond}; see `ottla group why`"))?;
@@ -273,6 +289,7 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
             if lag.as_i64().is_some_and(|lag| lag > 0) { Highlight::Doubtful } else { Highlight::Plain }
         }),
     ];
+    columns.extend(held_back_column(rows.iter().map(|row| row.held_back)));
     columns.extend(with_time.then_some(Column::new("lag_ms", "TIME LAG").duration()));
     if is_share {
         columns.push(Column::new("member_ids", "MEMBERS"));

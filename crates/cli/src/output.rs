@@ -1,5 +1,7 @@
 //! Output for people and programs: tables, JSON lines, colours. Owns standard output; knows nothing about clusters.
 
+mod prose;
+
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color as Shade, ContentArrangement, Table, presets};
@@ -71,7 +73,7 @@ impl Column {
         self
     }
 
-    /// Shortens the UUIDs at the end of member ids.
+    /// Shortens the UUIDs at the end of member ids, and lets a table with sentences cut the values.
     pub const fn brief(mut self) -> Column {
         self.is_brief = true;
         self

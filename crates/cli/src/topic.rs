@@ -1,13 +1,15 @@
-//! `ottla topic`: creates, lists, describes, alters, deletes and empties topics, and moves partitions.
+//! `ottla topic`: creates, lists, describes, explains, alters, deletes and empties topics, and moves partitions.
 
 mod relocate;
 mod replicas;
+mod why;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use ottla_admin::copies::{self, CLOSED_MEANING};
 use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::placement::place_new_partitions;
@@ -61,6 +63,11 @@ pub enum TopicCommand {
         /// Takes the names as regular expressions that match whole names, but no internal topics
         #[arg(short, long)]
         regex: bool,
+    },
+    /// Explains why nothing arrives in a topic: who writes, who is refused, and what else is in the way
+    Why {
+        /// The topic's name; it need not exist
+        topic: String,
     },
     /// Adds partitions to a topic, or changes its settings
     #[command(after_help = "Examples:
@@ -119,6 +126,9 @@ pub struct AlterArgs {
     /// New total number of partitions; afterwards, records of a key may go to another partition than before
     #[arg(short, long)]
     partitions: Option<i32>,
+    /// Adds this many partitions to those that it has
+    #[arg(long, value_name = "COUNT", conflicts_with = "partitions", value_parser = clap::value_parser!(i32).range(1..))]
+    add_partitions: Option<i32>,
     /// Brokers for the new partitions, for example 1,2,5 or 1-5; by default the cluster chooses
     #[arg(long, value_name = "BROKERS", value_parser = brokers, requires = "partitions")]
     to: Option<Partitions>,
@@ -175,6 +185,7 @@ pub async fn run(command: TopicCommand, session: &mut Session) -> Result<ExitCod
         TopicCommand::Create(args) => create(args, session).await?,
         TopicCommand::List { topics, regex, internal } => list(&topics, regex, internal, session).await?,
         TopicCommand::Describe { topics, regex } => describe_each(topics, regex, session).await?,
+        TopicCommand::Why { topic } => why::run(&topic, session).await?,
         TopicCommand::Alter(args) => alter(args, session).await?,
         TopicCommand::Delete(args) => delete(args, session).await?,
         TopicCommand::Purge(args) => purge(args, session).await?,
@@ -223,6 +234,8 @@ struct TopicRow<'a> {
     under_replicated: usize,
     offline: usize,
     is_internal: bool,
+    /// By a copy.
+    is_closed: bool,
 }
 
 /// Highlights every number except zero.
@@ -241,7 +254,9 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
         None if names.is_empty() => internal || !topic.is_internal,
         None => names.iter().any(|name| name == topic.name.as_str()),
     };
-    let topics = session.admin().list_topics().await?;
+    let admin = session.admin();
+    let (topics, closed) = tokio::join!(admin.list_topics(), copies::closed(&admin));
+    let topics = topics?;
     let rows: Vec<TopicRow> = topics
         .iter()
         .filter(is_wanted)
@@ -261,16 +276,23 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
                 under_replicated,
                 offline,
                 is_internal: topic.is_internal,
+                is_closed: closed.contains(topic.name.as_str()),
             }
         })
         .collect();
-    let columns = [
+    let mut columns = vec![
         Column::new("topic", "TOPIC"),
         Column::new("partitions", "PARTITIONS"),
         Column::new("replicas", "REPLICAS"),
         Column::new("under_replicated", "UNDER-REPLICATED").highlight(doubtful_if_any),
         Column::new("offline", "OFFLINE").highlight(bad_if_any),
     ];
+    if rows.iter().any(|row| row.is_closed) {
+        columns.push(Column::new("is_closed", "CLOSED BY A COPY").highlight(|is_closed| match is_closed {
+            Value::Bool(true) => Highlight::Doubtful,
+            _ => Highlight::Plain,
+        }));
+    }
     let none = match names {
         [] => "no topics yet; `ottla topic create NAME` makes one",
         _ => "no such topics; with --regex, 'orders.*' lists those that begin with orders",
@@ -308,6 +330,8 @@ struct PartitionRow<'a> {
     beginning: Option<i64>,
     end: Option<i64>,
     size_bytes: Option<i64>,
+    /// Whether a copy has closed the topic.
+    is_closed: bool,
 }
 
 /// Beginning and end offset of each partition that has a leader.
@@ -372,17 +396,26 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
             Err(error) => failures.add(error)?,
         }
     }
-    let sizes = if topics.is_empty() { BTreeMap::new() } else { sizes(&admin).await };
+    let (sizes, closed) = if topics.is_empty() {
+        Default::default()
+    } else {
+        tokio::join!(sizes(&admin), copies::closed(&admin))
+    };
     for (index, topic) in topics.iter().enumerate() {
         if index > 0 {
             session.out.line("")?;
         }
-        describe(topic, &sizes, session).await?;
+        describe(topic, &sizes, &closed, session).await?;
     }
     failures.end()
 }
 
-async fn describe(topic: &Topic, sizes: &BTreeMap<TopicPartition, i64>, session: &mut Session) -> Result<()> {
+async fn describe(
+    topic: &Topic,
+    sizes: &BTreeMap<TopicPartition, i64>,
+    closed: &BTreeSet<String>,
+    session: &mut Session,
+) -> Result<()> {
     let (admin, name) = (session.admin(), topic.name.as_str());
     let eligible = eligible(&admin, name).await?;
     let bounds = bounds(&admin, topic).await?;
@@ -403,9 +436,13 @@ async fn describe(topic: &Topic, sizes: &BTreeMap<TopicPartition, i64>, session:
             beginning: bounds.get(&partition.index).map(|(beginning, _)| *beginning),
             end: bounds.get(&partition.index).map(|(_, end)| *end),
             size_bytes: sizes.get(&TopicPartition::new(name, partition.index)).copied(),
+            is_closed: closed.contains(name),
         })
         .collect();
     session.out.line(&format!("topic {name}, id {}, partitions {}", topic.id, rows.len()))?;
+    if closed.contains(name) {
+        session.out.paragraph("closed by a copy: ", CLOSED_MEANING)?;
+    }
     if !session.out.is_json() {
         let set = settings(&admin, name).await?;
         if !set.is_empty() {
@@ -433,7 +470,11 @@ async fn describe(topic: &Topic, sizes: &BTreeMap<TopicPartition, i64>, session:
 }
 
 async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
-    let AlterArgs { topic, partitions, to, config, unset, dry_run } = args;
+    let AlterArgs { topic, mut partitions, add_partitions, to, config, unset, dry_run } = args;
+    if let Some(more) = add_partitions {
+        partitions =
+            Some(session.admin().describe_topic(&topic).await?.partitions_count().saturating_add(more));
+    }
     if partitions.is_none() && config.is_empty() && unset.is_empty() {
         bail!("nothing to alter: say --partitions, --config or --unset");
     }

@@ -1,27 +1,17 @@
-//! `ottla group why`: shows the findings and recent events of a group, and why each partition is assigned to its member or makes no
-//! progress.
+//! `ottla group why`: shows the findings, errors and recent events of a group, and why each partition is assigned to its member or makes
+//! no progress.
 
 use anyhow::Result;
+use ottla_admin::lookups::Lookups;
 use ottla_admin::times::time_text;
-use ottla_admin::why::{self, COMMITS_APART_MAX, Why, state_meaning};
-use ottla_client_sdk::{DescribedGroup, Finding, GroupEvent, GroupExplanation, GroupType};
+use ottla_admin::why::group::{self, Surroundings};
+use ottla_admin::why::progress::{COMMITS_APART_MAX, Why, state_meaning};
+use ottla_client_sdk::{DescribedGroup, GroupEvent, GroupExplanation, GroupType};
 use serde::Serialize;
 
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
-
-/// A finding.
-#[derive(Serialize)]
-struct FindingRow<'a> {
-    kind: &'static str,
-    group: &'a str,
-    cause: &'static str,
-    hint: bool,
-    topic: Option<&'a str>,
-    text: &'a str,
-    evidence: &'a [String],
-    remedy: &'a str,
-}
+use crate::{errors, findings};
 
 /// An event.
 #[derive(Serialize)]
@@ -47,6 +37,7 @@ struct PartitionRow<'a> {
     /// `moving`, `done` or `stuck`.
     progress: &'static str,
     lag: Option<i64>,
+    held_back: Option<i64>,
     member_id: Option<&'a str>,
     previous_member_id: Option<&'a str>,
     since_generation: Option<i32>,
@@ -60,9 +51,14 @@ struct PartitionRow<'a> {
 /// A group that does not exist; errors that keep brokers from answering.
 pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
-    // They come first also because a group that does not exist may have some.
-    findings(id, &why::findings(&admin, id).await?, session)?;
-    let mut why = Why::ask(&admin, id).await?;
+    // These come first also because a group that does not exist may have some.
+    let found = group::findings(&admin, id).await?;
+    findings::show("finding", Some(id), &found, &mut session.out)?;
+    let why = Why::ask(&mut Lookups::complete(&admin), id).await;
+    let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
+    findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
+    errors::show_related(&around.errors, &mut session.out)?;
+    let mut why = why?;
     if why.may_be_stuck() {
         remark(&format!("watching the commits of the members for {} s", COMMITS_APART_MAX.as_secs()));
         why.watch(&admin).await?;
@@ -75,30 +71,6 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     show(&why, session)
 }
 
-fn findings(id: &str, findings: &[Finding], session: &mut Session) -> Result<()> {
-    for finding in findings {
-        let Finding { cause, text, evidence, remedy, .. } = finding;
-        let row = FindingRow {
-            kind: "finding",
-            group: id,
-            cause: cause.name(),
-            hint: finding.is_hint,
-            topic: finding.topic.as_deref(),
-            text,
-            evidence,
-            remedy,
-        };
-        let weight = if finding.is_hint { "hint" } else { "problem" };
-        session.out.done(&row, &format!("{weight} ({cause}): {text}"))?;
-        for line in evidence {
-            session.out.line(&format!("  - {line}"))?;
-        }
-        session.out.line(&format!("  {remedy}"))?;
-        session.out.line("")?;
-    }
-    Ok(session.out.flush()?)
-}
-
 fn headline(
     group: &DescribedGroup,
     explanation: Option<&GroupExplanation>,
@@ -107,14 +79,18 @@ fn headline(
     let unit = if group.group_type == GroupType::Classic { "generation" } else { "epoch" };
     let generation = explanation.map_or(String::new(), |told| format!(" in {unit} {}", told.generation));
     let members = group.members.len();
-    session.out.line(&format!(
-        "group {} is {}{generation}, members {members}: {}",
-        group.id,
-        group.state,
-        state_meaning(group)
-    ))?;
+    session.out.paragraph(
+        "",
+        &format!(
+            "group {} is {}{generation}, members {members}: {}",
+            group.id,
+            group.state,
+            state_meaning(group)
+        ),
+    )?;
     if explanation.is_none() {
-        session.out.line(
+        session.out.paragraph(
+            "",
             "this broker keeps no explanations (Ottla's do); the following is derived from offsets and members",
         )?;
     }
@@ -138,15 +114,20 @@ fn events(id: &str, events: &[GroupEvent], session: &mut Session) -> Result<()> 
         .collect();
     let columns = [
         Column::new("time", "TIME"),
-        Column::new("generation", "GENERATION"),
+        Column::new("generation", "GEN"),
         Column::new("event", "EVENT").highlight(|event| match event.as_str() {
             Some("timed-out" | "removed" | "not-stored") => Highlight::Bad,
             Some("stable") => Highlight::Good,
             _ => Highlight::Plain,
         }),
-        Column::new("text", "WHAT HAPPENED").brief(),
     ];
-    session.out.rows(&columns, &rows, "nothing happened since its coordinator started")?;
+    let text = ("WHAT HAPPENED", |row: &EventRow| row.text.to_owned());
+    session.out.rows_with_sentences(
+        &columns,
+        &rows,
+        text,
+        "nothing happened since its coordinator started",
+    )?;
     Ok(())
 }
 
@@ -157,6 +138,7 @@ fn show(why: &Why, session: &mut Session) -> Result<()> {
         .map(|partition| {
             let (consumed, told) = (&partition.consumed, partition.told.as_ref());
             let (progress, reason) = why.verdict(partition);
+            let assigned = told.map(|told| format!("; {}", told.reason)).unwrap_or_default();
             PartitionRow {
                 kind: "partition",
                 group: &why.group.id,
@@ -164,26 +146,32 @@ fn show(why: &Why, session: &mut Session) -> Result<()> {
                 partition: consumed.place.partition,
                 progress: progress.name(),
                 lag: consumed.lag(),
+                held_back: consumed.held_back(),
                 member_id: consumed.member.as_ref().map(|member| member.id.as_str()),
                 previous_member_id: told.and_then(|told| told.previous_member_id.as_deref()),
                 since_generation: told.map(|told| told.since_generation),
-                commit_timestamp_ms: told.and_then(|told| told.commit_timestamp_ms),
-                reason,
+                commit_timestamp_ms: partition.commit_ms,
+                reason: reason + &assigned,
             }
         })
         .collect();
-    let columns = [
-        Column::new("topic", "TOPIC"),
+    let mut columns = vec![
+        Column::new("topic", "TOPIC").brief(),
         Column::new("partition", "PARTITION"),
         Column::new("progress", "PROGRESS").highlight(|progress| match progress.as_str() {
             Some("stuck") => Highlight::Bad,
             _ => Highlight::Good,
         }),
         Column::new("lag", "LAG"),
-        Column::new("since_generation", "SINCE"),
-        Column::new("member_id", "MEMBER").brief(),
-        Column::new("reason", "WHY").brief(),
     ];
-    session.out.rows(&columns, &rows, "no partitions: nothing is assigned or committed")?;
+    columns.extend(super::held_back_column(rows.iter().map(|row| row.held_back)));
+    columns.extend([Column::new("since_generation", "SINCE"), Column::new("member_id", "MEMBER").brief()]);
+    let reason = ("WHY", |row: &PartitionRow| row.reason.clone());
+    session.out.rows_with_sentences(
+        &columns,
+        &rows,
+        reason,
+        "no partitions: nothing is assigned or committed",
+    )?;
     Ok(())
 }

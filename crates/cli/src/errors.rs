@@ -1,0 +1,252 @@
+//! `ottla errors`: the errors that brokers have answered. `group why` and `topic why` show theirs in the same way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use ottla_admin::refusals::{self, NOT_REMEMBERED, Related, Tie};
+use ottla_admin::times::{now_ms, parse_time, time_text};
+use ottla_admin::units::duration_text;
+use ottla_client_sdk::{Error, ErrorFilter, RememberedError};
+use ottla_protocol::generated::ApiKey;
+use ottla_protocol::settings::typed::{letters, misspelled};
+use serde::Serialize;
+
+use crate::output::{Column, Highlight, OutputWriter, remark};
+use crate::session::{Session, stopped};
+
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+
+/// Arguments of `errors`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Errors of the normal course, such as NOT_LEADER_OR_FOLLOWER, are listed only if they persist. Those of
+other users need the right to describe the cluster. A broker forgets its errors when it restarts.
+
+Examples:
+  ottla errors --since 10m
+  ottla errors --topic orders --api produce --follow"
+)]
+pub struct ErrorsArgs {
+    /// Only errors of this client id
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// Only errors of this user (--user is your own login)
+    #[arg(long, value_name = "USER")]
+    principal: Option<String>,
+    /// Only errors about this topic; may be repeated
+    #[arg(long, value_name = "NAME")]
+    topic: Vec<String>,
+    /// Only errors about this group
+    #[arg(long, value_name = "ID")]
+    group: Option<String>,
+    /// Only errors about this transactional id
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+    /// Only errors of this API, for example produce or JoinGroup
+    #[arg(long, value_name = "NAME", value_parser = api_name)]
+    api: Option<String>,
+    /// Only this error, for example INVALID_RECORD
+    #[arg(long, value_name = "NAME")]
+    error: Option<String>,
+    /// Only errors that have occurred since this time, or within an age such as 10m
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<i64>,
+    /// Keeps running, and prints a line whenever an error occurs, or occurs again
+    #[arg(short, long)]
+    follow: bool,
+}
+
+fn api_name(typed: &str) -> Result<String, String> {
+    let names: Vec<&str> = ApiKey::ALL.iter().map(|key| key.name()).collect();
+    let found = names.iter().find(|name| letters(name) == letters(typed));
+    found.map(|name| (*name).to_owned()).ok_or_else(|| {
+        let advice = misspelled(typed, &names).unwrap_or("for example Produce, Fetch or JoinGroup");
+        format!("there is no such API: say {advice}")
+    })
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// A cluster that remembers no errors; errors that keep all brokers from answering.
+pub async fn run(args: ErrorsArgs, session: &mut Session) -> Result<ExitCode> {
+    let mut filter = ErrorFilter::default();
+    (filter.client_id, filter.user, filter.topics) = (args.client_id, args.principal, args.topic);
+    (filter.group, filter.transactional_id, filter.api) = (args.group, args.transactional_id, args.api);
+    filter.error = args.error.map(|name| name.replace('-', "_"));
+    filter.age_max = args.since.map(|ms| Duration::from_millis((now_ms() - ms).try_into().unwrap_or(0)));
+    let done = if args.follow { follow(&filter, session).await } else { list(&filter, session).await };
+    done.map(|()| ExitCode::SUCCESS).map_err(|error| match error.downcast_ref() {
+        Some(Error::Unsupported { .. }) => error.context(NOT_REMEMBERED),
+        _ => error,
+    })
+}
+
+async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
+    let listed = refusals::list(&session.admin(), filter).await?;
+    listed.gaps.iter().for_each(|gap| remark(&format!("ottla: {gap}")));
+    // The most recent one ends up next to the prompt.
+    let rows: Vec<ErrorRow> = listed.entries.iter().rev().map(|one| ErrorRow::of(one, None)).collect();
+    let none =
+        if *filter == ErrorFilter::default() { "the brokers remember no errors" } else { "no such errors" };
+    table(&rows, none, &mut session.out)
+}
+
+/// Begins with what is remembered. Once the cluster has answered, it may be away for any time.
+async fn follow(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
+    let (admin, mut stop) = (session.admin(), pin!(stopped()));
+    let (mut shown, mut said) = (BTreeMap::new(), BTreeSet::new());
+    let mut answer = Ok(admin.list_errors(filter).await?);
+    loop {
+        let gaps = answer.as_ref().map_or_else(|error: &Error| vec![error.to_string()], refusals::gaps);
+        gaps.iter().filter(|gap| !said.contains(*gap)).for_each(|gap| remark(&format!("ottla: {gap}")));
+        said = gaps.into_iter().collect();
+        if let Ok(report) = &answer {
+            let mut before = std::mem::take(&mut shown);
+            for one in report.entries.iter().rev() {
+                let key = (one.broker, refusals::identity(one));
+                // After a restart of the broker, the count begins again.
+                let seen = (one.count, one.first_timestamp_ms);
+                if before.remove(&key) != Some(seen) {
+                    let row = ErrorRow::of(one, None);
+                    session.out.done(&row, &row.line())?;
+                }
+                shown.insert(key, seen);
+            }
+            shown
+                .extend(before.into_iter().filter(|((broker, _), _)| report.silent_brokers.contains(broker)));
+        }
+        session.out.flush()?;
+        session.out.check_reader()?;
+        let next = async {
+            tokio::time::sleep(FOLLOW_EVERY).await;
+            admin.list_errors(filter).await
+        };
+        // Cancel-safe: the question changes nothing.
+        tokio::select! {
+            next = next => answer = next,
+            () = &mut stop => return Ok(()),
+        }
+    }
+}
+
+/// Shows the errors of a group or a topic, if there are any, and why there may be more.
+///
+/// # Errors
+/// When standard output cannot be written.
+pub fn show_related(errors: &Related, out: &mut OutputWriter) -> Result<()> {
+    let rows: Vec<ErrorRow> = errors.entries.iter().map(|(tie, one)| ErrorRow::of(one, Some(*tie))).collect();
+    if !rows.is_empty() {
+        out.line("errors that brokers have answered:")?;
+        table(&rows, "", out)?;
+    }
+    errors.gaps.iter().try_for_each(|gap| out.paragraph("", gap))?;
+    if !rows.is_empty() || !errors.gaps.is_empty() {
+        out.line("")?;
+    }
+    Ok(out.flush()?)
+}
+
+fn table(rows: &[ErrorRow], none: &str, out: &mut OutputWriter) -> Result<()> {
+    let columns = [
+        Column::new("age_ms", "AGO").duration(),
+        Column::new("count", "COUNT"),
+        Column::new("client_id", "CLIENT").brief(),
+        Column::new("api", "API"),
+        Column::new("error", "ERROR").highlight(|_error| Highlight::Bad),
+    ];
+    Ok(out.rows_with_sentences(&columns, rows, ("WHY", ErrorRow::sentence), none)?)
+}
+
+#[derive(Serialize)]
+struct ErrorRow<'a> {
+    kind: &'static str,
+    /// How it is tied to the group or the topic that was asked about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tie: Option<&'static str>,
+    #[serde(skip)]
+    doubt: Option<&'static str>,
+    client_id: &'a str,
+    user: Option<&'a str>,
+    host: &'a str,
+    api: Option<&'a str>,
+    topic: Option<&'a str>,
+    partition: Option<i32>,
+    group: Option<&'a str>,
+    transactional_id: Option<&'a str>,
+    error: &'a str,
+    error_code: Option<i16>,
+    reason: &'a str,
+    count: u64,
+    first_timestamp_ms: i64,
+    last_timestamp_ms: i64,
+    /// Of the last occurrence.
+    age_ms: i64,
+    broker: i32,
+}
+
+impl<'a> ErrorRow<'a> {
+    fn of(one: &'a RememberedError, tie: Option<Tie>) -> ErrorRow<'a> {
+        ErrorRow {
+            kind: "error",
+            tie: tie.map(Tie::name),
+            doubt: tie.and_then(Tie::doubt),
+            client_id: &one.client_id,
+            user: one.user.as_deref(),
+            host: &one.host,
+            api: one.api.as_deref(),
+            topic: one.topic.as_deref(),
+            partition: one.partition,
+            group: one.group.as_deref(),
+            transactional_id: one.transactional_id.as_deref(),
+            error: &one.error,
+            error_code: one.code.map(|code| code.code()),
+            reason: &one.reason,
+            count: one.count,
+            first_timestamp_ms: one.first_timestamp_ms,
+            last_timestamp_ms: one.last_timestamp_ms,
+            age_ms: now_ms().saturating_sub(one.last_timestamp_ms).max(0),
+            broker: one.broker,
+        }
+    }
+
+    /// What the columns lack.
+    fn sentence(&self) -> String {
+        let named =
+            [("topic", self.topic), ("group", self.group), ("transactional id", self.transactional_id)];
+        let mut parts: Vec<_> =
+            named.iter().filter_map(|(kind, name)| Some(format!("{kind} {}", (*name)?))).collect();
+        parts.push(format!("from {}", refusals::origin(self.host, self.user)));
+        let lasted_ms = self.last_timestamp_ms.saturating_sub(self.first_timestamp_ms);
+        parts.extend((lasted_ms >= 2_000).then(|| format!("for {}", duration_text(lasted_ms))));
+        let doubt = self.doubt.map(|doubt| format!(" ({doubt})")).unwrap_or_default();
+        format!(
+            "{}{doubt}{}{}",
+            parts.join(", "),
+            if self.reason.is_empty() { "" } else { ": " },
+            self.reason
+        )
+    }
+
+    /// As in a log.
+    fn line(&self) -> String {
+        let time = time_text(self.last_timestamp_ms).unwrap_or_default();
+        let (api, client) = (self.api.unwrap_or("connection"), self.client_id);
+        format!("{time} {} {api} #{} client {client:?}, {}", self.error, self.count, self.sentence())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_api_is_named_in_any_spelling() {
+        assert_eq!(api_name("offset-commit").as_deref(), Ok("OffsetCommit"));
+        assert_eq!(api_name("prodcue"), Err("there is no such API: say Produce".to_owned()));
+    }
+}
