@@ -324,3 +324,24 @@ tests:
             exp_annotations: {summary: "b1 refuses a client: the budget transactional_ids, or the client's share of it, is used up"}
       - {eval_time: 40m, alertname: OttlaBudgetUsedUp}
       - {eval_time: 90m, alertname: OttlaTransactionalIdsExpireEarly}
+
+  - name: budgets fill up, for good or for a moment, and one that only forgets is always full
+    interval: 1m
+    input_series:
+      - series: 'ottla_budget_fullness_ratio{instance="b1", budget="groups", setting="ottla.groups.bytes.max", when_full="refuses"}'
+        values: "0.79x9 0.85x20 0.4x10"
+      - {series: 'ottla_budget_fullness_ratio{instance="b2", budget="quotas", when_full="refuses"}', values: "0.1x9 0.8x20 0.1x10"}
+      - {series: 'ottla_budget_fullness_ratio{instance="b1", budget="handshakes", when_full="refuses"}', values: "0x4 1 0x35"}
+      - {series: 'ottla_budget_fullness_ratio{instance="b1", budget="observed_closed_connections", when_full="forgets"}', values: "1x40"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: OttlaBudgetNearlyFull}
+      - {eval_time: 6m, alertname: OttlaBudgetNearlyFull}
+      - eval_time: 12m
+        alertname: OttlaBudgetNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1, budget: groups, setting: ottla.groups.bytes.max, when_full: refuses}
+            exp_annotations:
+              summary: "the budget groups of b1 is 85% full: at 100% a client gets no more, so raise ottla.groups.bytes.max or use less"
+          - exp_labels: {severity: warning, instance: b2, budget: quotas, when_full: refuses}
+            exp_annotations: {summary: "the budget quotas of b2 is 80% full: at 100% a client gets no more"}
+      - {eval_time: 35m, alertname: OttlaBudgetNearlyFull}

@@ -147,6 +147,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns clients away: it has as many connections as it may"
+      - alert: OttlaBudgetNearlyFull
+        # `ottla health` warns from the same fullness on.
+        expr: ottla_budget_fullness_ratio{when_full="refuses"} >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            the budget {{ $labels.budget }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full: at 100% a client gets no
+            more{{ with $labels.setting }}, so raise {{ . }} or use less{{ end }}
       - alert: OttlaBudgetUsedUp
         expr: increase(ottla_budget_refusals_total[10m]) > 0
         labels: {severity: warning}

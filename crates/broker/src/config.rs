@@ -98,6 +98,8 @@ pub(crate) struct BrokerConfig {
     pub max_incremental_fetch_session_cache_slots: usize,
     /// `group.share.max.share.sessions`.
     pub share_sessions_max: usize,
+    /// `ottla.partitions.max`, which coordinators enforce.
+    pub partitions_max: usize,
     /// `max.request.partition.size.limit`.
     pub max_request_partition_size_limit: usize,
     /// `log.retention.check.interval.ms`.
@@ -209,6 +211,7 @@ impl BrokerConfig {
             fetch_max_bytes: r.number("fetch.max.bytes"),
             max_incremental_fetch_session_cache_slots: r.number("max.incremental.fetch.session.cache.slots"),
             share_sessions_max: r.number("group.share.max.share.sessions"),
+            partitions_max: r.number("ottla.partitions.max"),
             max_request_partition_size_limit: r.number("max.request.partition.size.limit"),
             log_retention_check_interval: r.millis("log.retention.check.interval.ms"),
             log_flush_offset_checkpoint_interval: r.millis("log.flush.offset.checkpoint.interval.ms"),

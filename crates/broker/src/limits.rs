@@ -91,6 +91,8 @@ pub(crate) const INDEX_INTERVAL_BYTES_MAX: u64 = 1024 * 1024;
 /// Memory for the fetch sessions of all consumers together: enough for over a million partitions. Beyond it, consumers are served without a
 /// session. Grows with `queued.max.request.bytes`.
 pub(crate) const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// How often idle fetch sessions are looked for.
+pub(crate) const FETCH_SESSIONS_SWEEP_PERIOD: Duration = Duration::from_secs(30);
 
 /// Log files may use one in this many of the process's file descriptors. When more are open, files that are not written to are closed, and
 /// reopened when needed: that costs time, not availability.
@@ -361,6 +363,29 @@ pub(crate) const FETCH_SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) const FETCH_SAMPLES_EAGER: Duration = Duration::from_secs(2);
 /// Clients that one ExplainClients may ask about.
 pub(crate) const EXPLAINED_CLIENTS_MAX: usize = 1000;
+
+/// How long errors and the writers of topics are remembered after they were last seen.
+pub(crate) const REMEMBERED_MS_MAX: i64 = 24 * 3_600_000;
+/// Remembered errors. With the longest names and reason, each takes 2 KiB.
+pub(crate) const ERRORS_MAX: usize = 4096;
+/// Remembered pairs of a writer and a topic. With the longest names, each takes 1 KiB.
+pub(crate) const WRITERS_MAX: usize = 8192;
+/// A full memory of errors or writers forgets one in so many entries at once, so that it seldom has to choose.
+pub(crate) const FORGOTTEN_SHARE: usize = 8;
+/// Length of the reason of a remembered error.
+pub(crate) const ERROR_REASON_BYTES_MAX: usize = 512;
+/// Different errors that are remembered of one response.
+pub(crate) const RESPONSE_ERRORS_MAX: usize = 128;
+/// An error of the normal course counts after it has kept coming for this long, which outlasts a failover.
+pub(crate) const ERROR_PATIENCE_MS: i64 = 15_000;
+/// The same for a topic that does not exist, which is normal only while it is created.
+pub(crate) const MISSING_TOPIC_PATIENCE_MS: i64 = 2000;
+/// An error that pauses for longer has not kept coming.
+pub(crate) const ERROR_GAP_MS_MAX: i64 = 10_000;
+/// Log lines about errors per pause of their gate.
+pub(crate) const ERROR_LINES_MAX: u32 = 20;
+/// A kind of error is logged again after this time.
+pub(crate) const ERROR_LINE_PERIOD_MS: i64 = 3_600_000;
 
 /// Memory of all share sessions.
 pub(crate) const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;

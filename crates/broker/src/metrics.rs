@@ -1,6 +1,7 @@
 //! The broker's metrics. Everything is a relaxed atomic that is accessed without a lookup, so a request costs only a few additions. Names
 //! and labels are created only when `/metrics` is requested.
 
+pub(crate) mod budgets;
 pub(crate) mod cluster;
 pub(crate) mod docs;
 pub(crate) mod exposition;
@@ -174,7 +175,10 @@ pub(crate) struct Metrics {
     /// Deliveries to share groups.
     pub share: share::ShareMetrics,
     pub throttles: throttles::ThrottleMetrics,
+    pub budgets: budgets::Budgets,
     pub refusals: refusals::Refusals,
+    /// Errors that found no room in the memory of errors, or had to leave it early.
+    pub errors_forgotten: Counter,
     /// Transactions that this broker coordinates.
     pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
@@ -210,11 +214,13 @@ impl Metrics {
             appended_records: Counter::new(),
             fdatasync: LatencyHistogram::default(),
             fetched_bytes: Counter::new(),
+            errors_forgotten: Counter::new(),
             cleaner: CleanerMetrics::default(),
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),
             share: share::ShareMetrics::default(),
             throttles: throttles::ThrottleMetrics::default(),
+            budgets: budgets::Budgets::default(),
             refusals: refusals::Refusals::default(),
             transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),

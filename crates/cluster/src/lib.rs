@@ -11,6 +11,7 @@ pub mod image;
 mod invariants;
 pub mod limits;
 pub mod machine;
+pub mod ownership;
 pub mod planted;
 pub mod quotas;
 pub mod replica;

@@ -6,10 +6,17 @@ use std::sync::{Arc, Mutex};
 use ottla_transport::server::ClientKey;
 
 use crate::limits::BUDGET_SHARE;
+use crate::metrics::budgets::{Budgets, Level, Limit};
 
 /// The rule: whether a client would take what is left for others, if it had `own` and all together had `sum` of `most`.
 pub(crate) fn is_beyond_share(own: usize, sum: usize, most: usize) -> bool {
     sum > most / 2 && own > most / BUDGET_SHARE
+}
+
+/// How near to a refusal by the rule the client is that has most, or any client by the limit.
+pub(crate) fn level(largest: usize, sum: usize, most: usize) -> Level {
+    let part = |amount: usize, parts: usize| amount as f64 / (most / parts).max(1) as f64;
+    Level::of(sum as u64, most as u64).at_least(part(sum, 2).min(part(largest, BUDGET_SHARE)))
 }
 
 /// A resource with one limit for all clients together.
@@ -35,10 +42,17 @@ pub(crate) struct Reservation {
 }
 
 impl Budget {
-    /// A budget of `most` for all clients together.
+    /// A budget of `most` for all clients together, which is listed in `all`.
     #[must_use]
-    pub(crate) fn new(most: usize) -> Arc<Self> {
-        Arc::new(Self { most, held: Mutex::default() })
+    pub(crate) fn new(all: &Budgets, kind: Limit, most: usize) -> Arc<Self> {
+        let budget = Arc::new(Self { most, held: Mutex::default() });
+        all.watch_part(kind, &budget, Self::level);
+        budget
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        let held = self.held.lock().expect("no code panics while it holds the budget");
+        level(held.by_client.values().copied().max().unwrap_or(0), held.sum, self.most)
     }
 
     /// Reserves `size` for the client; `None` when not enough is left, or the client holds too much already.
@@ -89,7 +103,7 @@ mod tests {
     #[test]
     fn who_holds_much_gets_no_more_when_half_is_taken() {
         const MOST: usize = 160;
-        let budget = Budget::new(MOST);
+        let budget = Budget::new(&Budgets::default(), Limit::WAITING_FETCHES, MOST);
         let reserve = |client: &str, size| budget.reserve(&ClientKey::User(client.into()), size);
         let mut eves: Vec<Reservation> = (0..MOST).map_while(|_| reserve("eve", 1)).collect();
         assert_eq!(eves.len(), MOST / 2);
@@ -104,5 +118,22 @@ mod tests {
         assert_eq!(eves.len(), 6, "released amounts are free again");
         drop((eves, alices));
         assert!(budget.held.lock().unwrap().by_client.is_empty());
+    }
+
+    #[test]
+    fn it_is_full_at_the_first_refusal_however_many_clients_share_it() {
+        for (clients, used_then) in [(1, 800), (4, 800), (10, 1000), (16, 1600), (100, 1600)] {
+            let all = Budgets::default();
+            let budget = Budget::new(&all, Limit::WAITING_FETCHES, 1600);
+            let (mut held, mut fullness) = (Vec::new(), vec![0.0]);
+            let client = |number: usize| ClientKey::User((number % clients).to_string().into());
+            while let Some(more) = budget.reserve(&client(held.len()), 1) {
+                held.push(more);
+                fullness.push(all.list()[0].level.fullness);
+            }
+            assert_eq!(all.list()[0].level, Level { used: used_then, limit: 1600, fullness: 1.0 });
+            let half_way = fullness[held.len() / 2];
+            assert!((0.49..0.51).contains(&half_way), "{clients} clients: {half_way}");
+        }
     }
 }

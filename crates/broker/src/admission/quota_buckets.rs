@@ -13,6 +13,9 @@ use super::budget::{Budget, Reservation};
 use super::quota_line::QuotaLine;
 use super::token_bucket::{Rate, TokenBucket};
 use crate::limits::FETCH_QUOTA_TURN;
+use crate::metrics::Metrics;
+use crate::metrics::budgets::Limit;
+use crate::metrics::refusals::BudgetKind;
 
 /// The clients that share a quota. A name that does not tell them apart is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +39,7 @@ pub(super) struct QuotaBuckets {
     /// For clients that get no entry: they choose their ids, and must not escape their quotas by using many.
     overflow: HashMap<QuotaKind, TokenBucket>,
     budget: Arc<Budget>,
+    metrics: Arc<Metrics>,
 }
 
 #[derive(Debug)]
@@ -48,8 +52,9 @@ struct Entry {
 }
 
 impl QuotaBuckets {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self { entries: HashMap::new(), overflow: HashMap::new(), budget: Budget::new(bytes_max) }
+    pub(super) fn new(bytes_max: usize, metrics: Arc<Metrics>) -> Self {
+        let budget = Budget::new(&metrics.budgets, Limit::QUOTA_BUCKETS, bytes_max);
+        Self { entries: HashMap::new(), overflow: HashMap::new(), budget, metrics }
     }
 
     /// Counts `amount`, or gives it back if it is negative. Returns how long the client has to pause.
@@ -107,6 +112,9 @@ impl QuotaBuckets {
         let (bucket, per_second) = (TokenBucket::new(now), terms.rate.per_second);
         if !self.entries.contains_key(&key) {
             let Some(memory) = self.budget.reserve(client, key.entry_bytes()) else {
+                let what = "a client shares its quota with others, for lack of memory to count it apart: use fewer client ids, or set \
+                            quotas for users instead";
+                self.metrics.refusals.note(BudgetKind::QuotaBuckets, Some(client), what);
                 return (self.overflow.entry(key.kind).or_insert(bucket), None);
             };
             self.entries
@@ -173,7 +181,7 @@ mod tests {
 
     #[test]
     fn those_with_one_key_share_a_debt_until_their_rate_changes() {
-        let (mut buckets, now) = (QuotaBuckets::new(1 << 20), Instant::now());
+        let (mut buckets, now) = (QuotaBuckets::new(1 << 20, Arc::default()), Instant::now());
         let mut take = |id, name, rate| buckets.take(key(id), &user(name), 300.0, terms(rate), now).as_secs();
         assert_eq!([take("a", "alice", 100.0), take("a", "bob", 100.0), take("b", "bob", 100.0)], [1, 4, 1]);
         assert_eq!([take("a", "alice", 300.0), take("b", "bob", 50.0)], [0, 4]);
@@ -181,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_fetch_may_have_the_rest_of_the_burst_then_a_turn_and_in_much_debt_nothing() {
-        let (mut buckets, now, alice) = (QuotaBuckets::new(1 << 20), Instant::now(), user("alice"));
+        let (mut buckets, now, alice) =
+            (QuotaBuckets::new(1 << 20, Arc::default()), Instant::now(), user("alice"));
         let allowed = [0.0, 50.0, 150.0, 200.0, 1.0].map(|amount| {
             buckets.take(key("a"), &alice, amount, terms(100.0), now);
             buckets.fetch_allowance(key("a"), &alice, 1, terms(100.0), now).to_string()
@@ -191,7 +200,7 @@ mod tests {
 
     #[test]
     fn debt_beyond_the_longest_pause_is_forgiven() {
-        let (mut buckets, now) = (QuotaBuckets::new(1 << 20), Instant::now());
+        let (mut buckets, now) = (QuotaBuckets::new(1 << 20, Arc::default()), Instant::now());
         let (second, alice) = (Duration::from_secs(1), user("alice"));
         let terms = Terms { pause_max: second, ..terms(1.0) };
         assert_eq!(buckets.take(key("a"), &alice, 1000.0, terms, now), second);
@@ -200,18 +209,20 @@ mod tests {
 
     #[test]
     fn a_client_with_too_many_ids_shares_one_bucket_and_leaves_entries_for_others() {
-        let (mut buckets, now) = (QuotaBuckets::new(32 * key("000").entry_bytes()), Instant::now());
+        let (mut buckets, now) =
+            (QuotaBuckets::new(32 * key("000").entry_bytes(), Arc::default()), Instant::now());
         let mut take =
             |id: &str, name| buckets.take(key(id), &user(name), 100.0, terms(100.0), now).as_secs();
         let pauses: Vec<u64> = (100..121).map(|id| take(&id.to_string(), "eve")).collect();
         assert_eq!(pauses[15..], [0, 0, 0, 1, 2, 3], "16 have entries, and two more are the shared burst");
         assert_eq!(take("own", "alice"), 0);
         assert_eq!(buckets.entries.len(), 17);
+        assert_eq!(buckets.metrics.refusals.count(BudgetKind::QuotaBuckets), 5);
     }
 
     #[test]
     fn entries_stay_until_their_usage_is_paid() {
-        let (mut buckets, now) = (QuotaBuckets::new(1 << 20), Instant::now());
+        let (mut buckets, now) = (QuotaBuckets::new(1 << 20, Arc::default()), Instant::now());
         for (id, amount) in [("modest", 2.0), ("throttled", 3.0), ("indebted", 1000.0)] {
             buckets.take(key(id), &user("alice"), amount, terms(1.0), now);
         }

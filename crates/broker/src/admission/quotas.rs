@@ -42,7 +42,7 @@ impl Quotas {
         Arc::new(Self {
             is_any: AtomicBool::new(current.has_client_quotas()),
             current: RwLock::new(current.clone()),
-            buckets: Mutex::new(QuotaBuckets::new(QUOTA_BUCKETS_BYTES_MAX)),
+            buckets: Mutex::new(QuotaBuckets::new(QUOTA_BUCKETS_BYTES_MAX, metrics.clone())),
             config,
             metrics,
         })

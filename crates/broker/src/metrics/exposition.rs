@@ -42,7 +42,10 @@ impl Collector for BrokerCollector {
         requests(e, &self.0)?;
         network(e, &self.0)?;
         self.0.throttles.encode(e)?;
+        self.0.budgets.encode(e)?;
         self.0.refusals.encode(e)?;
+        let help = "Errors that `ottla errors` does not show, since too many different ones came";
+        counter(e, "errors_forgotten", help, self.0.errors_forgotten.get())?;
         logs(e, &self.0)?;
         cleaner(e, &self.0.cleaner)?;
         log_sizes(e, &self.0)?;

@@ -1,7 +1,7 @@
 //! What clients are refused because a budget is used up, or their share of it: counted, and logged at a bounded rate.
 
 use std::fmt::{Display, Error};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use ottla_transport::server::LogGate;
@@ -21,11 +21,12 @@ pub(crate) enum BudgetKind {
     ShareDeliveries,
     FetchSessions,
     WaitingFetches,
+    QuotaBuckets,
 }
 
 impl BudgetKind {
     /// In the order of the variants.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::TransactionalIds,
         Self::OpenTransactions,
         Self::Groups,
@@ -34,6 +35,7 @@ impl BudgetKind {
         Self::ShareDeliveries,
         Self::FetchSessions,
         Self::WaitingFetches,
+        Self::QuotaBuckets,
     ];
 
     const fn label(self) -> &'static str {
@@ -46,30 +48,48 @@ impl BudgetKind {
             Self::ShareDeliveries => "share_deliveries",
             Self::FetchSessions => "fetch_sessions",
             Self::WaitingFetches => "waiting_fetches",
+            Self::QuotaBuckets => "quota_buckets",
         }
     }
 }
 
 /// Each budget has its own gate, so that one does not hide the lines of another. The gates are leaves.
 #[derive(Debug)]
-pub(crate) struct Refusals([(Counter, Mutex<LogGate>); BudgetKind::ALL.len()]);
+pub(crate) struct Refusals([(Counter, Mutex<Lately>); BudgetKind::ALL.len()]);
+
+#[derive(Debug)]
+struct Lately {
+    gate: LogGate,
+    refused: Option<Instant>,
+}
 
 impl Default for Refusals {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| (Counter::new(), Mutex::new(LogGate::new(REFUSAL_LINES_MAX)))))
+        let never = || Lately { gate: LogGate::new(REFUSAL_LINES_MAX), refused: None };
+        Self(std::array::from_fn(|_| (Counter::new(), Mutex::new(never()))))
     }
 }
 
 impl Refusals {
     /// `what` is the text of the warning.
     pub(crate) fn note(&self, budget: BudgetKind, client: Option<&dyn Display>, what: impl Display) {
-        let (count, gate) = &self.0[budget as usize];
-        count.add(1);
-        let open = gate.lock().expect("no code panics while it holds the gate").open(Instant::now());
+        self.0[budget as usize].0.add(1);
+        let (mut lately, now) = (self.lately(budget), Instant::now());
+        lately.refused = Some(now);
+        let open = lately.gate.open(now);
+        drop(lately);
         if let Some(held_back) = open {
             let (client, held_back) = (client.map(ToString::to_string), (held_back > 0).then_some(held_back));
             tracing::warn!(budget = budget.label(), client = client.as_deref(), held_back, "{what}");
         }
+    }
+
+    pub(crate) fn has_refused_since(&self, budget: BudgetKind, since: Instant) -> bool {
+        self.lately(budget).refused >= Some(since)
+    }
+
+    fn lately(&self, budget: BudgetKind) -> MutexGuard<'_, Lately> {
+        self.0[budget as usize].1.lock().expect("no code panics while it holds the gate")
     }
 
     #[cfg(test)]

@@ -3,10 +3,15 @@
 //!
 //! It is kept by connection, since unrelated programs often share a client id and a host. Produce never comes here unless it is throttled.
 //! A fetch costs one lookup, and its positions are sampled.
+//!
+//! `errors` and `writers` remember all clients, by name and for longer. ExplainBroker returns those.
 
 mod connection;
+pub(crate) mod errors;
+pub(crate) mod recent;
 #[cfg(test)]
 mod tests;
+pub(crate) mod writers;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,6 +29,7 @@ use ottla_transport::server::ConnectionInfo;
 
 use crate::admission::budget::Budget;
 use crate::limits::{OBSERVATION_AGE_MAX, OBSERVED_CLOSED_SHARE};
+use crate::metrics::budgets::{Budgets, Limit};
 use connection::Connection;
 pub(crate) use connection::FetchSample;
 
@@ -40,11 +46,11 @@ pub(crate) struct Observations {
 }
 
 impl Observations {
-    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+    pub(crate) fn new(bytes_max: usize, budgets: &Budgets) -> Arc<Self> {
         Arc::new(Self {
             connections: DashMap::new(),
-            open_bytes: Budget::new(bytes_max),
-            closed_bytes: Budget::new(bytes_max / OBSERVED_CLOSED_SHARE),
+            open_bytes: Budget::new(budgets, Limit::OBSERVED_OPEN, bytes_max),
+            closed_bytes: Budget::new(budgets, Limit::OBSERVED_CLOSED, bytes_max / OBSERVED_CLOSED_SHARE),
             complete_since: Mutex::new(Instant::now()),
         })
     }

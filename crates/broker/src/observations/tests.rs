@@ -40,7 +40,7 @@ fn fetch(observations: &Observations, id: u64, partition_count: i32, received: I
 
 #[test]
 fn fetches_are_sampled_once_in_a_period_unless_a_partition_is_new() {
-    let observations = Observations::new(BYTES_MAX);
+    let observations = Observations::new(BYTES_MAX, &Budgets::default());
     let (info, start) = (connect(&observations, 1, "alice"), Instant::now());
     let is_due = |after| observations.fetching(&info, Some("alice"), start + after);
     assert!(is_due(Duration::ZERO));
@@ -55,7 +55,7 @@ fn fetches_are_sampled_once_in_a_period_unless_a_partition_is_new() {
 
 #[test]
 fn a_client_that_fills_its_room_leaves_some_for_others_and_gets_it_back_by_expiry() {
-    let observations = Observations::new(BYTES_MAX);
+    let observations = Observations::new(BYTES_MAX, &Budgets::default());
     connect(&observations, 1, "eve");
     fetch(&observations, 1, 2000, Instant::now());
     deny(&observations, 1, "t");
@@ -73,7 +73,8 @@ fn a_client_that_fills_its_room_leaves_some_for_others_and_gets_it_back_by_expir
 
 #[test]
 fn names_and_refusals_of_a_connection_are_limited() {
-    let (observations, long) = (Observations::new(BYTES_MAX), "é".repeat(OBSERVED_NAME_BYTES_MAX));
+    let (observations, long) =
+        (Observations::new(BYTES_MAX, &Budgets::default()), "é".repeat(OBSERVED_NAME_BYTES_MAX));
     connect(&observations, 1, &long);
     deny(&observations, 1, &long);
     let (explained, _) = observations.explain(1, "g", &MetadataImage::default(), Instant::now()).unwrap();
@@ -89,7 +90,7 @@ fn names_and_refusals_of_a_connection_are_limited() {
 
 #[test]
 fn closed_connections_are_kept_within_a_budget_and_for_a_while() {
-    let observations = Observations::new(BYTES_MAX);
+    let observations = Observations::new(BYTES_MAX, &Budgets::default());
     let before = Instant::now();
     for id in 1..=1000 {
         connect(&observations, id, "eve");

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::groups::limits::GROUPS_MAX;
 use ottla_cluster::groups::{
     Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request,
 };
@@ -32,6 +33,7 @@ use crate::handler_response::HandlerResponse;
 use crate::limits::{GROUP_HISTORIES_SHARE, GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
+use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::groups::GroupsView;
 use crate::metrics::refusals::BudgetKind;
 
@@ -42,7 +44,7 @@ pub(crate) struct GroupHost {
     config: GroupsConfig,
     images: watch::Receiver<Arc<MetadataImage>>,
     metrics: Arc<Metrics>,
-    memory: SharedMemory,
+    memory: Arc<SharedMemory>,
     /// Limits log lines about rebalances.
     rebalance_lines: Mutex<LogGate>,
     /// Limits log lines about assignments that were not stored, separately so that rebalances do not suppress them.
@@ -126,7 +128,7 @@ impl Groups {
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
         let GroupsConfig { compression, load_buffer_bytes, .. } = config;
-        let memory = SharedMemory::new(config.bytes_max);
+        let memory = SharedMemory::new(&metrics.budgets, Limit::GROUPS, config.bytes_max);
         let gate = || Mutex::new(LogGate::new(GROUP_LINES_MAX));
         let host =
             GroupHost { config, images, metrics, memory, rebalance_lines: gate(), failure_lines: gate() };
@@ -155,6 +157,12 @@ impl Groups {
             shard.count(&mut view);
         }
         view
+    }
+
+    /// The number of groups in the shard that has most.
+    pub(crate) fn fullest_shard(&self) -> Level {
+        let counts = self.all().into_iter().filter_map(|shard| shard.read(GroupShard::groups_count).ok());
+        Level::of(counts.max().unwrap_or(0) as u64, GROUPS_MAX as u64)
     }
 
     /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.

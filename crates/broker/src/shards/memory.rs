@@ -3,16 +3,17 @@
 //! lately.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use ottla_cluster::machine::Client;
 use ottla_transport::server::ClientKey;
 
 use super::key_of;
-use crate::admission::budget::is_beyond_share;
+use crate::admission::budget::{self, is_beyond_share};
 use crate::limits::{GROWTH_CLIENTS_MAX, GROWTH_MEMORY};
+use crate::metrics::budgets::{Budgets, Limit};
 
 #[derive(Debug)]
 pub(super) struct SharedMemory {
@@ -22,8 +23,13 @@ pub(super) struct SharedMemory {
 }
 
 impl SharedMemory {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, held_bytes: AtomicUsize::new(0), growth: MemoryGrowth::default() }
+    pub(super) fn new(all: &Budgets, kind: Limit, bytes_max: usize) -> Arc<Self> {
+        let memory =
+            Arc::new(Self { bytes_max, held_bytes: AtomicUsize::new(0), growth: MemoryGrowth::default() });
+        all.watch_part(kind, &memory, |memory| {
+            budget::level(memory.growth.largest(Instant::now()), memory.held_bytes(), memory.bytes_max)
+        });
+        memory
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -68,6 +74,11 @@ impl MemoryGrowth {
         let all = self.0.lock().expect("no code panics while it holds the growth");
         let grown = all.get(&key_of(client)).filter(|grown| !grown.is_forgotten(now));
         if grown.is_some_and(|grown| is_refused(grown.bytes)) { 0 } else { most }
+    }
+
+    fn largest(&self, now: Instant) -> usize {
+        let all = self.0.lock().expect("no code panics while it holds the growth");
+        all.values().filter(|grown| !grown.is_forgotten(now)).map(|grown| grown.bytes).max().unwrap_or(0)
     }
 
     /// Notes that a request of the client made the shards grow, or shrink.

@@ -25,11 +25,12 @@ use crate::disks::logs::Logs;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{SHARE_STATE_BYTES_MAX, SHARE_STATE_STORE_WAIT_MAX};
 use crate::membership::lifecycle::Lifecycle;
+use crate::metrics::budgets::{Budgets, Limit};
 
 pub(crate) type ShareStates = Shards<ShareStateHost>;
 
 pub(crate) struct ShareStateHost {
-    memory: SharedMemory,
+    memory: Arc<SharedMemory>,
 }
 
 impl Host for ShareStateHost {
@@ -74,9 +75,14 @@ impl Host for ShareStateHost {
 
 impl ShareStates {
     /// See [`Shards::of`].
-    pub(crate) fn new(config: &BrokerConfig, logs: Arc<Logs>, lifecycle: Arc<Lifecycle>) -> Self {
+    pub(crate) fn new(
+        config: &BrokerConfig,
+        logs: Arc<Logs>,
+        budgets: &Budgets,
+        lifecycle: Arc<Lifecycle>,
+    ) -> Self {
         let bytes_max = config.by_memory(SHARE_STATE_BYTES_MAX).max(config.groups.bytes_max);
-        let host = ShareStateHost { memory: SharedMemory::new(bytes_max) };
+        let host = ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max) };
         Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
     }
 

@@ -33,6 +33,7 @@ use crate::limits::{
 };
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
+use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::refusals::BudgetKind;
 use crate::metrics::transactions::TransactionsView;
 
@@ -131,6 +132,15 @@ impl Transactions {
         let (markers, attempts) = mpsc::unbounded_channel();
         let (memory, load_buffer_bytes) =
             (TransactionMemory::new(config.bytes_max), config.load_buffer_bytes);
+        for (kind, part) in [
+            (Limit::TRANSACTIONAL_IDS, MemoryPart::Ids),
+            (Limit::OPEN_TRANSACTIONS, MemoryPart::OpenTransactions),
+        ] {
+            metrics.budgets.watch_part(kind, &memory, move |memory| {
+                let (owned, most) = memory.owned(part);
+                Level::of_owners(owned, most)
+            });
+        }
         let gate = || Mutex::new(LogGate::new(TRANSACTION_LINES_MAX));
         let host = TransactionHost {
             config,

@@ -23,6 +23,7 @@ use super::sessions::{Member, PartitionId, ShareSessions};
 use crate::admission::budget::Budget;
 use crate::limits::{SHARE_PARTITIONS_BYTES_MAX, SHARE_SESSIONS_BYTES_MAX};
 use crate::membership::controller_client::ControllerClient;
+use crate::metrics::budgets::Limit;
 use crate::metrics::refusals::BudgetKind;
 use crate::partitions::Partitions;
 use crate::peers::Peers;
@@ -71,6 +72,8 @@ impl SharePartitions {
         controller: ControllerClient,
     ) -> Arc<Self> {
         let config = partitions.config.clone();
+        let bytes_max = config.by_memory(SHARE_PARTITIONS_BYTES_MAX);
+        let bytes = Budget::new(&partitions.metrics.budgets, Limit::SHARE_DELIVERIES, bytes_max);
         let dead_letters = DeadLetterWriter::new(partitions.clone(), controller, peers.clone());
         Arc::new(Self {
             sessions: ShareSessions::new(
@@ -86,7 +89,7 @@ impl SharePartitions {
                 started: Instant::now(),
             }),
             groups: Mutex::default(),
-            bytes: Budget::new(config.by_memory(SHARE_PARTITIONS_BYTES_MAX)),
+            bytes,
         })
     }
 

@@ -11,6 +11,7 @@ use ottla_transport::server::ConnectionInfo;
 
 use crate::admission::budget::{Budget, Reservation};
 use crate::metrics::Metrics;
+use crate::metrics::budgets::Limit;
 use crate::metrics::refusals::BudgetKind;
 
 /// The epoch of a request that opens a session.
@@ -82,8 +83,8 @@ impl ShareSessions {
     pub(crate) fn new(count_max: usize, bytes_max: usize, metrics: Arc<Metrics>) -> Self {
         Self {
             sessions: Mutex::default(),
-            slots: Budget::new(count_max),
-            bytes: Budget::new(bytes_max),
+            slots: Budget::new(&metrics.budgets, Limit::SHARE_SESSIONS, count_max),
+            bytes: Budget::new(&metrics.budgets, Limit::SHARE_SESSION_BYTES, bytes_max),
             metrics,
         }
     }

@@ -29,8 +29,9 @@ use crate::config::effective::{DynamicConfig, warn_of_ignored};
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
 use crate::limits::{
-    DRAIN_MAX, EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_BYTES_MAX, OBSERVATION_SWEEP_PERIOD,
-    OBSERVATIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD, SHARE_SWEEP_PERIOD,
+    DRAIN_MAX, EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_BYTES_MAX, FETCH_SESSIONS_SWEEP_PERIOD,
+    OBSERVATION_SWEEP_PERIOD, OBSERVATIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD,
+    SHARE_SWEEP_PERIOD,
 };
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::lifecycle::{HeartbeatContext, Heartbeats, Lifecycle};
@@ -38,6 +39,8 @@ use crate::membership::producer_ids::ProducerIds;
 use crate::membership::reachable;
 use crate::metrics::Metrics;
 use crate::observations::Observations;
+use crate::observations::errors::Errors;
+use crate::observations::writers::Writers;
 use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::reconciler::Reconciler;
@@ -220,12 +223,17 @@ impl Broker {
             SharePartitions::sweep,
         ));
         tasks.push(maintenance::every(QUOTA_SWEEP_PERIOD, &state.quotas, &stop, Quotas::sweep));
+        tasks.push(maintenance::every(FETCH_SESSIONS_SWEEP_PERIOD, &state, &stop, |state| {
+            state.sessions.sweep(std::time::Instant::now());
+        }));
         tasks.push(maintenance::every(
             OBSERVATION_SWEEP_PERIOD,
             &state.observations,
             &stop,
             Observations::sweep,
         ));
+        tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.errors, &stop, Errors::sweep));
+        tasks.push(maintenance::every(OBSERVATION_SWEEP_PERIOD, &state.writers, &stop, Writers::sweep));
         tasks.push(maintenance::every(AUDIT_PERIOD, &state.authorization.audit, &stop, Audit::end_period));
         tasks.push(tokio::spawn(listeners.follow(server.clone(), stop.clone())));
         tasks.extend(disk_monitor::start(&state.partitions, &assignments, &shell, &stop));
@@ -394,7 +402,7 @@ pub(crate) fn assemble(
     let (transactions, attempts) =
         Transactions::new(config.transactions.clone(), logs.clone(), metrics.clone(), lifecycle.clone());
     let transactions = Arc::new(transactions);
-    let share_states = Arc::new(ShareStates::new(config, logs.clone(), lifecycle.clone()));
+    let share_states = Arc::new(ShareStates::new(config, logs.clone(), &metrics.budgets, lifecycle.clone()));
     let topics = Arc::new(Topics::default());
     let reconciler = Reconciler::new(
         config.clone(),
@@ -404,9 +412,11 @@ pub(crate) fn assemble(
         replication.clone(),
     );
     let security = Arc::new(ListenerSecurity::new(config, &logs, listeners, replication.tls().cloned()));
-    let observations = Observations::new(config.by_memory(OBSERVATIONS_BYTES_MAX));
+    let observations = Observations::new(config.by_memory(OBSERVATIONS_BYTES_MAX), &metrics.budgets);
     let authorization = Authorization::new(config, observations.clone());
-    let reserved = ReservedNames::new(config, listeners);
+    let (reserved, errors) = (ReservedNames::new(config, listeners), Errors::new(metrics));
+    let authentication =
+        Authentication::new(&config.sasl, reserved, authorization.audit.clone(), errors.clone());
     let slots = config.max_incremental_fetch_session_cache_slots;
     let partitions = Arc::new(Partitions {
         config: config.clone(),
@@ -451,12 +461,14 @@ pub(crate) fn assemble(
         early_batches: EarlyBatches::default(),
         old_clients: OldClients::default(),
         observations,
+        errors,
+        writers: Writers::new(&metrics.budgets),
         quotas: Quotas::new(config.quotas.clone(), partitions.image().client_quotas(), metrics.clone()),
         work_queues: WorkQueues::default(),
         producer_ids: ProducerIds::default(),
         metrics: metrics.clone(),
         cluster_id,
-        authentication: Arc::new(Authentication::new(&config.sasl, reserved, authorization.audit.clone())),
+        authentication: Arc::new(authentication),
         authorization,
         security,
         partitions,

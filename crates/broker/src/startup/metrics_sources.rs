@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use ottla_cluster::image::TopicImage;
+use ottla_cluster::limits::{QUOTAS_BYTES_MAX, SETTINGS_BYTES_MAX};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_transport::server::Server;
+use ottla_transport::server::{Occupancy, Scarce, Server};
 
 use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::config::effective;
 use crate::limits::METRICS_SERIES_MAX;
+use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::cluster::replicas_behind;
 use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
+use crate::shards::groups::Groups;
 use crate::shell::Shell;
 
 /// Makes the process's health and metrics read the server, the groups, the transactions, the metadata, the logs and the coordinator.
@@ -42,6 +45,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         };
         ClusterView::of(&image, BrokerId(config.node_id), min_isr)
     });
+    connect_budgets(state, server);
     connect_health(shell, state, handle);
     let state = Arc::downgrade(state);
     shell.metrics.set_logs(move || {
@@ -89,6 +93,35 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         let online = state.partitions.logs.online();
         view.strays = online.map(|dir| (dir.path().display().to_string(), dir.strays())).collect();
         view
+    });
+}
+
+/// Lists the limits that other crates enforce. The broker's own budgets list themselves.
+fn connect_budgets(state: &Arc<State>, server: &Server) {
+    let budgets = &state.metrics.budgets;
+    for (kind, scarce) in [
+        (Limit::CONNECTIONS, Scarce::Connections),
+        (Limit::LISTENER_CONNECTIONS, Scarce::ListenerConnections),
+        (Limit::ADDRESS_CONNECTIONS, Scarce::AddressConnections),
+        (Limit::HANDSHAKES, Scarce::Handshakes),
+        (Limit::REQUEST_BYTES, Scarce::RequestMemory),
+        (Limit::LOGIN_BYTES, Scarce::LoginMemory),
+    ] {
+        let occupancy = server.occupancy(scarce);
+        budgets.watch(kind, move || {
+            let Occupancy { used, most } = occupancy();
+            Level::of(used, most)
+        });
+    }
+    budgets.watch_part(Limit::GROUPS_PER_PARTITION, &state.groups, Groups::fullest_shard);
+    budgets.watch_part(Limit::PARTITIONS, state, |state| {
+        Level::of_owners(state.image().owned_partitions(), state.config.partitions_max)
+    });
+    budgets.watch_part(Limit::TOPIC_SETTINGS, state, |state| {
+        Level::of_owners(state.image().owned_settings_bytes(), SETTINGS_BYTES_MAX)
+    });
+    budgets.watch_part(Limit::QUOTAS, state, |state| {
+        Level::of(state.image().client_quotas().bytes() as u64, QUOTAS_BYTES_MAX as u64)
     });
 }
 

@@ -29,6 +29,7 @@ use crate::api::guard::{Guarded, Verdict};
 use crate::api::table;
 use crate::config::BrokerConfig;
 use crate::config::StaticSettings;
+use crate::metrics::budgets::Budgets;
 use crate::observations::Observations;
 use crate::security::authorization::*;
 
@@ -55,7 +56,7 @@ fn a_certificate_without_a_subject_does_not_make_its_holder_anonymous() {
 
 /// Access control with an authorizer and these settings.
 fn authorization(more: &[&str]) -> Authorization {
-    Authorization::new(&config(more), Observations::new(0))
+    Authorization::new(&config(more), Observations::new(0, &Budgets::default()))
 }
 
 fn config(more: &[&str]) -> BrokerConfig {

@@ -18,6 +18,7 @@ use rpds::RedBlackTreeMapSync;
 use crate::acl::Acls;
 use crate::config::{ConfigMap, Layers};
 use crate::controller::{FULL_DIRECTORY, LOST_DIRECTORY};
+use crate::ownership::Owned;
 use crate::quotas::ClientQuotas;
 
 pub use access::Users;
@@ -266,6 +267,18 @@ impl MetadataImage {
             cluster: self.config(&Resource::Brokers),
             fixed,
         }
+    }
+
+    /// The partitions of all topics.
+    #[must_use]
+    pub fn owned_partitions(&self) -> Owned {
+        self.usage.owned(|usage| usage.partitions)
+    }
+
+    /// The bytes of the settings of all topics.
+    #[must_use]
+    pub fn owned_settings_bytes(&self) -> Owned {
+        self.usage.owned(|usage| usage.settings_bytes)
     }
 
     /// Resources used by topics, and the load of each broker.

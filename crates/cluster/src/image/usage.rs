@@ -8,6 +8,7 @@ use ottla_protocol::ids::BrokerId;
 
 use super::TopicCopy;
 use crate::config::ConfigMap;
+use crate::ownership::Owned;
 
 /// Bytes that a setting takes besides its text, in memory and in snapshots.
 const SETTING_BYTES: usize = 100;
@@ -47,6 +48,10 @@ impl Usage {
     /// What the topics of that owner use.
     pub(crate) fn of_owner(&self, owner: &str) -> TopicUsage {
         self.owners.get(owner).copied().unwrap_or_default()
+    }
+
+    pub(super) fn owned(&self, of: fn(&TopicUsage) -> usize) -> Owned {
+        Owned { sum: of(&self.total), largest: self.owners.values().map(of).max().unwrap_or(0) }
     }
 
     /// The load of that broker.

@@ -123,7 +123,8 @@ impl ClientQuotas {
     }
 
     /// Bytes that all quotas take.
-    pub(crate) fn bytes(&self) -> usize {
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 

@@ -10,6 +10,7 @@ use ottla_protocol::wire::Str;
 
 use super::limits::{EXPIRING_OWNERS_MAX, ID_BYTES, IDS_KEPT_PERCENT, OPEN_TRANSACTIONS_SHARE, OWNER_BYTES};
 use crate::limits::OWNERS_SHARE;
+use crate::ownership::Owned;
 
 #[derive(Debug)]
 pub struct TransactionMemory {
@@ -56,6 +57,14 @@ impl TransactionMemory {
     pub fn held_bytes(&self) -> usize {
         let sum = self.lock().sum;
         sum.ids_bytes + sum.open_bytes
+    }
+
+    /// The bytes that owners have in a part, and its limit.
+    #[must_use]
+    pub fn owned(&self, part: MemoryPart) -> (Owned, usize) {
+        let ledger = self.lock();
+        let largest = ledger.by_owner.values().map(|own| own.of(part)).max().unwrap_or(0);
+        (Owned { sum: ledger.sum.of(part), largest }, self.most.of(part))
     }
 
     /// The owners whose idle ids should expire early, each with about how many. Those with most come first, and are only cut down to what

@@ -23,7 +23,7 @@ use tokio_rustls::server::TlsStream;
 use super::limited_stream::LimitedStream;
 use super::memory::ConnectionClass;
 use super::registry::{Command, Registration};
-use super::{ConnectionInfo, network};
+use super::{ConnectionInfo, Occupancy, network};
 use crate::limits::{
     ALERT_LINGER_BYTES_MAX, ALERT_LINGER_MAX, HANDSHAKE_MAX, HANDSHAKE_PLACE_MIN, HANDSHAKES_MAX,
     TLS_UNREAD_BYTES_MAX,
@@ -48,6 +48,14 @@ impl Default for Handshakes {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         // The other cores are left for connected clients.
         Handshakes(ConnectionClass::ALL.map(|_| ClassHandshakes::new(cores.div_ceil(2))))
+    }
+}
+
+impl Handshakes {
+    pub(super) fn occupancy(&self) -> Occupancy {
+        Occupancy::fullest(self.0.iter().map(|class| {
+            Occupancy::of(class.addresses().values().map(|address| address.begun.len()).sum(), HANDSHAKES_MAX)
+        }))
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! The broker's budget, which refuses under a lock, would not do: these bytes exist already when they are charged, with every frame.
 
-use super::{ClientKey, ServerStats, Share, Shares};
+use super::{ClientKey, Occupancy, ServerStats, Share, Shares};
 use crate::limits::{
     CHUNKS_KEPT_BYTES_MAX, REQUEST_BYTES_PER_TURN, RESERVED_BYTES_MAX, RESERVED_TOGETHER_BYTES_MAX,
     UNAUTHENTICATED_BYTES_MAX, WOKEN_MAX,
@@ -223,7 +223,16 @@ impl MemoryBudget {
 
     /// Whether an unfinished frame may continue. A quarter of the limit is left for frames that arrive whole.
     fn may_finish(&self, is_greedy: bool) -> bool {
-        self.limit.is_none_or(|limit| self.charged(is_greedy) < limit / 4 * 3)
+        self.finishing_limit().is_none_or(|limit| self.charged(is_greedy) < limit)
+    }
+
+    fn finishing_limit(&self) -> Option<u64> {
+        self.limit.map(|limit| limit / 4 * 3)
+    }
+
+    /// Up to where the first frames have to wait.
+    pub(super) fn occupancy(&self) -> Occupancy {
+        self.finishing_limit().map(|most| Occupancy { used: self.charged(true), most }).unwrap_or_default()
     }
 
     /// The bytes that count against the limit for a client. The overdrawn bytes may be among the spared ones.

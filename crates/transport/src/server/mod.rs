@@ -4,6 +4,7 @@ mod clients;
 mod connection;
 mod connection_info;
 mod connection_rejector;
+mod failure;
 mod frame_reader;
 #[cfg(test)]
 mod frame_reader_tests;
@@ -15,6 +16,7 @@ mod limited_stream;
 mod listener;
 mod log_gate;
 mod memory;
+mod occupancy;
 mod options;
 mod registry;
 mod reply;
@@ -27,8 +29,10 @@ mod waiting;
 pub use clients::{ClientKey, Share, Shares, network};
 pub use connection_info::ConnectionInfo;
 pub use connection_rejector::ConnectionRejector;
+pub use failure::Failure;
 pub use listener::{BindError, Listener, ListenerOptions};
 pub use log_gate::LogGate;
+pub use occupancy::{Occupancy, Scarce};
 pub use options::{ConnectionLimits, ListenerLimits, ServerOptions};
 pub use reply::{Answer, Body, HeldReply, LaterReply, Reply, ReplyFrame, Splice};
 pub use run::Server;
@@ -55,6 +59,9 @@ pub trait Service: Send + Sync + 'static {
     fn identified(&self, _connection: &Arc<ConnectionInfo>) -> Result<(), String> {
         Ok(())
     }
+
+    /// The server refuses or closes a connection for a reason that the service has not given. One that was never admitted has the id 0.
+    fn failed(&self, _connection: &ConnectionInfo, _failure: Failure, _why: &dyn std::fmt::Display) {}
 
     /// A connection has ended: no call follows, and the futures of its waiting replies have been dropped.
     fn closed(&self, _connection: &Arc<ConnectionInfo>) {}

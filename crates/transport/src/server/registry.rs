@@ -5,7 +5,7 @@ mod surplus;
 use super::log_gate::LogGate;
 use super::memory::{ConnectionClass, MemoryBudget};
 use super::waiting::TaskWaker;
-use super::{ConnectionInfo, ConnectionLimits, ServerStats, Service, network};
+use super::{ConnectionInfo, ConnectionLimits, Occupancy, ServerStats, Service, network};
 use crate::limits::{
     ENDED_LINES_MAX, LOGIN_PLACE_MIN, OVERDRAFT_MAX, STALLED_BYTES_MIN, STALLED_MAX, STALLED_PART,
     SWEEP_PAUSE_MAX,
@@ -224,6 +224,23 @@ impl Registry {
 
     pub(crate) fn set_limits(&self, limits: ConnectionLimits) {
         self.state().limits = limits;
+    }
+
+    pub(super) fn occupancy(&self) -> Occupancy {
+        let (most, used) = self.state().places(None);
+        most.map(|most| Occupancy::of(used, most)).unwrap_or_default()
+    }
+
+    pub(super) fn fullest_listener(&self) -> Occupancy {
+        let state = self.state();
+        let all = state.limits.listeners.keys().map(|name| state.places(Some(name)));
+        Occupancy::fullest(all.filter_map(|(most, used)| Some(Occupancy::of(used, most?))))
+    }
+
+    pub(super) fn fullest_address(&self) -> Occupancy {
+        let state = self.state();
+        let most = |ip| state.limits.per_ip_overrides.get(ip).copied().or(state.limits.per_ip_max);
+        Occupancy::fullest(state.per_ip.iter().filter_map(|(ip, used)| Some(Occupancy::of(*used, most(ip)?))))
     }
 
     /// Takes the next place in the creation rates that apply to the listener. Returns how long to wait for it, or an error if the address
@@ -491,6 +508,10 @@ impl Registration {
 
     pub(crate) fn info(&self) -> &Arc<ConnectionInfo> {
         &self.control.info
+    }
+
+    pub(crate) fn service(&self) -> &dyn Service {
+        &*self.registry.service
     }
 
     /// A TLS handshake begins. Until it ends, the connection may be closed in favour of others when the server is full, like one that has

@@ -4,9 +4,10 @@ use super::connection::{CloseReason, Connection, log_bad_end, log_end};
 use super::handshake::{HandshakeError, Handshakes, shake_hands};
 use super::listener::{Source, accept};
 use super::log_gate::LogGate;
-use super::memory::MemoryBudgets;
+use super::memory::{ConnectionClass, MemoryBudgets};
+use super::occupancy::{Occupancy, Scarce};
 use super::registry::{Command, Registry};
-use super::{ConnectionLimits, Listener, ServerOptions, ServerStats, Service};
+use super::{ConnectionInfo, ConnectionLimits, Failure, Listener, ServerOptions, ServerStats, Service};
 use crate::limits::{POOL_BYTES_MAX, POOL_IDLE_MAX, SWEEP_PAUSE_MAX, TLS_UNREAD_BYTES_MAX};
 use crate::network::Established;
 use crate::pool::BufferPool;
@@ -138,6 +139,25 @@ impl Server {
         &self.shared.stats
     }
 
+    /// A function that tells how much of `scarce` is taken. It does not keep the server alive.
+    pub fn occupancy(&self, scarce: Scarce) -> impl Fn() -> Occupancy + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move || {
+            let Some(shared) = shared.upgrade() else { return Occupancy::default() };
+            let memory = |class| shared.memories.of(class).occupancy();
+            match scarce {
+                Scarce::Connections => shared.registry.occupancy(),
+                Scarce::ListenerConnections => shared.registry.fullest_listener(),
+                Scarce::AddressConnections => shared.registry.fullest_address(),
+                Scarce::Handshakes => shared.handshakes.occupancy(),
+                Scarce::RequestMemory => Occupancy::fullest(
+                    [ConnectionClass::Clients, ConnectionClass::Brokers].into_iter().map(memory),
+                ),
+                Scarce::LoginMemory => memory(ConnectionClass::Unauthenticated),
+            }
+        }
+    }
+
     /// Changes the limits for new connections. Open ones stay.
     pub fn set_connection_limits(&self, limits: ConnectionLimits) {
         self.shared.registry.set_limits(limits);
@@ -216,7 +236,7 @@ async fn accept_all(shared: Arc<Shared>, spec: ListenerSpec, socket: TcpListener
             None => admit(&shared, &name, stream, peer, local),
             Some(tls) => admit_tls(&shared, &name, tls.clone(), stream, peer, local),
         }) {
-            shared.stats.connections_rejected.fetch_add(1, Ordering::Relaxed);
+            note_refused(&shared, &name, peer, &reason);
             if let Some(before) = refusals.open(Instant::now()) {
                 warn!(listener = %name, %peer, reason, unlogged_before = before, "connection refused");
             }
@@ -237,10 +257,20 @@ async fn take_all(
     while let Some(Some(taken)) = stop.run_until_cancelled(source.recv()).await {
         let Established { stream, peer, local } = taken;
         if let Err(reason) = admit(&shared, &name, stream, peer, local) {
-            shared.stats.connections_rejected.fetch_add(1, Ordering::Relaxed);
+            note_refused(&shared, &name, peer, &reason);
             warn!(listener = %name, %peer, reason, "connection refused");
         }
     }
+}
+
+fn note_refused(shared: &Shared, listener: &Arc<str>, peer: SocketAddr, reason: &str) {
+    shared.stats.connections_rejected.fetch_add(1, Ordering::Relaxed);
+    let unknown = SocketAddr::from(([0; 4], 0));
+    shared.service.failed(
+        &ConnectionInfo::new(0, peer, unknown, listener.clone()),
+        Failure::Refused,
+        &reason,
+    );
 }
 
 /// Configures an accepted socket, and returns its own address.
@@ -298,14 +328,16 @@ fn admit_tls(
                 if info.principal().is_some()
                     && let Err(reason) = service.identified(info)
                 {
-                    return log_bad_end(&registration, &reason);
+                    return log_bad_end(&registration, Some(Failure::Handshake), &reason);
                 }
                 // The connection gets another task, since the handshake's is large.
                 let (memories, options) = (&shared.memories, &shared.options);
                 let unread = TLS_UNREAD_BYTES_MAX;
                 shared.tasks.spawn(Connection::new(stream, unread, service, memories, options, registration));
             }
-            Some(Err(HandshakeError::Reason(reason))) => log_bad_end(&registration, &reason),
+            Some(Err(HandshakeError::Reason(reason))) => {
+                log_bad_end(&registration, Some(Failure::Handshake), &reason)
+            }
             Some(Err(HandshakeError::Closed(command))) => {
                 log_end(&registration, &CloseReason::ByServer(command))
             }

@@ -16,7 +16,13 @@ use ottla_transport::server::ConnectionInfo;
 
 use crate::admission::budget::{Budget, Reservation};
 use crate::metrics::Metrics;
+use crate::metrics::budgets::Limit;
 use crate::metrics::refusals::BudgetKind;
+
+pub(crate) const NO_ROOM_TO_WAIT: &str =
+    "a fetch is answered at once, for lack of memory to wait in: raise queued.max.request.bytes";
+pub(crate) const NO_ROOM_FOR_SESSION: &str = "a consumer gets no fetch session, and names all its partitions in each fetch: raise \
+    max.incremental.fetch.session.cache.slots, or queued.max.request.bytes for very many partitions";
 
 /// How a request names a topic: by name up to version 12, by id from 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -156,6 +162,8 @@ struct SessionTable {
 
 /// Idle time after which a session may be evicted for a new one (as in Kafka).
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
+/// Below the fullness at which operators are warned.
+const SWEPT_FULLNESS: f64 = 0.5;
 
 /// The session fields of a fetch request.
 #[derive(Debug)]
@@ -182,12 +190,19 @@ impl FetchSessions {
     pub(crate) fn new(slots: usize, bytes_max: usize, first_id: i32, metrics: Arc<Metrics>) -> Self {
         let table = SessionTable { next_id: first_id.max(1), ..SessionTable::default() };
         Self {
-            slots: Budget::new(slots),
+            slots: Budget::new(&metrics.budgets, Limit::FETCH_SESSIONS, slots),
             bytes_max,
-            bytes: Budget::new(bytes_max),
-            waiting_bytes: Budget::new(bytes_max),
+            bytes: Budget::new(&metrics.budgets, Limit::FETCH_SESSION_BYTES, bytes_max),
+            waiting_bytes: Budget::new(&metrics.budgets, Limit::WAITING_FETCHES, bytes_max),
             table: Mutex::new(table),
             metrics,
+        }
+    }
+
+    /// Evicts idle sessions before they look like a shortage: they would give way to a new one anyway.
+    pub(crate) fn sweep(&self, now: Instant) {
+        if self.slots.level().fullness.max(self.bytes.level().fullness) >= SWEPT_FULLNESS {
+            self.lock().sessions.retain(|_, (_, used)| now.duration_since(*used) < EVICTABLE_AFTER);
         }
     }
 
@@ -207,9 +222,7 @@ impl FetchSessions {
         let client = connection.client();
         let reservation = self.waiting_bytes.reserve(&client, bytes_of(wanted));
         if reservation.is_none() {
-            let what =
-                "a fetch is answered at once, for lack of memory to wait in: raise queued.max.request.bytes";
-            self.metrics.refusals.note(BudgetKind::WaitingFetches, Some(&client), what);
+            self.metrics.refusals.note(BudgetKind::WaitingFetches, Some(&client), NO_ROOM_TO_WAIT);
         }
         reservation
     }
@@ -241,9 +254,7 @@ impl FetchSessions {
         let room = (bytes <= self.bytes_max).then(|| table.make_room(take, now)).flatten();
         let Some((slot, bytes)) = room else {
             drop(table);
-            let what = "a consumer gets no fetch session, and names all its partitions in each fetch: raise \
-                        max.incremental.fetch.session.cache.slots, or queued.max.request.bytes for very many partitions";
-            self.metrics.refusals.note(BudgetKind::FetchSessions, Some(&client), what);
+            self.metrics.refusals.note(BudgetKind::FetchSessions, Some(&client), NO_ROOM_FOR_SESSION);
             return FetchPlan::Sessionless(asked.wanted);
         };
         let id = table.free_id();
@@ -521,6 +532,20 @@ mod tests {
         }
         assert_eq!(sessions.count(), 50);
         round(begin(2));
+    }
+
+    #[test]
+    fn idle_sessions_are_evicted_before_they_look_like_a_shortage() {
+        let (sessions, now) = (FetchSessions::new(16, BYTES_MAX, 1, Arc::default()), Instant::now());
+        let begin_and_sweep = |count, at| {
+            for _ in 0..count {
+                round(sessions.plan(asked(0, 0, quarter(0)[..1].to_vec()), at));
+            }
+            sessions.sweep(now + EVICTABLE_AFTER);
+            sessions.count()
+        };
+        assert_eq!(begin_and_sweep(3, now), 3, "there is much room");
+        assert_eq!(begin_and_sweep(1, now + EVICTABLE_AFTER), 1);
     }
 
     #[test]

@@ -14,6 +14,8 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
 use crate::clock::now_ms;
+use crate::metrics::budgets::{Level, Limit};
+use crate::metrics::exposition;
 use crate::metrics::refusals::BudgetKind;
 use crate::tests::hardening::rights::{self, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};
@@ -106,6 +108,40 @@ async fn who_makes_many_share_groups_gets_an_error_and_others_get_their_partitio
     assert_eq!(refused.error_code, code(ErrorCode::CoordinatorNotAvailable));
     assert!(refused.error_message.unwrap().contains("ottla.groups.bytes.max"));
     assert!(broker.shell.metrics.refusals.count(BudgetKind::Groups) > 0);
+    let groups = level(&broker, Limit::GROUPS);
+    assert!(groups.fullness > 0.8 && groups.used < groups.limit * 3 / 4, "{groups:?}");
     until("another client's group", || async { is_assigned(&join(&broker.client, "other").await) }).await;
+    broker.stop().await;
+}
+
+fn level(broker: &TestBroker, kind: Limit) -> Level {
+    let all = broker.shell.metrics.budgets.list();
+    all.iter().find(|one| one.kind == kind).expect("it is listed").level
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_with_rules_of_their_own_are_full_when_they_refuse() {
+    let settings = ["log.dirs=/data", "ottla.partitions.max=90", "max.connections.per.ip=10"];
+    let broker = TestBroker::start_with(&FaultyFiles::new(), &settings).await;
+    assert_eq!(broker.create("a", 40, &[]).await, NONE);
+    assert_eq!(level(&broker, Limit::PARTITIONS), Level { used: 40, limit: 90, fullness: 0.5 });
+    assert_eq!(broker.create("b", 40, &[]).await, NONE);
+    assert_eq!(level(&broker, Limit::PARTITIONS), Level { used: 80, limit: 90, fullness: 1.0 });
+    assert_eq!(broker.create("c", 1, &[]).await, code(ErrorCode::PolicyViolation));
+
+    let address = level(&broker, Limit::ADDRESS_CONNECTIONS);
+    assert!(address.used > 0 && address.limit == 10, "{address:?}");
+    let text = exposition::text(&broker.shell.metrics);
+    for line in [
+        r#"ottla_budget_fullness_ratio{budget="partitions",setting="ottla.partitions.max",when_full="refuses"} 1.0"#,
+        r#"ottla_budget_used{budget="partitions"} 80"#,
+        r#"ottla_budget_limit{budget="partitions"} 90"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
+    }
+    let refusing = text.lines().filter_map(|line| line.strip_prefix("ottla_budget_refusals_total"));
+    for (label, _) in refusing.map(|rest| rest.split_once(' ').unwrap()) {
+        assert!(text.contains(&format!("ottla_budget_used{label}")), "{label} refuses without a warning");
+    }
     broker.stop().await;
 }
