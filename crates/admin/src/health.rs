@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client_sdk::{Admin, Broker, ClusterInfo, LogDirectory, Partition, Resource, Topic};
+use ottla_client_sdk::{Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, Topic};
 
 use crate::brokers;
 use crate::lookups::briefly;
@@ -12,6 +12,8 @@ use crate::units::count_text;
 
 /// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
 const LOOKED_UP_TOPICS_MAX: usize = 50;
+/// From this fullness on, a budget is worth a warning. The alert `OttlaBudgetNearlyFull` has the same.
+const BUDGET_WARNING_FULLNESS: f64 = 0.8;
 
 /// The worst comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,12 +110,47 @@ pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item =
     directories.iter().filter(|directory| directory.error.is_some())
 }
 
+/// The budgets that will soon refuse a client, or do; the fullest first. None if the brokers do not tell, or not within `patience`.
+pub async fn nearly_full_budgets(admin: &Admin, patience: Duration) -> Vec<BudgetUsage> {
+    nearly_full(
+        briefly(patience, admin.list_budgets()).await.map(|report| report.entries).unwrap_or_default(),
+    )
+}
+
+fn nearly_full(mut budgets: Vec<BudgetUsage>) -> Vec<BudgetUsage> {
+    budgets.retain(|budget| budget.refuses && budget.fullness >= BUDGET_WARNING_FULLNESS);
+    budgets.sort_by(|a, b| b.fullness.total_cmp(&a.fullness));
+    budgets
+}
+
+/// One text for each budget among [`nearly_full_budgets`], however many brokers have it.
+pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (index, BudgetUsage { broker, name, setting, fullness, .. }) in budgets.iter().enumerate() {
+        if budgets[..index].iter().any(|fuller| fuller.name == *name) {
+            continue;
+        }
+        let others = match budgets[index + 1..].iter().filter(|other| other.name == *name).count() {
+            0 => String::new(),
+            count => format!(" (and nearly full on {count} more)"),
+        };
+        let remedy =
+            setting.as_ref().map(|setting| format!(", so raise {setting} or use less")).unwrap_or_default();
+        let percent = (fullness * 100.0).floor();
+        warnings.push(format!(
+            "the budget {name} is {percent}% full on broker {broker}{others}: at 100% a client gets no more{remedy}"
+        ));
+    }
+    warnings
+}
+
 /// The state of a cluster, as its metadata shows it.
 pub struct Health<'a> {
     pub controller: Option<i32>,
     /// Empty, too, if the cluster does not tell.
     pub offline_brokers: Vec<Broker>,
     pub troubled: Vec<Troubled<'a>>,
+    pub nearly_full_budgets: Vec<BudgetUsage>,
 }
 
 impl<'a> Health<'a> {
@@ -124,12 +161,18 @@ impl<'a> Health<'a> {
         topics: &'a [Topic],
         patience: Duration,
     ) -> Health<'a> {
-        let (controller, offline_brokers, troubled) = tokio::join!(
+        let (controller, offline_brokers, troubled, nearly_full_budgets) = tokio::join!(
             brokers::controller(admin, cluster, patience),
             briefly(patience, brokers::offline(admin, cluster)),
             troubled(admin, topics, patience),
+            nearly_full_budgets(admin, patience),
         );
-        Health { controller, offline_brokers: offline_brokers.unwrap_or_default(), troubled }
+        Health {
+            controller,
+            offline_brokers: offline_brokers.unwrap_or_default(),
+            troubled,
+            nearly_full_budgets,
+        }
     }
 
     /// How many partitions have this as their worst trouble.
@@ -138,7 +181,7 @@ impl<'a> Health<'a> {
     }
 
     /// Whether there is a controller, and every partition has a leader and its replicas in sync. A broker that is offline and has no
-    /// replicas is only a complaint.
+    /// replicas is only a complaint, and so is a budget that is nearly full.
     pub fn is_healthy(&self) -> bool {
         self.controller.is_some() && self.count(Trouble::BeingMoved) == self.troubled.len()
     }
@@ -171,6 +214,7 @@ impl<'a> Health<'a> {
         for LogDirectory { broker, path, .. } in offline_directories(directories) {
             complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
         }
+        complaints.extend(budget_warnings(&self.nearly_full_budgets).into_iter().map(|text| (false, text)));
         complaints
     }
 }
@@ -193,9 +237,45 @@ mod tests {
         let topics = [topic];
         let mut troubled = find(&topics, &[(("t", 0), adding)].into());
         troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
-        let health = Health { controller: Some(1), offline_brokers: Vec::new(), troubled };
+        let health = Health {
+            controller: Some(1),
+            offline_brokers: Vec::new(),
+            troubled,
+            nearly_full_budgets: Vec::new(),
+        };
         assert_eq!(health.complaints(&[], false).is_empty(), health.is_healthy());
         (health.troubled.first().map(|one| (one.trouble, one.replicas.clone())), health.is_healthy())
+    }
+
+    #[test]
+    fn a_budget_that_is_about_to_refuse_is_a_complaint_and_no_failure() {
+        let budget = |(broker, name, fullness, refuses): (i32, &str, f64, bool)| {
+            let mut budget = BudgetUsage::default();
+            (budget.broker, budget.name, budget.fullness, budget.refuses) =
+                (broker, name.to_owned(), fullness, refuses);
+            budget.setting = (name == "a").then(|| "a.max".to_owned());
+            budget
+        };
+        let all = [
+            (1, "a", 0.8, true),
+            (2, "a", 0.999, true),
+            (1, "b", 0.79, true),
+            (1, "c", 1.0, false),
+            (3, "d", 0.875, true),
+        ];
+        let nearly_full_budgets = nearly_full(all.map(budget).into());
+        let health = Health {
+            controller: Some(1),
+            offline_brokers: Vec::new(),
+            troubled: Vec::new(),
+            nearly_full_budgets,
+        };
+        assert!(health.is_healthy());
+        let expected = [
+            "the budget a is 99% full on broker 2 (and nearly full on 1 more): at 100% a client gets no more, so raise a.max or use less",
+            "the budget d is 87% full on broker 3: at 100% a client gets no more",
+        ];
+        assert_eq!(health.complaints(&[], false), expected.map(|text| (false, text.to_owned())));
     }
 
     #[test]

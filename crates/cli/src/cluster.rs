@@ -2,6 +2,7 @@
 
 mod balance;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use ottla_admin::error::is_unreachable;
 use ottla_admin::health::{self, Health, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::reach::{Reach, UnreachableBroker};
-use ottla_client_sdk::{Error, ErrorCode, LogDirectory, QuorumNode, Uuid};
+use ottla_client_sdk::{BudgetUsage, Error, ErrorCode, LogDirectory, QuorumNode, Uuid};
 use serde::Serialize;
 use serde_json::json;
 
@@ -392,9 +393,19 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let directories = briefly(PATIENCE, session.admin().describe_log_directories()).await;
+    let (directories, budgets) = tokio::join!(
+        briefly(PATIENCE, admin.describe_log_directories()),
+        health::nearly_full_budgets(&admin, PATIENCE)
+    );
     let offline = remark_on_offline(&directories.unwrap_or_default());
+    warn_of_budgets(&budgets);
     Ok(code(rows.is_empty() && offline == 0))
+}
+
+fn warn_of_budgets(budgets: &[BudgetUsage]) {
+    for warning in health::budget_warnings(budgets) {
+        remark(&format!("warning: {warning}"));
+    }
 }
 
 /// Names the directories that are offline, and returns their number.
@@ -420,6 +431,9 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let is_healthy = health.is_healthy() && unreachable.is_empty();
     let word = if is_healthy { "healthy" } else { "unhealthy" };
     let brokers = cluster.brokers.len();
+    let budgets = health.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
+        json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
+    });
     let row = json!({
         "is_healthy": is_healthy,
         "brokers": brokers,
@@ -431,10 +445,14 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "under_min_isr": under_min_isr,
         "being_moved": health.count(Trouble::BeingMoved),
         "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
+        "nearly_full_budgets": budgets.collect::<Vec<_>>(),
     });
-    let away: Vec<String> = unreachable
+    let names: BTreeSet<&str> =
+        health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
+    let more: Vec<String> = unreachable
         .iter()
         .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
+        .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
         .collect();
     session.out.done(
         &row,
@@ -442,11 +460,12 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
             "{word}: brokers {brokers}, controller {}, topics {}, partitions offline {offline}, under-replicated {under_replicated}{}",
             name_of(controller),
             topics.len(),
-            away.concat()
+            more.concat()
         ),
     )?;
     session.out.flush()?;
     remark_on_unreachable(&unreachable);
+    warn_of_budgets(&health.nearly_full_budgets);
     Ok(code(is_healthy))
 }
 
