@@ -1,17 +1,19 @@
 //! `ottla config`: shows and changes settings.
 
+mod change;
+
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use ottla_client_sdk::{Admin, ConfigChange, ConfigEntry, Resource};
+use ottla_client_sdk::{Admin, ConfigEntry, Resource};
 use serde::Serialize;
-use serde_json::json;
 
 use crate::arguments;
 use crate::failure::NotFound;
 use crate::output::{Column, remark};
 use crate::session::Session;
+use change::alter;
 
 /// Arguments of `config`.
 #[derive(Debug, Args)]
@@ -35,7 +37,7 @@ pub enum ConfigCommand {
         #[arg(long)]
         all: bool,
     },
-    /// Sets keys of a topic, a broker or a group
+    /// Sets keys of a topic, a broker or a group, and shows their old and new values
     #[command(after_help = "Examples:
   ottla config set topic orders retention.ms=7d retention.bytes=1GiB
   ottla config set broker 1 log.cleaner.io.max.bytes.per.second=50000000
@@ -123,14 +125,13 @@ pub async fn run(command: ConfigCommand, session: &mut Session) -> Result<ExitCo
     match command {
         ConfigCommand::Describe { of, keys, all } => describe(&of, &keys, all, session).await?,
         ConfigCommand::Set { of, settings } => {
-            let changes = settings.into_iter().map(|(key, value)| ConfigChange::Set(key, value));
-            alter(&of.resource(session).await?, &changes.collect::<Vec<_>>(), session).await?;
+            let changes = settings.into_iter().map(|(key, value)| (key, Some(value)));
+            alter(&of.resource(session).await?, changes.collect(), session).await?;
         }
         ConfigCommand::Unset { of, keys } => {
             let resource = of.resource(session).await?;
             check_unset(&resource, &keys, &session.admin()).await?;
-            let changes = keys.into_iter().map(ConfigChange::Reset);
-            alter(&resource, &changes.collect::<Vec<_>>(), session).await?;
+            alter(&resource, keys.into_iter().map(|key| (key, None)).collect(), session).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -198,12 +199,5 @@ pub async fn check_unset(resource: &Resource, keys: &[String], admin: &Admin) ->
     {
         remark(&format!("ottla: {key} is not set for {resource}, so unsetting it changes nothing"));
     }
-    Ok(())
-}
-
-async fn alter(resource: &Resource, changes: &[ConfigChange], session: &mut Session) -> Result<()> {
-    session.admin().alter_configs(resource, changes).await?;
-    let row = json!({"resource": resource.to_string(), "result": "altered"});
-    session.out.done(&row, &format!("{resource}: altered"))?;
     Ok(())
 }
