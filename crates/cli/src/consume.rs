@@ -88,7 +88,8 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TEXT")]
     format: Option<String>,
     /// Format of a record as for kcat's -f, without a line feed of its own: %t topic, %p partition, %o offset, %T timestamp, %k key,
-    /// %s or %v value, %h headers, %K and %S lengths of key and value, %R the latter in four bytes
+    /// %s or %v value, %h headers (a=1,b=NULL), %K and %S lengths of key and value (-1 for null), %R the latter in four bytes
+    /// (big-endian), %% a percent sign; \n, \r, \t, \\ and \xNN are escapes
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["format", "key_separator"])]
     kcat_format: Option<String>,
     /// Prints key and value with this text in between; \t is a tab
@@ -131,20 +132,23 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     if args.from.zip(args.to).is_some_and(|(from, to)| from.is_after(to)) {
         bail!("--from is after --to, so nothing would be read: exchange them");
     }
-    let text = match (&args.format, &args.key_separator) {
-        (Some(format), _) => format!("{}\n", arguments::unescape(format)),
-        (None, Some(separator)) => {
+    if !args.regex && args.topics.iter().any(|topic| Format::kcat_placeholder(topic).is_some()) {
+        bail!("no topic has % in its name: -f is --follow, and a format with % needs --kcat-format");
+    }
+    let format = match (&args.kcat_format, &args.format, &args.key_separator) {
+        (Some(format), ..) => Format::parse_kcat(format),
+        (None, Some(format), _) => Format::parse_option(&format!("{}\n", arguments::unescape(format))),
+        (None, None, Some(separator)) => {
             let plain = arguments::unescape(separator).replace('{', "{{").replace('}', "}}");
-            format!("{{key}}{plain}{{value}}\n")
+            Format::parse(&format!("{{key}}{plain}{{value}}\n"))
         }
-        (None, None) => "{value}\n".to_owned(),
-    };
+        (None, None, None) => Format::parse("{value}\n"),
+    }?;
     let isolation = if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
     let mut options = session.client.consumer().isolation(isolation);
     if let Some(rack) = &args.rack {
         options = options.rack(rack);
     }
-    let format = args.kcat_format.as_deref().map_or_else(|| Format::parse(&text), Format::parse_kcat)?;
     args.topics = patterns::topics(&session.admin(), args.topics, args.regex).await?;
     let is_interrupted = if let Some(group) = &args.share {
         share::run(&args, group, options, format, session).await?

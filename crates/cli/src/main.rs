@@ -10,8 +10,11 @@ mod consume;
 mod copy;
 mod doctor;
 mod dump;
+mod errors;
 mod failure;
+mod findings;
 mod group;
+mod habits;
 mod login;
 mod manual;
 mod moves;
@@ -35,7 +38,6 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Parser;
 use ottla_protocol::text::printable;
 use tracing_subscriber::field::MakeExt as _;
 
@@ -49,9 +51,7 @@ const STACK_BYTES: usize = 8 << 20;
 
 fn main() -> ExitCode {
     ottla_resolver::avoid_nss_modules();
-    let options = Options::parse();
-    log_to_stderr(options.global.color);
-    match run(options) {
+    match habits::parse().and_then(run) {
         Ok(code) => code,
         Err(error) if failure::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -62,6 +62,7 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options) -> Result<ExitCode> {
+    log_to_stderr(options.global.color);
     let environment = Environment::of_process();
     match options.command {
         // These need no settings, and work even if the settings are invalid.
@@ -116,6 +117,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Consume(args) => consume::run(args, session).await,
         Command::Group(args) => group::run(args.command, session).await,
         Command::Transaction(args) => transaction::run(args.command, session).await,
+        Command::Errors(args) => errors::run(args, session).await,
         Command::Config(args) => config::run(args.command, session).await,
         Command::Cluster(args) => cluster::run(args.command, session).await,
         Command::User(args) => user::run(args.command, session).await,

@@ -5,7 +5,7 @@ use std::io;
 use anyhow::{Context, Result, bail};
 use ottla_client_sdk::ConsumerRecord;
 
-use crate::output::OutputWriter;
+use crate::output::{OutputWriter, remark};
 
 /// A text with placeholders.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,6 +57,35 @@ impl Format {
         parts.push(FormatPart::Text(plain.into_bytes()));
         parts.retain(|part| *part != FormatPart::Text(Vec::new()));
         Ok(Format(parts))
+    }
+
+    /// Parses `--format`, which those who know kcat or rpk take for theirs.
+    ///
+    /// # Errors
+    /// An unknown placeholder; a format that has only theirs.
+    pub fn parse_option(text: &str) -> Result<Format> {
+        let parsed = Format::parse(text);
+        let is_ours =
+            parsed.as_ref().is_ok_and(|it| it.0.iter().any(|part| !matches!(part, FormatPart::Text(_))));
+        match Format::kcat_placeholder(text) {
+            Some(theirs) if is_ours => {
+                remark(&format!("ottla: --format prints {theirs} as it is; --kcat-format would replace it"))
+            }
+            Some(theirs) => {
+                bail!("--format takes {{key}}, {{value}} and so on: say --kcat-format for {theirs}")
+            }
+            None if text.trim_end() == "json" => {
+                bail!("--format takes {{key}}, {{value}} and so on: say --output json")
+            }
+            None => {}
+        }
+        parsed
+    }
+
+    /// The first placeholder of kcat in a text.
+    pub fn kcat_placeholder(text: &str) -> Option<&str> {
+        let mut pairs = text.match_indices('%').filter_map(|(at, _)| text.get(at..at + 2));
+        pairs.find(|pair| *pair != "%%" && FormatPart::of_kcat(pair.as_bytes().last()).is_ok())
     }
 
     /// Parses a format of kcat, in which rpk's `%v` is the value, too.
@@ -194,6 +223,18 @@ mod tests {
         assert_eq!(parsed.0, [first, FormatPart::Key, second, FormatPart::Value]);
         for text in ["%", "%z", "%ä", r"\x4", r"\xzz", r"\q"] {
             assert!(Format::parse_kcat(text).unwrap_err().to_string().contains("--kcat-format"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_format_of_other_tools_points_to_the_option_that_takes_it() {
+        for (text, option) in
+            [("%k=%s\n", "--kcat-format for %k"), ("%v{hex}", "--kcat-format"), ("json\n", "--output json")]
+        {
+            assert!(Format::parse_option(text).unwrap_err().to_string().contains(option), "{text}");
+        }
+        for text in ["{value}%k", "100% %% %ä %", "x"] {
+            assert_eq!(Format::parse_option(text).unwrap(), Format::parse(text).unwrap());
         }
     }
 

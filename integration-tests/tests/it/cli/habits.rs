@@ -1,7 +1,7 @@
-//! What users of kcat and rpk expect of `ottla`.
+//! What users of Kafka's scripts, kcat and rpk expect of `ottla`.
 
 use ottla_client_sdk::{Client, TopicPartition};
-use ottla_integration_tests::Broker;
+use ottla_integration_tests::{Broker, BrokerOptions};
 use serde_json::{Value, json};
 
 use super::{quick_groups, rows, run, said, said_with, text};
@@ -121,4 +121,59 @@ fn commands_that_delete_or_rewind_never_guess() {
     assert_eq!(fields(&broker, "group describe readers", "committed"), json!([[0], [0]]));
     assert_eq!(fields(&broker, "group reset readers -t t -p 0 --to 1", "is_new_group"), json!([[false]]));
     assert_eq!(fields(&broker, "topic purge t --before 3", "deleted"), json!([[3], [0]]));
+}
+
+#[test]
+fn lines_for_other_tools_do_the_same_here() {
+    let broker = Broker::start_default();
+    let ottla = |line| said(&broker, &words(line));
+    ottla("topics --create --topic t --partitions 1 --replication-factor 1");
+    said_with(
+        &broker,
+        &words("topic produce t --property parse.key=true --property key.separator=:"),
+        b"a:1\nb:2\n",
+    );
+    assert_eq!(
+        ottla("consume --topic t --from-beginning --max-messages 1 --property print.key=true"),
+        "a\t1\n"
+    );
+    assert_eq!(ottla("topic consume t -o -1"), "2\n");
+
+    let reset = "groups --reset-offsets --group g --topic t --to-latest";
+    assert_eq!(fields(&broker, reset, "result"), json!([["would be set"]]));
+    assert_eq!(fields(&broker, &format!("{reset} --execute"), "committed new"), json!([[null, 2]]));
+    assert_eq!(fields(&broker, "group seek g --to start", "committed new"), json!([[2, 0]]));
+    ottla("topic add-partitions t --num 2");
+    assert_eq!(fields(&broker, "topic list", "partitions"), json!([[3]]));
+
+    let set = ottla("configs --alter --entity-type topics --entity-name t --add-config retention.ms=1000");
+    assert_eq!(set, "topic t: altered\n  retention.ms: 604800000 (default) -> 1000\n");
+    let unset = json!([[[{"key": "retention.ms", "old": "1000", "new": "604800000", "is_hidden": false}]]]);
+    assert_eq!(fields(&broker, "config unset topic t retention.ms", "changes"), unset);
+
+    for line in ["consume t --format %k", "topic consume t -f %k"] {
+        let refused = run(&broker, &words(line));
+        assert!(
+            refused.status.code() == Some(2) && text(&refused.stderr).contains("--kcat-format"),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn health_warns_of_a_budget_before_it_refuses_and_still_succeeds() {
+    let broker = BrokerOptions::default().set("ottla.partitions.max", 45).start();
+    said(&broker, &words("topic create a --partitions 30"));
+    assert_eq!(fields(&broker, "health", "nearly_full_budgets"), json!([[[]]]));
+    said(&broker, &words("topic create b --partitions 4"));
+    for line in ["health", "cluster health"] {
+        let health = run(&broker, &words(line));
+        let warning = text(&health.stderr);
+        assert!(health.status.success(), "{warning}");
+        assert!(
+            warning.contains("partitions is 84% full") && warning.contains("ottla.partitions.max"),
+            "{warning}"
+        );
+    }
+    said(&broker, &words("topic create c --partitions 1"));
 }
