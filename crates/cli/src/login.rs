@@ -28,7 +28,8 @@ pub struct SecurityArgs {
     /// Encrypts the connection (TLS)
     #[arg(long, global = true)]
     pub tls: bool,
-    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) or directory instead of the system's; implies --tls
+    /// Trusts only the certificate authorities in this file (PEM, PKCS12 or JKS) or directory instead of the system's; implies --tls.
+    /// Of a directory, the files that `openssl rehash` has linked count, or else all *.pem and *.crt
     #[arg(long, global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// Reads the password of --ca from this file, if it has one; by default from OTTLA_CA_PASSWORD

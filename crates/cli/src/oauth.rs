@@ -27,7 +27,7 @@ pub struct OAuthArgs {
     /// Trusts only the certificate authorities in this file for the token endpoint, instead of the system's
     #[arg(long, global = true, value_name = "FILE")]
     pub oauth_ca: Option<PathBuf>,
-    /// Logs in with the token in this file; OTTLA_OAUTH_TOKEN may have the token itself
+    /// Logs in with the token in this file, which is read again before the token expires; OTTLA_OAUTH_TOKEN may have the token itself
     #[arg(long, global = true, value_name = "FILE", conflicts_with_all = ["login_user", "oauth_endpoint", "oauth_client_id"])]
     pub oauth_token_file: Option<PathBuf>,
 }

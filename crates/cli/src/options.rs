@@ -17,6 +17,7 @@ use crate::copy::migrate::MigrateArgs;
 use crate::copy::restore::RestoreArgs;
 use crate::doctor::DoctorArgs;
 use crate::dump::options::DumpArgs;
+use crate::errors::ErrorsArgs;
 use crate::group::GroupArgs;
 use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
@@ -118,6 +119,8 @@ pub enum Command {
     Group(GroupArgs),
     /// Lists, describes and aborts transactions, and finds those that hang
     Transaction(TransactionArgs),
+    /// Lists the errors that brokers have answered: to which client, how often, and why
+    Errors(ErrorsArgs),
     /// Shows and changes settings of topics and brokers
     Config(ConfigArgs),
     /// Shows brokers, the metadata quorum, and unhealthy partitions; balances and drains brokers
@@ -141,6 +144,10 @@ pub enum Command {
     /// Serves a web page for the cluster, and prints its address
     Console(ConsoleArgs),
     /// Shows in one line whether the cluster is healthy; exit code 0 if it is
+    #[command(
+        after_help = "Budgets of the brokers that are nearly full are warnings, and do not change the exit code. Without \
+Describe on the cluster, neither they nor a quorum without a leader are detected."
+    )]
     Health,
     /// Checks a connection step by step: name, port, TLS, login, advertised addresses, rights, clock
     Doctor(DoctorArgs),
