@@ -58,11 +58,12 @@ mod throttle;
 mod tls;
 
 pub use admin::{
-    Acl, AclFilter, ActiveProducer, Admin, Cause, ClusterInfo, ConfigChange, ConfigEntry, ConfigSource,
-    ConfigSynonym, DescribedGroup, DescribedTransaction, Election, EligibleReplicas, Feature, Finding,
-    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
-    LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
-    QuotaEntity, QuotaKey, QuotaName, Reassignment, Resource, ShareOffset, User,
+    Acl, AclFilter, ActiveProducer, Admin, BudgetUsage, Cause, ClosedTopic, ClusterInfo, ConfigChange,
+    ConfigEntry, ConfigSource, ConfigSynonym, DescribedGroup, DescribedTransaction, Election,
+    EligibleReplicas, ErrorFilter, Feature, Finding, FutureReplica, GroupEvent, GroupExplanation,
+    GroupListing, GroupMember, GroupType, ListedTransaction, LogDirectory, NewPartitions, NewTopic,
+    OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity, QuotaKey, QuotaName,
+    Reassignment, RememberedError, Report, Resource, ShareOffset, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

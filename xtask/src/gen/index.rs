@@ -168,6 +168,13 @@ fn error_code(out: &mut String, spec: &Spec) {
     for e in &spec.errors {
         line!(out, "            Self::{} => \"{}\",", names::pascal(&e.name), e.name);
     }
+    line!(
+        out,
+        "        }}\n    }}\n\n    /// What it means, as a sentence for people.\n    #[must_use]\n    pub const fn description(self) -> &'static str {{\n        match self {{"
+    );
+    for e in &spec.errors {
+        line!(out, "            Self::{} => {:?},", names::pascal(&e.name), e.description);
+    }
     let retriable: Vec<String> = spec
         .errors
         .iter()

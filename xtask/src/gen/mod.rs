@@ -15,6 +15,7 @@ macro_rules! line {
 
 mod docs;
 mod error_codes;
+mod errors;
 mod index;
 mod names;
 mod parse;

@@ -1,7 +1,7 @@
 //! Generates the structs of messages with their `read` and `write`.
 
 use super::spec::{Field, Kind, MaybeRange, Message, Range, Struct, Type};
-use super::{error_codes, names};
+use super::{error_codes, errors, names};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The context in which one message is generated.
@@ -117,6 +117,9 @@ impl Context<'_> {
         self.read(out, s, top);
         self.write(out, s, top);
         if let Some(method) = self.error_codes(s) {
+            line!(out, "\n{method}");
+        }
+        if let Some(method) = errors::visitor(self.message, s) {
             line!(out, "\n{method}");
         }
         line!(out, "}}\n");
@@ -485,11 +488,12 @@ impl Context<'_> {
         let key = m.key.map_or("None".to_owned(), |k| format!("Some({k})"));
         let flexible = m.flexible.map_or("None".to_owned(), |r| format!("Some({})", r.min));
         let visit = self.error_codes(s).map_or("", |_| VISIT);
+        let errors = errors::trait_method(m).unwrap_or_default();
         let throttle = if s.fields.iter().any(|f| self.is_throttle_time(f)) { THROTTLE } else { "" };
         let unchanged = if s.fields.iter().any(|f| f.name == "ChangedNothing") { UNCHANGED } else { "" };
         line!(
             out,
-            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}{throttle}{unchanged}\n}}\n",
+            "impl crate::wire::Message for {name} {{\n    const NAME: &'static str = \"{name}\";\n    const KEY: Option<i16> = {key};\n    const VERSIONS: (i16, i16) = ({min}, {max});\n    const FLEXIBLE_SINCE: Option<i16> = {flexible};\n\n    fn read(r: &mut Reader, version: i16) -> Self {{\n        Self::read(r, version)\n    }}\n\n    fn write(&self, w: &mut Writer, version: i16) {{\n        self.write(w, version);\n    }}{visit}{errors}{throttle}{unchanged}\n}}\n",
             name = s.name,
             min = m.versions.min,
             max = m.versions.max,

@@ -54,7 +54,7 @@ pub struct PartitionExplanation {
     pub member_id: Option<String>,
     /// The member that it was assigned to before, if any.
     pub previous_member_id: Option<String>,
-    /// The generation in which its member got it.
+    /// The generation in which its member got it; -1 if it has an offset, but no member is known to have had it.
     pub since_generation: i32,
     /// The reason, for people.
     pub reason: String,
@@ -105,6 +105,6 @@ impl Admin {
     }
 }
 
-fn not_empty(text: &Str) -> Option<String> {
+pub(super) fn not_empty(text: &Str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_string())
 }

@@ -62,6 +62,17 @@ impl crate::wire::Message for AddOffsetsToTxnRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        if !self.transactional_id.is_empty() {
+            subject.transactional_id = &self.transactional_id;
+        }
+        if !self.group_id.is_empty() {
+            subject.group_id = &self.group_id;
+        }
+        subject
+    }
 }
 
 /// Adds a group's offsets to a transaction.
@@ -100,6 +111,17 @@ impl AddOffsetsToTxnResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 impl crate::wire::Message for AddOffsetsToTxnResponse {
@@ -118,6 +140,14 @@ impl crate::wire::Message for AddOffsetsToTxnResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {

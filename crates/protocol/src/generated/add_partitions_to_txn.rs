@@ -95,6 +95,14 @@ impl crate::wire::Message for AddPartitionsToTxnRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        if !self.v3_and_below_transactional_id.is_empty() {
+            subject.transactional_id = &self.v3_and_below_transactional_id;
+        }
+        subject
+    }
 }
 
 /// Part of `AddPartitionsToTxnRequest`.
@@ -249,6 +257,19 @@ impl AddPartitionsToTxnResponse {
         self.results_by_transaction.iter().for_each(|x| x.error_codes(f));
         self.results_by_topic_v3_and_below.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+        self.results_by_transaction.iter().for_each(|x| x.errors(subject, f));
+        self.results_by_topic_v3_and_below.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for AddPartitionsToTxnResponse {
@@ -267,6 +288,14 @@ impl crate::wire::Message for AddPartitionsToTxnResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -310,6 +339,18 @@ impl AddPartitionsToTxnResult {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topic_results.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.transactional_id.is_empty() {
+            subject.transactional_id = &self.transactional_id;
+        }
+        self.topic_results.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 /// Part of `AddPartitionsToTxnResponse`.
@@ -344,6 +385,18 @@ impl AddPartitionsToTxnTopicResult {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.results_by_partition.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.name.is_empty() {
+            subject.topic = &self.name;
+        }
+        self.results_by_partition.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 /// Part of `AddPartitionsToTxnResponse`.
@@ -377,5 +430,17 @@ impl AddPartitionsToTxnPartitionResult {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.partition_error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.partition_error_code != 0 {
+            f(crate::wire::ResponseError { code: self.partition_error_code, message: None, subject });
+        }
     }
 }

@@ -146,6 +146,15 @@ impl AlterReplicaLogDirsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.results.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.results.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for AlterReplicaLogDirsResponse {
@@ -164,6 +173,14 @@ impl crate::wire::Message for AlterReplicaLogDirsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -203,6 +220,18 @@ impl AlterReplicaLogDirPartitionResult {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 /// Part of `AlterReplicaLogDirsResponse`.
@@ -236,5 +265,17 @@ impl AlterReplicaLogDirTopicResult {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.topic_name.is_empty() {
+            subject.topic = &self.topic_name;
+        }
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }

@@ -190,6 +190,18 @@ impl AssignReplicasToDirsResponse {
         f(self.error_code);
         self.directories.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+        self.directories.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for AssignReplicasToDirsResponse {
@@ -208,6 +220,14 @@ impl crate::wire::Message for AssignReplicasToDirsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -247,6 +267,18 @@ impl ResponsePartitionData {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 /// Part of `AssignReplicasToDirsResponse`.
@@ -281,6 +313,16 @@ impl ResponseTopicData {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.topic_id = self.topic_id;
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 /// Part of `AssignReplicasToDirsResponse`.
@@ -314,5 +356,14 @@ impl ResponseDirectoryData {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topics.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.topics.iter().for_each(|x| x.errors(subject, f));
     }
 }

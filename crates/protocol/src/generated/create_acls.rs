@@ -152,6 +152,15 @@ impl CreateAclsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.results.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.results.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for CreateAclsResponse {
@@ -170,6 +179,14 @@ impl crate::wire::Message for CreateAclsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -208,5 +225,20 @@ impl AclCreationResult {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
     }
 }

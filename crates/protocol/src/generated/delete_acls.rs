@@ -152,6 +152,15 @@ impl DeleteAclsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.filter_results.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.filter_results.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DeleteAclsResponse {
@@ -170,6 +179,14 @@ impl crate::wire::Message for DeleteAclsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -254,6 +271,22 @@ impl DeleteAclsMatchingAcl {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.set_resource(self.resource_type, &self.resource_name);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `DeleteAclsResponse`.
@@ -292,5 +325,21 @@ impl DeleteAclsFilterResult {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
         self.matching_acls.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+        self.matching_acls.iter().for_each(|x| x.errors(subject, f));
     }
 }

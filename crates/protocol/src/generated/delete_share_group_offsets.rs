@@ -54,6 +54,14 @@ impl crate::wire::Message for DeleteShareGroupOffsetsRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        if !self.group_id.is_empty() {
+            subject.group_id = &self.group_id;
+        }
+        subject
+    }
 }
 
 /// Part of `DeleteShareGroupOffsetsRequest`.
@@ -126,6 +134,22 @@ impl DeleteShareGroupOffsetsResponse {
         f(self.error_code);
         self.responses.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+        self.responses.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DeleteShareGroupOffsetsResponse {
@@ -144,6 +168,14 @@ impl crate::wire::Message for DeleteShareGroupOffsetsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -190,5 +222,24 @@ impl DeleteShareGroupOffsetsResponseTopic {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.topic_name.is_empty() {
+            subject.topic = &self.topic_name;
+        }
+        subject.topic_id = self.topic_id;
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
     }
 }

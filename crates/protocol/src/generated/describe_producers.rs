@@ -117,6 +117,15 @@ impl DescribeProducersResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topics.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.topics.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DescribeProducersResponse {
@@ -135,6 +144,14 @@ impl crate::wire::Message for DescribeProducersResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -241,6 +258,22 @@ impl PartitionResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `DescribeProducersResponse`.
@@ -274,5 +307,17 @@ impl TopicResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.name.is_empty() {
+            subject.topic = &self.name;
+        }
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }

@@ -159,6 +159,22 @@ impl DescribeQuorumResponse {
         f(self.error_code);
         self.topics.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+        self.topics.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DescribeQuorumResponse {
@@ -177,6 +193,14 @@ impl crate::wire::Message for DescribeQuorumResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 }
 
@@ -240,6 +264,22 @@ impl ResponsePartitionData {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `DescribeQuorumResponse`.
@@ -273,6 +313,18 @@ impl ResponseTopicData {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.topic_name.is_empty() {
+            subject.topic = &self.topic_name;
+        }
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }
 

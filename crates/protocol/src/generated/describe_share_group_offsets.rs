@@ -146,6 +146,15 @@ impl DescribeShareGroupOffsetsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.groups.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.groups.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DescribeShareGroupOffsetsResponse {
@@ -164,6 +173,14 @@ impl crate::wire::Message for DescribeShareGroupOffsetsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -237,6 +254,22 @@ impl DescribeShareGroupOffsetsResponsePartition {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `DescribeShareGroupOffsetsResponse`.
@@ -274,6 +307,19 @@ impl DescribeShareGroupOffsetsResponseTopic {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.topic_name.is_empty() {
+            subject.topic = &self.topic_name;
+        }
+        subject.topic_id = self.topic_id;
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }
 
@@ -317,5 +363,24 @@ impl DescribeShareGroupOffsetsResponseGroup {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topics.iter().for_each(|x| x.error_codes(f));
         f(self.error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.group_id.is_empty() {
+            subject.group_id = &self.group_id;
+        }
+        self.topics.iter().for_each(|x| x.errors(subject, f));
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
     }
 }

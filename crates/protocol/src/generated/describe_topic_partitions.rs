@@ -165,6 +165,15 @@ impl DescribeTopicPartitionsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topics.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.topics.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DescribeTopicPartitionsResponse {
@@ -183,6 +192,14 @@ impl crate::wire::Message for DescribeTopicPartitionsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -267,6 +284,18 @@ impl DescribeTopicPartitionsResponsePartition {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 /// Part of `DescribeTopicPartitionsResponse`.
@@ -331,5 +360,19 @@ impl DescribeTopicPartitionsResponseTopic {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.topic = self.name.as_deref().unwrap_or(subject.topic);
+        subject.topic_id = self.topic_id;
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }

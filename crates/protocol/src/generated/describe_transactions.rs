@@ -88,6 +88,15 @@ impl DescribeTransactionsResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.transaction_states.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.transaction_states.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for DescribeTransactionsResponse {
@@ -106,6 +115,14 @@ impl crate::wire::Message for DescribeTransactionsResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -197,5 +214,19 @@ impl TransactionState {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.transactional_id.is_empty() {
+            subject.transactional_id = &self.transactional_id;
+        }
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
     }
 }

@@ -108,6 +108,12 @@ impl crate::wire::Message for InitProducerIdRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        subject.transactional_id = self.transactional_id.as_deref().unwrap_or(subject.transactional_id);
+        subject
+    }
 }
 
 /// Assigns a producer id and epoch, for idempotent and transactional producers.
@@ -180,6 +186,17 @@ impl InitProducerIdResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 impl crate::wire::Message for InitProducerIdResponse {
@@ -198,6 +215,14 @@ impl crate::wire::Message for InitProducerIdResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {

@@ -72,6 +72,14 @@ impl crate::wire::Message for LeaveGroupRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        if !self.group_id.is_empty() {
+            subject.group_id = &self.group_id;
+        }
+        subject
+    }
 }
 
 /// Part of `LeaveGroupRequest`.
@@ -172,6 +180,18 @@ impl LeaveGroupResponse {
         f(self.error_code);
         self.members.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+        self.members.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for LeaveGroupResponse {
@@ -190,6 +210,14 @@ impl crate::wire::Message for LeaveGroupResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -236,5 +264,16 @@ impl MemberResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
     }
 }

@@ -49,6 +49,7 @@ pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
 pub mod envelope;
+pub mod explain_broker;
 pub mod explain_clients;
 pub mod explain_groups;
 pub mod fetch;
@@ -290,6 +291,8 @@ pub enum ApiKey {
     AlterCopies = 1014,
     /// Stores a group's offsets from another cluster, for topics that AlterCopies has closed. The group may have members, and offsets that its clients have committed are kept.
     CommitCopiedOffsets = 1015,
+    /// Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.
+    ExplainBroker = 1016,
 }
 
 impl ApiKey {
@@ -387,6 +390,7 @@ impl ApiKey {
         Self::AppendBatches,
         Self::AlterCopies,
         Self::CommitCopiedOffsets,
+        Self::ExplainBroker,
     ];
 
     /// The API with this key, if it is defined.
@@ -485,6 +489,7 @@ impl ApiKey {
             1013 => Self::AppendBatches,
             1014 => Self::AlterCopies,
             1015 => Self::CommitCopiedOffsets,
+            1016 => Self::ExplainBroker,
             _ => return None,
         })
     }
@@ -591,6 +596,7 @@ impl ApiKey {
             Self::AppendBatches => "AppendBatches",
             Self::AlterCopies => "AlterCopies",
             Self::CommitCopiedOffsets => "CommitCopiedOffsets",
+            Self::ExplainBroker => "ExplainBroker",
         }
     }
 
@@ -690,6 +696,7 @@ impl ApiKey {
             Self::AppendBatches => Some((0, 0)),
             Self::AlterCopies => Some((0, 0)),
             Self::CommitCopiedOffsets => Some((0, 0)),
+            Self::ExplainBroker => Some((0, 0)),
         }
     }
 
@@ -789,6 +796,7 @@ impl ApiKey {
             Self::AppendBatches => Some((0, 0)),
             Self::AlterCopies => Some((0, 0)),
             Self::CommitCopiedOffsets => Some((0, 0)),
+            Self::ExplainBroker => Some((0, 0)),
         }
     }
 
@@ -888,6 +896,7 @@ impl ApiKey {
             Self::AppendBatches => (0, 0),
             Self::AlterCopies => (0, 0),
             Self::CommitCopiedOffsets => (0, 0),
+            Self::ExplainBroker => (0, 0),
         }
     }
 
@@ -987,6 +996,7 @@ impl ApiKey {
             Self::AppendBatches => Some(0),
             Self::AlterCopies => Some(0),
             Self::CommitCopiedOffsets => Some(0),
+            Self::ExplainBroker => Some(0),
         }
     }
 
@@ -1734,6 +1744,183 @@ impl ErrorCode {
             Self::GroupDeletionFailed => "GROUP_DELETION_FAILED",
             Self::StreamsTopologyDescriptionUpdateFailed => "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED",
             Self::ControllerIdNotRegistered => "CONTROLLER_ID_NOT_REGISTERED",
+        }
+    }
+
+    /// What it means, as a sentence for people.
+    #[must_use]
+    pub const fn description(self) -> &'static str {
+        match self {
+            Self::UnknownServerError => "Unexpected error of the broker.",
+            Self::None => "Success.",
+            Self::OffsetOutOfRange => "The offset is outside of the partition's log.",
+            Self::CorruptMessage => "The record batch is corrupt: its checksum or format is invalid.",
+            Self::UnknownTopicOrPartition => "The broker does not know the topic or partition.",
+            Self::InvalidFetchSize => "The requested fetch size is invalid.",
+            Self::LeaderNotAvailable => "The partition has no leader at the moment.",
+            Self::NotLeaderOrFollower => "This broker does not lead the partition, or has no replica of it.",
+            Self::RequestTimedOut => "The request timed out.",
+            Self::BrokerNotAvailable => "The broker is not available.",
+            Self::ReplicaNotAvailable => "The replica is not available.",
+            Self::MessageTooLarge => "The record batch exceeds the topic's `max.message.bytes`.",
+            Self::StaleControllerEpoch => "A newer controller has taken over.",
+            Self::OffsetMetadataTooLarge => "The text committed with an offset is too long.",
+            Self::NetworkException => "The connection was lost.",
+            Self::CoordinatorLoadInProgress => "The coordinator is still loading its state.",
+            Self::CoordinatorNotAvailable => "No coordinator is available at the moment.",
+            Self::NotCoordinator => "This broker is not the coordinator of the group or transactional id.",
+            Self::InvalidTopicException => {
+                "The topic's name is invalid, or clients may not write to the topic."
+            }
+            Self::RecordListTooLarge => "The record batch is larger than a log segment.",
+            Self::NotEnoughReplicas => {
+                "Fewer replicas are in sync than `min.insync.replicas`; nothing was written."
+            }
+            Self::NotEnoughReplicasAfterAppend => {
+                "The records were written, but then fewer replicas were in sync than `min.insync.replicas`."
+            }
+            Self::InvalidRequiredAcks => "Acks must be 0, 1 or -1.",
+            Self::IllegalGeneration => "The generation in the request is not the group's current one.",
+            Self::InconsistentGroupProtocol => {
+                "The member has no protocol in common with the other members of the group."
+            }
+            Self::InvalidGroupId => "The group id is invalid.",
+            Self::UnknownMemberId => "The group has no member with this id.",
+            Self::InvalidSessionTimeout => "The session timeout is outside of the broker's limits.",
+            Self::RebalanceInProgress => "The group is rebalancing; the member has to rejoin.",
+            Self::InvalidCommitOffsetSize => "The offset commit is too large.",
+            Self::TopicAuthorizationFailed => "The client is not authorized for the topic.",
+            Self::GroupAuthorizationFailed => "The client is not authorized for the group.",
+            Self::ClusterAuthorizationFailed => "The client is not authorized for the cluster.",
+            Self::InvalidTimestamp => "The timestamp is outside of the range that the topic allows.",
+            Self::UnsupportedSaslMechanism => "The listener does not support this SASL mechanism.",
+            Self::IllegalSaslState => "The request is not allowed at this point of the SASL exchange.",
+            Self::UnsupportedVersion => "The broker does not support this version of the API.",
+            Self::TopicAlreadyExists => "A topic with this name exists already.",
+            Self::InvalidPartitions => "The number of partitions is invalid.",
+            Self::InvalidReplicationFactor => {
+                "The replication factor is invalid, or there are too few brokers for it."
+            }
+            Self::InvalidReplicaAssignment => "The requested assignment of replicas is invalid.",
+            Self::InvalidConfig => "A configuration key or value is invalid.",
+            Self::NotController => "This node is not the active controller.",
+            Self::InvalidRequest => "The request is invalid.",
+            Self::UnsupportedForMessageFormat => "The format of the records does not support the request.",
+            Self::PolicyViolation => "A policy of the cluster forbids the request.",
+            Self::OutOfOrderSequenceNumber => {
+                "The sequence number is not the next one: an earlier batch of the producer is missing."
+            }
+            Self::DuplicateSequenceNumber => "The record batch was already written.",
+            Self::InvalidProducerEpoch => "A newer producer with the same producer id is active.",
+            Self::InvalidTxnState => "The state of the transaction does not allow the request.",
+            Self::InvalidProducerIdMapping => "The producer id does not belong to the transactional id.",
+            Self::InvalidTransactionTimeout => "The transaction timeout exceeds the broker's limit.",
+            Self::ConcurrentTransactions => "The producer's previous transaction is not completed yet.",
+            Self::TransactionCoordinatorFenced => "A newer transaction coordinator has taken over.",
+            Self::TransactionalIdAuthorizationFailed => {
+                "The client is not authorized for the transactional id."
+            }
+            Self::SecurityDisabled => "The broker has no authorizer.",
+            Self::OperationNotAttempted => {
+                "Not attempted, for example because another part of the request failed."
+            }
+            Self::KafkaStorageError => "The log directory has failed or is full.",
+            Self::LogDirNotFound => "The broker has no such log directory.",
+            Self::SaslAuthenticationFailed => "The credentials are invalid.",
+            Self::UnknownProducerId => "The broker has no state of this producer id.",
+            Self::ReassignmentInProgress => "The partition is being reassigned.",
+            Self::DelegationTokenAuthDisabled => "",
+            Self::DelegationTokenNotFound => "",
+            Self::DelegationTokenOwnerMismatch => "",
+            Self::DelegationTokenRequestNotAllowed => "",
+            Self::DelegationTokenAuthorizationFailed => "",
+            Self::DelegationTokenExpired => "",
+            Self::InvalidPrincipalType => "",
+            Self::NonEmptyGroup => "The group still has members.",
+            Self::GroupIdNotFound => "There is no group with this id.",
+            Self::FetchSessionIdNotFound => {
+                "The broker does not know the fetch session; the client has to open a new one."
+            }
+            Self::InvalidFetchSessionEpoch => "The session epoch is not the next one of the fetch session.",
+            Self::ListenerNotFound => {
+                "The leader has no listener with the name of the one that the client uses."
+            }
+            Self::TopicDeletionDisabled => "The cluster does not allow the deletion of topics.",
+            Self::FencedLeaderEpoch => "The client's leader epoch is older than the broker's.",
+            Self::UnknownLeaderEpoch => "The client's leader epoch is newer than the broker's.",
+            Self::UnsupportedCompressionType => {
+                "The requested version of the API does not support the compression type."
+            }
+            Self::StaleBrokerEpoch => "The broker epoch is outdated, since the broker has registered again.",
+            Self::OffsetNotAvailable => "The new leader does not know its high watermark yet.",
+            Self::MemberIdRequired => "The member has to join again with the member id in the response.",
+            Self::PreferredLeaderNotAvailable => "The preferred leader is offline or not in sync.",
+            Self::GroupMaxSizeReached => "The group has reached its maximum size.",
+            Self::FencedInstanceId => {
+                "Another member with the same `group.instance.id` has replaced this one."
+            }
+            Self::EligibleLeadersNotAvailable => "No replica is eligible to lead the partition.",
+            Self::ElectionNotNeeded => "The partition already has the right leader.",
+            Self::NoReassignmentInProgress => "The partition is not being reassigned.",
+            Self::GroupSubscribedToTopic => "The group is still subscribed to the topic.",
+            Self::InvalidRecord => "A record is invalid.",
+            Self::UnstableOffsetCommit => "An open transaction may still change the committed offsets.",
+            Self::ThrottlingQuotaExceeded => "The client has exceeded a quota.",
+            Self::ProducerFenced => "A newer producer with the same transactional id is active.",
+            Self::ResourceNotFound => "There is no such resource.",
+            Self::DuplicateResource => "The request names a resource more than once.",
+            Self::UnacceptableCredential => {
+                "The new credential is not acceptable, for example because of its number of iterations."
+            }
+            Self::InconsistentVoterSet => "The sender or receiver is not a voter of the quorum.",
+            Self::InvalidUpdateVersion => "The requested level of the feature is invalid.",
+            Self::FeatureUpdateFailed => "The features could not be updated.",
+            Self::PrincipalDeserializationFailure => {
+                "The principal of a forwarded request cannot be decoded."
+            }
+            Self::SnapshotNotFound => "There is no such snapshot.",
+            Self::PositionOutOfRange => "The position is outside of the snapshot.",
+            Self::UnknownTopicId => "The broker does not know the topic id.",
+            Self::DuplicateBrokerRegistration => "Another running broker has registered with this id.",
+            Self::BrokerIdNotRegistered => "No broker with this id is registered.",
+            Self::InconsistentTopicId => "The topic id in the request is not that of the partition's log.",
+            Self::InconsistentClusterId => "The cluster id in the request is not this cluster's.",
+            Self::TransactionalIdNotFound => "The transactional id is unknown.",
+            Self::FetchSessionTopicIdError => "The fetch session mixes topic names and ids.",
+            Self::IneligibleReplica => "The replica cannot be added to the in-sync replicas.",
+            Self::NewLeaderElected => "The change was made, and another broker has become the leader.",
+            Self::OffsetMovedToTieredStorage => "The offset is only available in tiered storage.",
+            Self::FencedMemberEpoch => "The member epoch is not valid any more; the member has to rejoin.",
+            Self::UnreleasedInstanceId => "Another member still uses the instance id.",
+            Self::UnsupportedAssignor => "The coordinator does not support the assignor.",
+            Self::StaleMemberEpoch => {
+                "The member epoch is outdated; the next heartbeat returns the current one."
+            }
+            Self::MismatchedEndpointType => {
+                "The request is for the other kind of node, brokers or controllers."
+            }
+            Self::UnsupportedEndpointType => "Nodes of this kind cannot be described.",
+            Self::UnknownControllerId => "There is no controller with this id.",
+            Self::UnknownSubscriptionId => "",
+            Self::TelemetryTooLarge => "",
+            Self::InvalidRegistration => "The controller rejected the registration.",
+            Self::TransactionAbortable => "The producer has to abort the transaction, and can then continue.",
+            Self::InvalidRecordState => "The state of the record does not allow the acknowledgement.",
+            Self::ShareSessionNotFound => "",
+            Self::InvalidShareSessionEpoch => "",
+            Self::FencedStateEpoch => "The state epoch of the share partition does not match.",
+            Self::InvalidVoterKey => "The id or directory id of the node is not the expected one.",
+            Self::DuplicateVoter => "The node is already a voter.",
+            Self::VoterNotFound => "The quorum has no such voter.",
+            Self::InvalidRegularExpression => "The regular expression is invalid.",
+            Self::RebootstrapRequired => "The client has to connect to its bootstrap servers again.",
+            Self::StreamsInvalidTopology => "",
+            Self::StreamsInvalidTopologyEpoch => "",
+            Self::StreamsTopologyFenced => "",
+            Self::ShareSessionLimitReached => "",
+            Self::GroupDeletionFailed => "The group could not be deleted; the message says why.",
+            Self::StreamsTopologyDescriptionUpdateFailed => "",
+            Self::ControllerIdNotRegistered => "No controller with this id is registered.",
         }
     }
 

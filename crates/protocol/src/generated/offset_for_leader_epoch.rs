@@ -170,6 +170,15 @@ impl OffsetForLeaderEpochResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.topics.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.topics.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for OffsetForLeaderEpochResponse {
@@ -188,6 +197,14 @@ impl crate::wire::Message for OffsetForLeaderEpochResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -241,6 +258,18 @@ impl EpochEndOffset {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError { code: self.error_code, message: None, subject });
+        }
+    }
 }
 
 /// Part of `OffsetForLeaderEpochResponse`.
@@ -274,5 +303,17 @@ impl OffsetForLeaderTopicResult {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.topic.is_empty() {
+            subject.topic = &self.topic;
+        }
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }

@@ -62,6 +62,12 @@ impl crate::wire::Message for ProduceRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        subject.transactional_id = self.transactional_id.as_deref().unwrap_or(subject.transactional_id);
+        subject
+    }
 }
 
 /// Part of `ProduceRequest`.
@@ -185,6 +191,15 @@ impl ProduceResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.responses.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.responses.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for ProduceResponse {
@@ -203,6 +218,14 @@ impl crate::wire::Message for ProduceResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -373,6 +396,22 @@ impl PartitionProduceResponse {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `ProduceResponse`.
@@ -418,6 +457,19 @@ impl TopicProduceResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partition_responses.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if !self.name.is_empty() {
+            subject.topic = &self.name;
+        }
+        subject.topic_id = self.topic_id;
+        self.partition_responses.iter().for_each(|x| x.errors(subject, f));
     }
 }
 

@@ -121,6 +121,12 @@ impl crate::wire::Message for ShareFetchRequest {
     fn write(&self, w: &mut Writer, version: i16) {
         self.write(w, version);
     }
+
+    fn subject(&self) -> crate::wire::Subject<'_> {
+        let mut subject = crate::wire::Subject::default();
+        subject.group_id = self.group_id.as_deref().unwrap_or(subject.group_id);
+        subject
+    }
 }
 
 /// Part of `ShareFetchRequest`.
@@ -298,6 +304,22 @@ impl ShareFetchResponse {
         f(self.error_code);
         self.responses.iter().for_each(|x| x.error_codes(f));
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+        self.responses.iter().for_each(|x| x.errors(subject, f));
+    }
 }
 
 impl crate::wire::Message for ShareFetchResponse {
@@ -316,6 +338,14 @@ impl crate::wire::Message for ShareFetchResponse {
 
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.error_codes(f);
+    }
+
+    fn errors<'a>(
+        &'a self,
+        subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        self.errors(subject, f);
     }
 
     fn throttle_time_ms(&self) -> i32 {
@@ -441,6 +471,29 @@ impl PartitionData {
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         f(self.error_code);
     }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.partition = Some(self.partition_index);
+        if self.error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.error_code,
+                message: self.error_message.as_deref(),
+                subject,
+            });
+        }
+        if self.acknowledge_error_code != 0 {
+            f(crate::wire::ResponseError {
+                code: self.acknowledge_error_code,
+                message: self.acknowledge_error_message.as_deref(),
+                subject,
+            });
+        }
+    }
 }
 
 /// Part of `ShareFetchResponse`.
@@ -474,6 +527,16 @@ impl ShareFetchableTopicResponse {
     /// Calls `f` with each error code, including 0.
     pub fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         self.partitions.iter().for_each(|x| x.error_codes(f));
+    }
+
+    /// Calls `f` with each error and what it is about.
+    pub fn errors<'a>(
+        &'a self,
+        mut subject: crate::wire::Subject<'a>,
+        f: &mut dyn FnMut(crate::wire::ResponseError<'a>),
+    ) {
+        subject.topic_id = self.topic_id;
+        self.partitions.iter().for_each(|x| x.errors(subject, f));
     }
 }
 

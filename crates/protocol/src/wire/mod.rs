@@ -3,11 +3,13 @@
 
 mod reader;
 mod str;
+mod subject;
 mod tags;
 mod writer;
 
 pub use reader::{DecodeError, Reader};
 pub use str::Str;
+pub use subject::{ResponseError, Subject};
 pub use tags::{Tags, UnknownTag};
 pub use writer::{EncodeError, Encoded, Splice, Writer};
 
@@ -32,6 +34,14 @@ pub trait Message: Sized + Default {
     /// Calls `f` with each error code of a response, including 0. Other messages have none.
     fn error_codes(&self, f: &mut dyn FnMut(i16)) {
         let _nothing_to_visit = f;
+    }
+    /// Calls `f` with each error of a response. `subject` is that of the request, to which the response adds what it names itself.
+    fn errors<'a>(&'a self, subject: Subject<'a>, f: &mut dyn FnMut(ResponseError<'a>)) {
+        let _nothing_to_visit = (subject, f);
+    }
+    /// The group and the transactional id that a request as a whole is about.
+    fn subject(&self) -> Subject<'_> {
+        Subject::default()
     }
     /// How long the receiver of a response has to pause because of a quota; 0 for messages without that field.
     fn throttle_time_ms(&self) -> i32 {

@@ -48,6 +48,7 @@ mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
 mod envelope;
+mod explain_broker;
 mod explain_clients;
 mod explain_groups;
 mod fetch;
@@ -198,6 +199,8 @@ pub static ALL: &[&Schema] = &[
     &end_txn::END_TXN_RESPONSE,
     &envelope::ENVELOPE_REQUEST,
     &envelope::ENVELOPE_RESPONSE,
+    &explain_broker::EXPLAIN_BROKER_REQUEST,
+    &explain_broker::EXPLAIN_BROKER_RESPONSE,
     &explain_clients::EXPLAIN_CLIENTS_REQUEST,
     &explain_clients::EXPLAIN_CLIENTS_RESPONSE,
     &explain_groups::EXPLAIN_GROUPS_REQUEST,
