@@ -93,6 +93,12 @@ async fn the_client_crate_speaks_tls() {
     assert_eq!(client.admin().describe_cluster().await.expect("a cluster").brokers.len(), 1);
     let stranger = connect(known.authorities(files.path("other.pem"))).await.expect_err("another authority");
     assert!(stranger.to_string().contains("TLS"), "{stranger}");
+    let logged = r#"error="TLS_HANDSHAKE_FAILED""#;
+    wait_until(Duration::from_secs(20), logged, || broker.log_text().contains(logged).then_some(()));
+    let errors = client.admin().list_errors(&Default::default()).await.expect("the errors").entries;
+    let is_told =
+        |it: &ottla_client_sdk::RememberedError| it.user.is_none() && it.error == "TLS_HANDSHAKE_FAILED";
+    assert!(errors.iter().any(is_told), "{errors:?}");
     drop(broker);
 }
 

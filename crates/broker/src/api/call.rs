@@ -1,18 +1,23 @@
-//! Encodes the reply to a request, and counts it.
+//! Encodes the reply to a request and counts it. The errors of all replies are remembered here.
 
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
-use ottla_protocol::wire::{Message, Writer};
+use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
+use ottla_protocol::ids::Uuid;
+use ottla_protocol::wire::{Message, ResponseError, Subject, Writer};
 use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
-use ottla_transport::server::{Answer, Body, Reply, ReplyFrame, Splice};
+use ottla_transport::server::{Answer, Body, ConnectionInfo, Reply, ReplyFrame, Splice};
 
 use crate::admission::quotas::Meter;
+use crate::api::reasons;
 use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
+use crate::limits::RESPONSE_ERRORS_MAX;
+use crate::observations::errors::Occurrence;
+use crate::observations::recent::{Sender, cut};
 
 /// One request on its way to its reply.
 pub(crate) struct Call {
@@ -20,7 +25,12 @@ pub(crate) struct Call {
     /// Version of the request and of its reply.
     pub version: i16,
     correlation_id: i32,
-    received: Instant,
+    pub received: Instant,
+    pub connection: Arc<ConnectionInfo>,
+    /// `None` if it is the connection's. It and the next two are copies, since the request's frame must not stay in memory.
+    client_id: Option<Box<str>>,
+    group_id: Box<str>,
+    transactional_id: Box<str>,
     /// The broker that answers.
     pub state: Arc<State>,
     /// `None` if no quota applies.
@@ -30,13 +40,39 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn new(
         state: Arc<State>,
+        connection: Arc<ConnectionInfo>,
         key: ApiKey,
-        version: i16,
-        correlation_id: i32,
+        header: &RequestHeader,
         received: Instant,
-        meter: Option<Arc<Meter>>,
     ) -> Self {
-        Self { key, version, correlation_id, received, state, meter }
+        let client_id = cut(header.client_id.as_deref().unwrap_or_default());
+        Self {
+            key,
+            version: header.request_api_version,
+            correlation_id: header.correlation_id,
+            received,
+            client_id: (!connection.set_client_id(client_id)).then(|| client_id.into()),
+            connection,
+            group_id: Box::default(),
+            transactional_id: Box::default(),
+            state,
+            meter: None,
+        }
+    }
+
+    /// Notes the group and the transactional id of the request, which few responses repeat.
+    pub(crate) fn set_subject(&mut self, subject: Subject<'_>) {
+        (self.group_id, self.transactional_id) =
+            (cut(subject.group_id).into(), cut(subject.transactional_id).into());
+    }
+
+    pub(crate) fn subject(&self) -> Subject<'_> {
+        Subject { group_id: &self.group_id, transactional_id: &self.transactional_id, ..Subject::default() }
+    }
+
+    pub(crate) fn sender(&self) -> Sender<&str> {
+        let sender = Sender::of(&self.connection);
+        Sender { client_id: self.client_id.as_deref().unwrap_or(sender.client_id), ..sender }
     }
 
     /// The same call, to which no quota applies from here on.
@@ -52,7 +88,7 @@ impl Call {
     /// Encodes a response with `slices` of stored records, which go where the message has `Records::Spliced` with a length above 0. Closes
     /// the connection if the response exceeds `RESPONSE_BYTES_MAX` or cannot be encoded, such as an error text beyond 32,767 bytes.
     pub(crate) fn spliced<T: Message>(&self, response: &T, slices: Vec<LogSlice>) -> Answer {
-        self.count_errors(response);
+        self.note_errors(response, Delivery::Sent);
         let throttle_time_ms = self.meter.as_deref().map(Meter::throttle_time_ms);
         if let Some((connection, kind)) = self.meter.as_deref().and_then(Meter::muted) {
             self.state.observations.throttled(connection.id(), kind, connection.muted_for());
@@ -64,7 +100,11 @@ impl Call {
         self.finish();
         let encoded = match writer.finish() {
             Ok(encoded) => encoded,
-            Err(error) => return Answer::Close(format!("no reply to {}: {error}", self.key.name()).into()),
+            Err(error) => {
+                let reason = format!("no reply to {}: {error}", self.key.name());
+                self.remember(ErrorCode::UnknownServerError.name(), &reason);
+                return Answer::Close(reason.into());
+            }
         };
         let places = encoded.splices.iter().filter(|splice| splice.size_bytes > 0);
         let splices = places
@@ -104,11 +144,67 @@ impl Call {
         self.state.metrics.api(self.key.code()).error(code.code());
     }
 
-    /// Counts the errors that a reply carries.
-    pub(crate) fn count_errors<T: Message>(&self, response: &T) {
-        let api = self.state.metrics.api(self.key.code());
-        response.error_codes(&mut |code| api.error(code));
+    /// Remembers a refusal that no response has.
+    pub(crate) fn remember(&self, name: &'static str, reason: &str) {
+        let occurrence =
+            Occurrence { subject: self.subject(), ..Occurrence::new(Some(self.key), name, reason) };
+        self.state.errors.note(self.sender(), occurrence);
     }
+
+    /// Counts and remembers the errors that a response carries. Those of one topic's partitions are remembered as one.
+    pub(crate) fn note_errors<T: Message>(&self, response: &T, delivery: Delivery) {
+        let (mut noted, mut left_out) = (Vec::new(), 0);
+        response.errors(self.subject(), &mut |error| {
+            self.state.metrics.api(self.key.code()).error(error.code);
+            if noted.len() >= RESPONSE_ERRORS_MAX {
+                left_out += u64::from(self.patience_ms(&error, delivery) == Some(0));
+            } else if !noted.iter().rev().any(|before| whole(before) == whole(&error)) {
+                noted.push(error);
+                self.remember_error(error, delivery);
+            }
+        });
+        self.state.errors.lose(left_out);
+    }
+
+    fn patience_ms(&self, error: &ResponseError<'_>, delivery: Delivery) -> Option<i64> {
+        match delivery {
+            Delivery::Sent => reasons::patience_ms(self.key, ErrorCode::from_code(error.code)?),
+            Delivery::Dropped => Some(0),
+        }
+    }
+
+    fn remember_error(&self, error: ResponseError<'_>, delivery: Delivery) {
+        let (Some(code), Some(patience_ms)) =
+            (ErrorCode::from_code(error.code), self.patience_ms(&error, delivery))
+        else {
+            return;
+        };
+        let (image, mut subject) = (self.state.image(), error.subject);
+        match image.topic_by_id(&subject.topic_id).filter(|_| subject.topic.is_empty()) {
+            Some(topic) => subject.topic = &topic.name,
+            None => subject.topic_id = Uuid::ZERO,
+        }
+        let (reason, patience_ms) = match reasons::lack_of_room(self, code, &subject) {
+            Some(reason) => (error.message.unwrap_or(reason).into(), 0),
+            None => (reasons::reason(self, code, &ResponseError { subject, ..error }), patience_ms),
+        };
+        let occurrence =
+            Occurrence { api: Some(self.key), name: code.name(), subject, reason: &reason, patience_ms };
+        self.state.errors.note(self.sender(), occurrence);
+    }
+}
+
+/// The error without its partition.
+fn whole<'a>(error: &ResponseError<'a>) -> (i16, Subject<'a>) {
+    (error.code, Subject { partition: None, ..error.subject })
+}
+
+/// Whether the client gets a response.
+#[derive(Clone, Copy)]
+pub(crate) enum Delivery {
+    Sent,
+    /// With acks=0. The client does not retry, so that no error is part of the normal course.
+    Dropped,
 }
 
 /// A slice of a log as the body of a reply.

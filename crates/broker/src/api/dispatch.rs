@@ -1,21 +1,27 @@
 //! Finds the row of a request's API, and calls its handler. Frequent and cheap requests are handled on the connection's own task; handlers
 //! that have to wait return a future.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use ottla_protocol::generated::{ApiKey, RequestHeader};
+use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader};
 use ottla_protocol::wire::Reader;
-use ottla_transport::server::{ConnectionInfo, Reply, Service};
+use ottla_transport::server::{ConnectionInfo, Failure, Reply, Service};
 
 use crate::api::call::Call;
 use crate::api::metering;
-use crate::api::request::RawRequest;
+use crate::api::request::{RawRequest, STALE};
 use crate::api::security::sasl_authenticate;
 use crate::api::state::State;
 use crate::api::table::{self, Observed, takes_long};
 use crate::limits::{DECODED_BYTES_MAX, REQUEST_BYTES_INLINE_MAX};
+use crate::observations::errors::Occurrence;
+use crate::observations::recent::{Sender, cut};
+
+/// What is remembered of a request without a valid login. Kafka has no code for that.
+const LOGIN_REQUIRED: &str = "LOGIN_REQUIRED";
 
 /// The service behind every client listener.
 pub(crate) struct Dispatch {
@@ -56,28 +62,40 @@ impl Dispatch {
         if self.state.authentication.is_bare(connection) {
             return Ok(sasl_authenticate::handle_bare(&self.state, frame, connection));
         }
-        let (key, version) = key_and_version(&frame)?;
-        if let Some(why) = self.state.authentication.refusal(connection, key) {
-            return Err(format!("{} {why}", key.name()));
-        }
+        let invalid = ErrorCode::InvalidRequest.name();
+        let closing = |api, name, reason| self.closing(Sender::of(connection), api, name, reason);
+        let (key, version) = key_and_version(&frame).map_err(|reason| closing(None, invalid, reason))?;
         let frame_bytes = frame.len();
         let mut reader = Reader::bounded(frame, DECODED_BYTES_MAX);
         let header = RequestHeader::read(&mut reader, key.request_header_version(version));
-        reader.check().map_err(|error| format!("invalid request header: {error}"))?;
+        reader
+            .check()
+            .map_err(|error| closing(Some(key), invalid, format!("invalid request header: {error}")))?;
+        let mut call = Call::new(self.state.clone(), connection.clone(), key, &header, received);
+        let closing = |name, reason| {
+            let client_id = cut(header.client_id.as_deref().unwrap_or_default());
+            self.closing(Sender { client_id, ..Sender::of(connection) }, Some(key), name, reason)
+        };
+        if let Some(why) = self.state.authentication.refusal(connection, key) {
+            return Err(closing(LOGIN_REQUIRED, format!("{} {why}", key.name())));
+        }
+        let unsupported = |reason| closing(ErrorCode::UnsupportedVersion.name(), reason);
         let (api, (oldest, newest)) = table::find(key)
             .zip(key.served_versions())
-            .ok_or_else(|| format!("{} is not supported", key.name()))?;
+            .ok_or_else(|| unsupported(format!("{} is not supported", key.name())))?;
         let meter = metering::meter(&self.state, connection, key, api.quota, header.client_id.as_deref());
-        let call =
-            Call::new(self.state.clone(), key, version, header.correlation_id, received, meter.clone());
+        call.meter.clone_from(&meter);
         if (0..oldest).contains(&version) {
             let api = key.name();
             let sent = format_args!("{api} version {version}, and the oldest that is served is {oldest}");
             self.state.old_clients.name(connection, header.client_id.as_deref(), sent);
         }
         if version < oldest || version > newest {
+            let reason =
+                || format!("{} version {version} is not supported, only {oldest} to {newest}", key.name());
             return (api.unsupported)(&call, &mut reader)
-                .unwrap_or_else(|| Err(format!("{} version {version} is not supported", key.name())));
+                .unwrap_or_else(|| Err(reason()))
+                .map_err(unsupported);
         }
         if api.observed != Observed::Nothing {
             let is_producer = api.observed == Observed::AsProducer;
@@ -85,10 +103,25 @@ impl Dispatch {
         }
         let client_id = header.client_id.as_ref();
         let raw = RawRequest { state: &self.state, call, connection, client_id, rights: api.rights, reader };
-        match meter {
+        let served = match meter {
             None => (api.serve)(raw),
             Some(meter) => metering::serve(meter, api.quota, frame_bytes, || (api.serve)(raw)),
-        }
+        };
+        served.map_err(|reason| {
+            closing(if reason == STALE { ErrorCode::BrokerNotAvailable.name() } else { invalid }, reason)
+        })
+    }
+
+    /// Remembers why a connection is closed instead of a response, and returns that reason.
+    fn closing(
+        &self,
+        sender: Sender<&str>,
+        api: Option<ApiKey>,
+        name: &'static str,
+        reason: String,
+    ) -> String {
+        self.state.errors.note(sender, Occurrence::new(api, name, &reason));
+        reason
     }
 }
 
@@ -99,6 +132,17 @@ impl Service for Dispatch {
 
     fn identified(&self, connection: &Arc<ConnectionInfo>) -> Result<(), String> {
         self.state.authentication.identified(connection)
+    }
+
+    fn failed(&self, connection: &ConnectionInfo, failure: Failure, why: &dyn Display) {
+        let mut sender = Sender::of(connection);
+        if matches!(failure, Failure::Refused | Failure::Handshake) {
+            // It may have been about to log in, or to show a certificate.
+            (sender.user, sender.is_proven) = (connection.principal(), failure == Failure::Refused);
+        }
+        let is_login_limit = failure == Failure::FrameTooLarge && connection.login_max().is_some();
+        let setting = if is_login_limit { " (sasl.server.max.receive.size, until the login)" } else { "" };
+        self.state.errors.note(sender, Occurrence::new(None, failure.name(), &format!("{why}{setting}")));
     }
 
     fn closed(&self, connection: &Arc<ConnectionInfo>) {

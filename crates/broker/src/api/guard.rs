@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::acl::ResourceType;
-use ottla_protocol::wire::Message;
+use ottla_protocol::wire::{Message, Subject};
 
 use crate::security::authorization::Access;
 pub(crate) use crate::security::authorization::refusal;
@@ -16,6 +16,11 @@ pub(crate) trait Guarded: Message {
 
     /// Converts the fields of older versions into those of the newest one, before anything else reads the request.
     fn normalize(&mut self, _version: i16) {}
+
+    /// What errors concern if the response does not say.
+    fn about(&self) -> Subject<'_> {
+        self.subject()
+    }
 
     /// Removes what the client may not do.
     fn guard(&mut self, access: &Arc<Access>, version: i16) -> Verdict<Self::Response>;

@@ -10,6 +10,7 @@ pub(crate) mod leaders;
 mod metering;
 pub(crate) mod old_clients;
 mod pattern;
+mod reasons;
 pub(crate) mod records;
 pub(crate) mod request;
 pub(crate) mod security;

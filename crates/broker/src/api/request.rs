@@ -19,6 +19,9 @@ use crate::membership::controller_client::ControllerClient;
 use crate::security::authorization::Right;
 use crate::shards;
 
+/// Why [`RawRequest::check_not_stale`] closes a connection.
+pub(crate) const STALE: &str = "this broker is isolated, and its metadata is out of date";
+
 /// What a handler gets beside its request.
 #[derive(Clone)]
 pub(crate) struct Context {
@@ -68,9 +71,10 @@ impl RawRequest<'_> {
         image: &Arc<MetadataImage>,
         handle: impl FnOnce(Q) -> HandlerResponse<Q::Response>,
     ) -> Result<Reply, String> {
-        let Self { state, call, connection, reader, rights, .. } = self;
+        let Self { state, mut call, connection, reader, rights, .. } = self;
         let mut request: Q = decode(reader, call.version)?;
         request.normalize(call.version);
+        call.set_subject(request.about());
         let access = state.authorization.access(connection, call.key, rights, || image.clone());
         let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));
         let rest = match verdict {
@@ -137,7 +141,7 @@ impl RawRequest<'_> {
     /// read here. `is_taken_over` says that of the roles which the response would name.
     pub(crate) fn check_not_stale(&self, is_taken_over: fn(&State) -> bool) -> Result<(), String> {
         if self.state.controller.is_isolated() && is_taken_over(self.state) {
-            Err("this broker is isolated, and its metadata is out of date".to_owned())
+            Err(STALE.to_owned())
         } else {
             Ok(())
         }

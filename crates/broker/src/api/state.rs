@@ -15,6 +15,8 @@ use crate::membership::controller_client::ControllerClient;
 use crate::membership::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
 use crate::observations::Observations;
+use crate::observations::errors::Errors;
+use crate::observations::writers::Writers;
 use crate::partitions::Partitions;
 use crate::partitions::replication::leader::Followers;
 use crate::peers::Peers;
@@ -76,6 +78,10 @@ pub(crate) struct State {
     pub old_clients: OldClients,
     /// What was lately seen of consumers.
     pub observations: Arc<Observations>,
+    /// The errors that clients have lately got.
+    pub errors: Arc<Errors>,
+    /// Who has lately written to which topic.
+    pub writers: Arc<Writers>,
     /// What clients may use, and have used.
     pub quotas: Arc<Quotas>,
     /// Queues for work that takes long.

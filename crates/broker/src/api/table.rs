@@ -200,6 +200,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainGroups, &[(Group, Describe), (Topic, Describe)], Always, |raw| raw.via_group(groups::explain_groups::handle)),
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
+    row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe)], Always, cluster::explain_broker::serve),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
     // As with Produce, its time is that of a checksum and a write.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.

@@ -14,6 +14,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
+use super::recent::cut;
 use crate::admission::budget::{Budget, Reservation};
 use crate::limits::{
     FETCH_SAMPLE_PERIOD, FETCH_SAMPLES_EAGER, LISTED_END_AGE_MAX, OBSERVATION_AGE_MAX, OBSERVED_GROUPS_MAX,
@@ -90,10 +91,6 @@ impl Position {
 /// Milliseconds since `then`; 0 if that is yet to come, and -1 for never.
 fn age_ms(then: Option<Instant>, now: Instant) -> i64 {
     then.map_or(-1, |then| i64::try_from(now.saturating_duration_since(then).as_millis()).unwrap_or(i64::MAX))
-}
-
-fn cut(name: &str) -> &str {
-    &name[..name.floor_char_boundary(OBSERVED_NAME_BYTES_MAX)]
 }
 
 impl Connection {

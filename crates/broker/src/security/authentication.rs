@@ -27,6 +27,8 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::limits::LOGIN_MAX;
+use crate::observations::errors::{Errors, Occurrence};
+use crate::observations::recent::{Sender, cut};
 use jwks::Jwks;
 pub(crate) use jwks::check_key_files;
 pub(crate) use reserved_names::ReservedNames;
@@ -56,6 +58,7 @@ pub(crate) struct Authentication {
     sessions: Sessions,
     backoff: LoginBackoff,
     audit: Arc<Audit>,
+    errors: Arc<Errors>,
 }
 
 /// The response to a login message.
@@ -112,7 +115,12 @@ enum StepResult {
 impl Authentication {
     /// Requires logins on these listeners; all others are open.
     #[must_use]
-    pub(crate) fn new(config: &SaslConfig, reserved: ReservedNames, audit: Arc<Audit>) -> Self {
+    pub(crate) fn new(
+        config: &SaslConfig,
+        reserved: ReservedNames,
+        audit: Arc<Audit>,
+        errors: Arc<Errors>,
+    ) -> Self {
         let listeners = config.listeners.iter().map(|(name, asks)| (name.clone(), Arc::new(asks.clone())));
         let authentication = Self {
             listeners: RwLock::new(listeners.collect()),
@@ -127,6 +135,7 @@ impl Authentication {
             sessions: Sessions::default(),
             backoff: LoginBackoff::default(),
             audit,
+            errors,
         };
         config.listeners.iter().for_each(|(name, asks)| authentication.prepare_tokens(name, asks));
         authentication
@@ -435,12 +444,17 @@ impl Authentication {
         }
     }
 
-    /// Counts and logs a failed login, and ends the one that it should have renewed.
+    /// Counts, logs and remembers a failed login, and ends the one that it should have renewed.
     fn failed(&self, connection: &ConnectionInfo, mechanism: Mechanism, user: Option<&str>, why: &str) {
         let now = Instant::now();
         self.backoff.failed(connection.peer().ip(), user.unwrap_or_default(), now);
         self.sessions.end(connection.id(), now);
         self.audit.login_refused(connection, user, mechanism.name(), why);
+        let (user, reason) =
+            (user.map(|user| format!("User:{}", cut(user))), format!("{}: {why}", mechanism.name()));
+        let sender = Sender { user: user.as_deref(), is_proven: false, ..Sender::of(connection) };
+        let name = ErrorCode::SaslAuthenticationFailed.name();
+        self.errors.note(sender, Occurrence::new(Some(ApiKey::SaslAuthenticate), name, &reason));
     }
 
     fn judge(

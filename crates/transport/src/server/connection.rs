@@ -9,7 +9,7 @@ use super::memory::{MemoryBudgets, Unsent};
 use super::registry::{Command, PollReport, Registration};
 use super::reply_writer::{ReplyWriter, WriteError};
 use super::waiting::WaitingReplies;
-use super::{Answer, Reply, ServerOptions, Service};
+use super::{Answer, Failure, Reply, ServerOptions, Service};
 use crate::limits::{
     HANG_UP_CHECK_PERIOD, OTHERS_ACTIVE_MAX, REPLY_BYTES_COMBINED_MAX, REQUEST_BYTES_PER_REPLY_WRITE,
     REQUEST_BYTES_PER_TURN, TURN_MAX, YIELD_PAUSE,
@@ -36,6 +36,27 @@ pub(crate) enum CloseReason {
     ByService(Cow<'static, str>),
     Frame(FrameError),
     Write(WriteError),
+}
+
+impl CloseReason {
+    /// `None` if nothing has gone wrong, the client has gone, or the service knows.
+    fn failure(&self) -> Option<Failure> {
+        match self {
+            Self::ByServer(Command::CloseStalled) => Some(Failure::Stalled),
+            Self::ByServer(Command::CloseOverdue) => Some(Failure::LoginOverdue),
+            Self::ByServer(Command::EvictUnauthenticated | Command::EvictSurplus) => Some(Failure::Refused),
+            Self::Frame(FrameError::Foreign(_)) => Some(Failure::WrongProtocol),
+            Self::Frame(FrameError::TooLarge { .. } | FrameError::NotYet { .. }) => {
+                Some(Failure::FrameTooLarge)
+            }
+            Self::Frame(FrameError::Negative(_)) => Some(Failure::InvalidFrame),
+            Self::ByServer(Command::Run | Command::Drain | Command::CloseIdle | Command::Stop)
+            | Self::Frame(FrameError::Truncated | FrameError::Io(_))
+            | Self::ByPeer
+            | Self::ByService(_)
+            | Self::Write(_) => None,
+        }
+    }
 }
 
 /// The task of one connection, over any stream of bytes.
@@ -381,22 +402,32 @@ pub(crate) fn log_end(registration: &Registration, end: &CloseReason) {
             return debug!(%peer, listener, %error, "connection lost");
         }
         CloseReason::Write(reason) => return error!(%peer, listener, %reason, "connection closed"),
-        CloseReason::ByServer(Command::CloseStalled) => &"it was stalled while others needed its memory",
+        CloseReason::ByServer(Command::CloseStalled) => {
+            &"it was stalled while others needed its memory (queued.max.request.bytes)"
+        }
         CloseReason::ByServer(Command::CloseOverdue) => &"it did not log in in time",
         CloseReason::ByServer(Command::EvictUnauthenticated) => {
-            &"its login or TLS handshake was incomplete when the connection limit was reached"
+            &"its login or TLS handshake was incomplete when the connection limit was reached (max.connections or max.connections.per.ip)"
         }
         CloseReason::ByServer(Command::EvictSurplus) => {
-            &"the connection limit is reached, and its client has the most connections or came last"
+            &"the connection limit is reached, and its client has the most connections or came last (max.connections)"
         }
         CloseReason::ByService(reason) => reason,
         CloseReason::Frame(reason) => reason,
     };
-    log_bad_end(registration, why);
+    log_bad_end(registration, end.failure(), why);
 }
 
-/// Logs that a connection ended because of an error of the client. Of many such lines, only a few are logged.
-pub(crate) fn log_bad_end(registration: &Registration, why: &dyn std::fmt::Display) {
+/// Tells the service of a `failure`, and logs that a connection ended because of an error of the client. Of many such lines, only a few
+/// are logged.
+pub(crate) fn log_bad_end(
+    registration: &Registration,
+    failure: Option<Failure>,
+    why: &dyn std::fmt::Display,
+) {
+    if let Some(failure) = failure {
+        registration.service().failed(registration.info(), failure, why);
+    }
     let (peer, listener) = (registration.info().peer(), registration.info().listener());
     match registration.may_complain() {
         Some(0) => warn!(%peer, listener, reason = %why, "connection closed"),

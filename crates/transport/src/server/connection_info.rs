@@ -16,6 +16,7 @@ pub struct ConnectionInfo {
     listener: Arc<str>,
     connected_at: SystemTime,
     principal: OnceLock<Arc<str>>,
+    client_id: OnceLock<Box<str>>,
     is_stored_user: AtomicBool,
     is_over: AtomicBool,
     frame_bytes_max: AtomicUsize,
@@ -37,6 +38,7 @@ impl ConnectionInfo {
             listener,
             connected_at: SystemTime::now(),
             principal: OnceLock::new(),
+            client_id: OnceLock::new(),
             is_stored_user: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
             frame_bytes_max: AtomicUsize::new(usize::MAX),
@@ -139,6 +141,16 @@ impl ConnectionInfo {
     /// The identity that the client has proven, if it has.
     pub fn principal(&self) -> Option<&str> {
         self.principal.get().map(|principal| &**principal)
+    }
+
+    /// What the client has first called itself; empty before that.
+    pub fn client_id(&self) -> &str {
+        self.client_id.get().map_or("", |client_id| client_id)
+    }
+
+    /// Sets [`ConnectionInfo::client_id`]. Only the first call has an effect; returns whether the connection has this id now.
+    pub fn set_client_id(&self, client_id: &str) -> bool {
+        **self.client_id.get_or_init(|| client_id.into()) == *client_id
     }
 
     /// The client in whose name the connection takes whatever clients share. Allocates nothing.

@@ -5,6 +5,7 @@ use ottla_integration_tests::requests::Topic;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
 use ottla_protocol::generated::explain_clients::{ExplainClientsRequest, ExplainClientsResponse};
 use ottla_protocol::generated::explain_groups::{ExplainGroupsRequest, ExplainGroupsResponse};
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -246,6 +247,15 @@ fn shown(fixture: &mut Fixture) {
         |version, reply: ExplainClientsResponse| {
             assert_eq!((reply.error_code, reply.incomplete), (0, false), "{version}");
             assert!(reply.connections.iter().any(|connection| connection.group_age_ms >= 0), "{version}");
+        },
+    );
+    fixture.each(
+        |_| ExplainBrokerRequest { include_budgets: true, ..Default::default() },
+        |version, reply: ExplainBrokerResponse| {
+            assert!(
+                reply.budgets.iter().any(|budget| budget.name == "groups" && budget.used > 0),
+                "{version}"
+            );
         },
     );
     fixture.each(

@@ -22,7 +22,7 @@ use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupResponse}
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use ottla_protocol::generated::sync_group::{SyncGroupRequest, SyncGroupResponse};
-use ottla_protocol::wire::Str;
+use ottla_protocol::wire::{Str, Subject};
 
 use crate::api::groups::join_group;
 use crate::api::guard::{Guarded, Verdict, code, refusal, take_out, text};
@@ -72,6 +72,15 @@ impl Guarded for JoinGroupRequest {
 
 impl Guarded for FindCoordinatorRequest {
     type Response = FindCoordinatorResponse;
+
+    fn about(&self) -> Subject<'_> {
+        let key = if let [only] = &self.coordinator_keys[..] { only } else { &self.key };
+        match self.key_type {
+            KEY_OF_GROUP => Subject { group_id: key, ..Subject::default() },
+            KEY_OF_TRANSACTION => Subject { transactional_id: key, ..Subject::default() },
+            _ => Subject::default(),
+        }
+    }
 
     fn guard(&mut self, access: &Arc<Access>, version: i16) -> Verdict<FindCoordinatorResponse> {
         let kind = match self.key_type {

@@ -26,7 +26,9 @@ use tokio::time::timeout_at;
 
 use crate::api::call::Call;
 use crate::api::leaders::CurrentLeaders;
-use crate::api::records::fetch_sessions::{FetchPlan, FetchTarget, Session, SessionRequest, TopicRef};
+use crate::api::records::fetch_sessions::{
+    FetchPlan, FetchTarget, NO_ROOM_FOR_SESSION, NO_ROOM_TO_WAIT, Session, SessionRequest, TopicRef,
+};
 use crate::api::records::replica_selector::ReplicaSelector;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
@@ -38,6 +40,8 @@ use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
 
+/// What is remembered of a fetch that is served worse for lack of room, and gets no error code.
+const LIMIT_REACHED: &str = "LIMIT_REACHED";
 /// First Fetch version whose responses contain the leaders' addresses (KIP-951). The leader's id could be sent since version 12, but Kafka
 /// does not do so either.
 const LEADERS_SINCE: i16 = 16;
@@ -154,10 +158,15 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     }
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
     Ok(match handle(state, connection, client_id, &request, call.version, access) {
-        Ok(mut fetch) => Reply::long_poll(async move {
-            let (response, slices) = fetch.run(&call).await;
-            call.spliced(&response, slices)
-        }),
+        Ok(mut fetch) => {
+            if request.session_epoch == 0 && fetch.session.is_none() && !fetch.wanted.is_empty() {
+                call.remember(LIMIT_REACHED, NO_ROOM_FOR_SESSION);
+            }
+            Reply::long_poll(async move {
+                let (response, slices) = fetch.run(&call).await;
+                call.spliced(&response, slices)
+            })
+        }
         Err(code) => fetch_refused(&call, code),
     })
 }
@@ -277,6 +286,9 @@ impl Fetch {
             reservation = reservation
                 .take()
                 .or_else(|| state.sessions.reserve_waiting(&fetch.connection, &fetch.wanted));
+            if reservation.is_none() {
+                call.remember(LIMIT_REACHED, NO_ROOM_TO_WAIT);
+            }
             reservation.is_some()
         };
         loop {

@@ -20,10 +20,10 @@ use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{
     BatchHeader, CompressionType, SentBatch, ValidateError, ValidateErrorKind, Validated,
 };
-use ottla_protocol::wire::Records;
+use ottla_protocol::wire::{Message as _, Records};
 use ottla_transport::server::{Answer, ClientKey, ConnectionInfo, Reply};
 
-use crate::api::call::Call;
+use crate::api::call::{Call, Delivery};
 use crate::api::guard::ResponseCompletion;
 use crate::api::guard::{Guarded as _, Verdict};
 use crate::api::leaders::CurrentLeaders;
@@ -126,8 +126,9 @@ pub(crate) struct DeferredProduce {
 }
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, call, connection, reader, rights, client_id } = raw;
+    let RawRequest { state, mut call, connection, reader, rights, client_id } = raw;
     let mut request: ProduceRequest = decode(reader, call.version)?;
+    call.set_subject(request.subject());
     if let Some(format) = produce_old::old_format(&request) {
         let sent = format_args!("messages in format {format}, and only record batches (format 2) are stored");
         state.old_clients.name(connection, client_id.map(|id| id.as_str()), sent);
@@ -285,7 +286,8 @@ impl ProduceProgress {
             let name = if self.acks == Acks::All { topic.name.detached() } else { topic.name.clone() };
             self.response.responses.push(TopicProduceResponse {
                 name,
-                topic_id: topic.topic_id,
+                // Also in versions without it, for `note_writer`.
+                topic_id: known.map_or(topic.topic_id, |served| served.id),
                 partition_responses: std::mem::take(&mut self.answers),
                 ..Default::default()
             });
@@ -497,6 +499,16 @@ fn first_error(response: &ProduceResponse) -> Option<String> {
     Some(format!("a produce with acks=0 failed: {name}{why}"))
 }
 
+/// Remembers the client as a writer of the topics to which something was appended.
+fn note_writer(call: &Call, response: &ProduceResponse) {
+    let now_ms = now_ms();
+    for topic in &response.responses {
+        if topic.partition_responses.iter().any(|answer| answer.error_code == 0) {
+            call.state.writers.note(call.sender(), topic.topic_id, call.subject().transactional_id, now_ms);
+        }
+    }
+}
+
 /// Encodes the response. It names the leaders of partitions that other brokers lead, so that the client goes there directly.
 fn frame(call: &Call, connection: &ConnectionInfo, mut response: ProduceResponse) -> Answer {
     let elsewhere = ErrorCode::NotLeaderOrFollower.code();
@@ -604,6 +616,9 @@ impl ProduceReply {
 
     /// Turns the outcome into the connection's reply.
     pub(crate) fn answer(self, call: Call, connection: &Arc<ConnectionInfo>) -> Reply {
+        let (Self::Now(response) | Self::NoAnswer(response) | Self::Later(AwaitCommit { response, .. })) =
+            &self;
+        note_writer(&call, response);
         match self {
             Self::Now(response) => frame(&call, connection, response).into(),
             Self::Later(commit) => {
@@ -612,7 +627,7 @@ impl ProduceReply {
                 if is_small { Reply::acknowledgement(reply) } else { Reply::later(reply) }
             }
             Self::NoAnswer(response) => {
-                call.count_errors(&response);
+                call.note_errors(&response, Delivery::Dropped);
                 call.finish();
                 first_error(&response).map_or(Reply::None, |reason| Reply::Close(reason.into()))
             }

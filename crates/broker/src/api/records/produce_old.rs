@@ -3,10 +3,12 @@
 
 use ottla_protocol::generated::produce::ProduceRequest;
 use ottla_protocol::generated::{ErrorCode, ResponseHeader};
-use ottla_protocol::wire::{Reader, Records, Str, Writer};
+use ottla_protocol::wire::{Reader, Records, Str, Subject, Writer};
 use ottla_transport::server::{Reply, ReplyFrame};
 
 use crate::api::call::Call;
+use crate::limits::RESPONSE_ERRORS_MAX;
+use crate::observations::errors::Occurrence;
 
 /// The message format of a newer request that has one of the old ones. A client uses one format, so its first partition shows it.
 #[must_use]
@@ -37,8 +39,15 @@ pub(crate) fn handle(call: &Call, reader: &mut Reader) -> Result<Reply, String> 
         (name, partitions)
     });
     reader.check().map_err(|error| format!("Produce version {}: {error}", call.version))?;
+    let (name, reason) = (ErrorCode::UnsupportedVersion.name(), "Produce versions below 3 are not supported");
+    for (topic, _) in topics.iter().take(RESPONSE_ERRORS_MAX) {
+        let subject = Subject { topic, ..Subject::default() };
+        call.state
+            .errors
+            .note(call.sender(), Occurrence { subject, ..Occurrence::new(Some(call.key), name, reason) });
+    }
     if acks == 0 {
-        return Ok(Reply::Close("Produce versions below 3 are not supported".into()));
+        return Ok(Reply::Close(reason.into()));
     }
     let mut writer = Writer::with_capacity(256);
     ResponseHeader { correlation_id: call.correlation_id(), ..Default::default() }.write(&mut writer, 0);

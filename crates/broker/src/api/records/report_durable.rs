@@ -2,8 +2,8 @@
 //! reports belong to an earlier leadership or registration, and the next one starts with a new report.
 
 use ottla_cluster::replica::DurableReport;
-use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::report_durable::ReportDurableRequest;
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_transport::server::Reply;
 
@@ -18,6 +18,8 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let request = decode(reader, call.version)?;
     if state.authorization.may_replicate(connection, ApiKey::ReportDurable, || state.image()) {
         handle(state, &request);
+    } else {
+        call.remember(ErrorCode::ClusterAuthorizationFailed.name(), "only brokers may send it");
     }
     call.finish();
     Ok(Reply::None)

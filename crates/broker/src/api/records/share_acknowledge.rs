@@ -14,7 +14,7 @@ use ottla_protocol::generated::share_acknowledge::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
     ShareAcknowledgeTopicResponse,
 };
-use ottla_protocol::wire::Str;
+use ottla_protocol::wire::{Message as _, Str};
 use ottla_transport::server::{ConnectionInfo, Reply};
 
 use crate::api::guard::refusal;
@@ -193,8 +193,9 @@ pub(super) fn lock_timeout_ms(settings: &ShareSettings) -> i32 {
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let requester = Requester::new(&raw);
-    let RawRequest { call, reader, .. } = raw;
+    let RawRequest { mut call, reader, .. } = raw;
     let request: ShareAcknowledgeRequest = decode(reader, call.version)?;
+    call.set_subject(request.subject());
     Ok(match handle(&requester, &request) {
         Ok((acknowledged, acquisition_lock_timeout_ms)) => Reply::later(async move {
             let response = respond(&requester, acknowledged.stored().await);

@@ -13,7 +13,7 @@ use ottla_protocol::generated::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest, ShareFetchResponse,
     ShareFetchableTopicResponse,
 };
-use ottla_protocol::wire::{Records, Str};
+use ottla_protocol::wire::{Message as _, Records, Str};
 use ottla_storage::log::LogSlice;
 use ottla_transport::server::Reply;
 use tokio::time::{Instant, timeout_at};
@@ -57,9 +57,10 @@ type Parts = BTreeMap<PartitionId, Result<Acquired, ErrorCode>>;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let requester = Requester::new(&raw);
-    let RawRequest { state, call, connection, client_id, reader, .. } = raw;
+    let RawRequest { state, mut call, connection, client_id, reader, .. } = raw;
     state.observations.fetching(connection, client_id.map(Str::as_str), Instant::now().into_std());
     let request: ShareFetchRequest = decode(reader, call.version)?;
+    call.set_subject(request.subject());
     // A consumer whose login expires while it waits must not get records that arrive after that.
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
         .min(state.authentication.time_left(connection).unwrap_or(Duration::MAX));

@@ -4,14 +4,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame};
 
 use crate::api::call::Call;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
+use crate::observations::errors::Occurrence;
+use crate::observations::recent::Sender;
 use crate::security::authentication::LoginReply;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
@@ -73,6 +75,12 @@ async fn handle_message(
         }
         Err(refused) => Err(refused),
     };
+    if let Err((code @ ErrorCode::ThrottlingQuotaExceeded, why)) = &heard {
+        // It closes the connection, so that no response has it.
+        state
+            .errors
+            .note(Sender::of(&connection), Occurrence::new(Some(ApiKey::SaslAuthenticate), code.name(), why));
+    }
     if heard.is_err() {
         tokio::time::sleep(authentication.failure_delay()).await;
     }

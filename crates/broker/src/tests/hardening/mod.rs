@@ -12,6 +12,7 @@ mod deletion;
 mod directories;
 pub mod directory_moves;
 mod disks;
+mod errors;
 mod fetch_sessions;
 mod gates;
 mod group_keys;

@@ -26,6 +26,7 @@ use ottla_transport::client::Client;
 
 use crate::api::table;
 use crate::security::authorization::Right;
+use crate::tests::hardening::errors;
 use crate::tests::hardening::rights::{allow, disallow, log_in, started};
 use crate::tests::hardening::support::{NONE, TestBroker, until};
 
@@ -69,6 +70,9 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::ShareAcknowledge, (Topic, Read)),
     (ApiKey::ShareGroupDescribe, (Topic, Describe)),
 ];
+
+/// The APIs that refuse nobody for lack of rights.
+const OMITTING: &[ApiKey] = &[ApiKey::ListGroups, ApiKey::ListTransactions, ApiKey::DescribeCluster];
 
 /// What a request is about.
 struct Target {
@@ -204,6 +208,16 @@ fn is_authorization(code: i16) -> bool {
     .any(|known| known.code() == code)
 }
 
+/// Each API of the table has left a refusal in the broker's memory, unless it omits what the client may not see.
+async fn check_remembered(broker: &TestBroker, client: &Client) {
+    unguarded::get_refused(broker, client).await;
+    let remembered = errors::all(&broker.client).await;
+    for api in ApiKey::ALL.iter().filter(|api| table::find(**api).is_some()) {
+        let is_remembered = remembered.iter().any(|it| it.api == api.name() && !it.reason.is_empty());
+        assert_eq!(is_remembered, !OMITTING.contains(api), "{}", api.name());
+    }
+}
+
 async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     let allowed = is_allowed.then_some(user);
     let client = log_in(broker, user).await;
@@ -215,6 +229,9 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     requests::ask(&mut matrix).await;
     matrix.tried.extend(unguarded::walk(broker, &matrix.client, user).await);
     assert_eq!(matrix.tried, unguarded::advertised(), "every version of every API was tried");
+    if !is_allowed {
+        check_remembered(broker, &matrix.client).await;
+    }
     for ((api, version, missing), codes) in matrix.missed {
         let is_needed = match api {
             // Its later versions are for brokers.
@@ -227,7 +244,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_rights_everything_is_refused_and_nothing_shows() {
+async fn without_rights_everything_is_refused_and_remembered_and_nothing_shows() {
     let broker = started(&[]).await;
     broker.create(THERE, 1, &[]).await;
     until("a group", || async { broker.commit(THERE, THERE, 1).await == NONE }).await;

@@ -22,6 +22,13 @@ pub(super) async fn ask_about_clients(matrix: &mut Matrix<'_>) {
             ..Default::default()
         })
         .await;
+    matrix
+        .each(never, |_, target| explain_broker::ExplainBrokerRequest {
+            written_topics: vec![target.name.clone()],
+            include_budgets: true,
+            ..Default::default()
+        })
+        .await;
 }
 
 /// Asks all of it. What deletes the target comes last.

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
+use ottla_protocol::generated::report_durable::ReportDurableRequest;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::sasl::PlainCredentials;
+use ottla_protocol::wire::Message as _;
 use ottla_transport::client::Client;
 
 use super::{NOT_THERE, THERE};
@@ -42,6 +44,17 @@ pub async fn walk(broker: &TestBroker, client: &Client, user: &str) -> BTreeSet<
         tried.insert((api, version));
     }
     tried
+}
+
+/// Has each of these APIs refuse something. `client` has no rights.
+pub async fn get_refused(broker: &TestBroker, client: &Client) {
+    let report = ReportDurableRequest::default().encode(0).unwrap();
+    client.send_one_way(ApiKey::ReportDurable, 0, &report).await.unwrap();
+    let _: ApiVersionsResponse = client.call(&versions_for("no name", ""), 3).await.unwrap();
+    let stranger = Client::connect(broker.broker.addresses()[1]).await.unwrap();
+    let _: SaslHandshakeResponse =
+        stranger.call(&SaslHandshakeRequest { mechanism: "GSSAPI".into() }, 1).await.unwrap();
+    assert_ne!(log_in(&stranger, ApiKey::SaslAuthenticate, 2, "nobody").await, NONE);
 }
 
 /// Goes as far with a login as that API, and gives the code in its answer.

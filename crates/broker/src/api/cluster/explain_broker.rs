@@ -1,0 +1,207 @@
+//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, and closed topics.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::image::MetadataImage;
+use ottla_protocol::generated::explain_broker::{
+    ClosedTopic, ExplainBrokerRequest, ExplainBrokerResponse, ExplainedBudget, ExplainedError,
+    ExplainedWriter, WantedErrors,
+};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::wire::{Str, Writer};
+use ottla_transport::server::Reply;
+
+use crate::admission::response_budget::ResponseBudget;
+use crate::api::guard::{Guarded, Verdict, code, text};
+use crate::api::request::RawRequest;
+use crate::api::state::State;
+use crate::metrics::budgets::BudgetView;
+use crate::observations::recent::{Sender, cut};
+use crate::security::authorization::Access;
+
+/// What the caller may see. It is applied before the conditions and limits, which would otherwise tell of the rest.
+struct View {
+    access: Option<Arc<Access>>,
+    /// The caller's principal, if it may not describe the cluster.
+    own_only: Option<String>,
+}
+
+impl View {
+    fn sees(&self, sender: &Sender<Box<str>>) -> bool {
+        self.own_only.as_ref().is_none_or(|user| sender.is(user))
+    }
+
+    fn sees_topic(&self, name: &str) -> bool {
+        self.access
+            .as_ref()
+            .is_none_or(|access| access.sees(Operation::Describe, ResourceType::Topic, Some(name)))
+    }
+}
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let (state, image, version) = (raw.state, raw.state.image(), raw.call.version);
+    let access = state.authorization.access(raw.connection, raw.call.key, raw.rights, || image.clone());
+    let restricted = access.as_ref().filter(|access| !access.sees_cluster(Operation::Describe));
+    let view = View { own_only: restricted.map(|access| access.principal().to_string()), access };
+    raw.now(|_, request| handle(state, &image, &view, request, version))
+}
+
+fn handle(
+    state: &State,
+    image: &MetadataImage,
+    view: &View,
+    request: &ExplainBrokerRequest,
+    version: i16,
+) -> ExplainBrokerResponse {
+    let (memory_ms, own_only) = (state.errors.reach_ms(), view.own_only.is_some());
+    let software_version = env!("CARGO_PKG_VERSION").into();
+    let mut response = ExplainBrokerResponse { memory_ms, own_only, software_version, ..Default::default() };
+    let mut budget = ResponseBudget::new(&state.config);
+    if let Some(wanted) = &request.errors {
+        let (found, has_lost) = errors(state, view, wanted);
+        let (count, most) = (found.len(), usize::try_from(wanted.count_max).ok().filter(|most| *most > 0));
+        let found = found.into_iter().take(most.unwrap_or(count));
+        response.errors = fitting(&mut budget, found, |it, writer| it.write(writer, version));
+        response.incomplete |= has_lost || response.errors.len() < count;
+    }
+    if !request.written_topics.is_empty() {
+        let (found, has_lost) = writers(state, image, view, &request.written_topics);
+        let count = found.len();
+        response.writers = fitting(&mut budget, found, |it, writer| it.write(writer, version));
+        response.incomplete |= has_lost || response.writers.len() < count;
+    }
+    if request.include_budgets {
+        response.budgets = state.metrics.budgets.list().into_iter().map(explained_budget).collect();
+    }
+    if request.include_closed_topics {
+        let closed = image.topics().filter(|topic| topic.is_closed() && view.sees_topic(&topic.name));
+        let closed = closed.map(|topic| ClosedTopic {
+            name: (&*topic.name).into(),
+            origin: topic
+                .copy
+                .as_ref()
+                .filter(|_| !own_only)
+                .map(|copy| Str::from(&copy.origin))
+                .unwrap_or_default(),
+            ..Default::default()
+        });
+        response.closed_topics = closed.collect();
+    }
+    response
+}
+
+/// The most recent first, and whether some were lost.
+fn errors(state: &State, view: &View, wanted: &WantedErrors) -> (Vec<ExplainedError>, bool) {
+    let topics: HashSet<&str> = wanted.topics.iter().map(|topic| cut(topic)).collect();
+    let is =
+        |wanted: &Option<Str>, name: &str| wanted.as_ref().is_none_or(|it| it.is_empty() || cut(it) == name);
+    let is_named = |wanted: &Option<Str>, name: &str| {
+        wanted.as_ref().is_none_or(|it| it.is_empty() || it.eq_ignore_ascii_case(name))
+    };
+    let is_user = |user: &str| {
+        let mut spellings = [user, user.strip_prefix("User:").unwrap_or(user)].into_iter();
+        spellings.any(|user| is(&wanted.principal, cut(user)))
+    };
+    let age_ms = if wanted.age_ms_max < 0 { i64::MAX } else { wanted.age_ms_max };
+    let (mut found, has_lost) = state.errors.find(age_ms, |entry| {
+        let (sender, error) = (&entry.sender, &entry.value);
+        let is_hidden = view.own_only.is_some() && error.is_topic_looked_up && !view.sees_topic(&error.topic);
+        let (topic, api) = (if is_hidden { "" } else { &error.topic }, error.api.map_or("", ApiKey::name));
+        let is_wanted = view.sees(sender)
+            && is(&wanted.client_id, &sender.client_id)
+            && is_user(sender.user.as_deref().unwrap_or_default())
+            && is_named(&wanted.api, api)
+            && (topics.is_empty() || topics.contains(topic))
+            && is(&wanted.group_id, &error.group_id)
+            && is(&wanted.transactional_id, &error.transactional_id)
+            && is_named(&wanted.error, error.name);
+        is_wanted.then(|| ExplainedError {
+            client_id: (*sender.client_id).into(),
+            principal: sender.user.as_deref().map(Str::from),
+            host: sender.host.to_string().into(),
+            api: Str::from_static(api),
+            topic: topic.into(),
+            group_id: (*error.group_id).into(),
+            transactional_id: (*error.transactional_id).into(),
+            partition_index: error.partition.unwrap_or(-1),
+            error: Str::from_static(error.name),
+            error_code: error.code().map_or(0, ErrorCode::code),
+            reason: (&error.reason).into(),
+            count: error.count.try_into().unwrap_or(i64::MAX),
+            first_timestamp_ms: error.first_ms,
+            last_timestamp_ms: error.last_ms,
+            ..Default::default()
+        })
+    });
+    found.sort_by_key(|error| Reverse(error.last_timestamp_ms));
+    (found, has_lost)
+}
+
+/// The most recent first, and whether some were lost.
+fn writers(
+    state: &State,
+    image: &MetadataImage,
+    view: &View,
+    topics: &[Str],
+) -> (Vec<ExplainedWriter>, bool) {
+    let names: HashMap<_, _> =
+        topics.iter().filter_map(|name| Some((image.topic_by_name(name)?.id, name))).collect();
+    let (mut found, has_lost) = state.writers.find(|entry| {
+        let (sender, writer) = (&entry.sender, &entry.value);
+        let topic = *names.get(&writer.topic_id).filter(|_| view.sees(sender))?;
+        Some(ExplainedWriter {
+            topic: topic.clone(),
+            client_id: (*sender.client_id).into(),
+            principal: sender.user.as_deref().unwrap_or_default().into(),
+            host: sender.host.to_string().into(),
+            transactional_id: (*writer.transactional_id).into(),
+            first_timestamp_ms: writer.first_ms,
+            last_timestamp_ms: entry.noted_ms,
+            ..Default::default()
+        })
+    });
+    found.sort_by_key(|writer| Reverse(writer.last_timestamp_ms));
+    (found, has_lost)
+}
+
+fn explained_budget(BudgetView { kind, level }: BudgetView) -> ExplainedBudget {
+    ExplainedBudget {
+        name: Str::from_static(kind.name),
+        setting: Str::from_static(kind.setting.unwrap_or_default()),
+        used: level.used.try_into().unwrap_or(i64::MAX),
+        limit: level.limit.try_into().unwrap_or(i64::MAX),
+        fullness: level.fullness,
+        refuses: kind.refuses,
+        ..Default::default()
+    }
+}
+
+fn fitting<T>(
+    budget: &mut ResponseBudget,
+    all: impl IntoIterator<Item = T>,
+    write: impl Fn(&T, &mut Writer),
+) -> Vec<T> {
+    all.into_iter().map_while(|one| budget.fit(|| one, &write).ok()).collect()
+}
+
+impl Guarded for ExplainBrokerRequest {
+    type Response = ExplainBrokerResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<ExplainBrokerResponse> {
+        let kind = if self.include_budgets && !access.may_cluster() {
+            ResourceType::Cluster
+        } else if !self.written_topics.iter().all(|topic| access.may(ResourceType::Topic, topic)) {
+            ResourceType::Topic
+        } else {
+            return Verdict::Allowed;
+        };
+        Verdict::Refused(ExplainBrokerResponse {
+            error_code: code(kind),
+            error_message: text(kind),
+            ..Default::default()
+        })
+    }
+}
