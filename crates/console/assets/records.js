@@ -28,7 +28,7 @@ async function exportRecords(address, status) {
     setTimeout(() => URL.revokeObjectURL(file.href), SAVE_MAX_MS);
 
     const cursor = response.headers.get("Ottla-Cursor");
-    status.className = cursor ? "notice warn" : "notice ok";
+    status.className = /-incomplete\.\w+$/.test(file.download) ? "notice warn" : "notice ok";
     status.textContent = response.headers.get("Ottla-Summary");
     if (cursor) {
       const next = new URL(address);

@@ -70,9 +70,12 @@ function withoutZone(text) {
   return new Date(localText(date).replace(" ", "T")).getTime() === date.getTime() ? local : local + offsetText(date);
 }
 
-/** Converts what is not converted yet. */
-function localize() {
-  for (const element of document.querySelectorAll("[data-time]")) {
+/**
+ * Converts what is not converted yet.
+ * @param {Document} page
+ */
+function localize(page) {
+  for (const element of page.querySelectorAll("[data-time]")) {
     const date = new Date(element.getAttribute("datetime") ?? "");
     const form = element.getAttribute("data-time") ?? "";
     const zone = date.getTimezoneOffset() === 0 ? "UTC" : `UTC${offsetText(date)}`;
@@ -80,19 +83,19 @@ function localize() {
     element.textContent = form === "full" || form === "clock-zone" ? `${text} ${zone}` : text;
     element.removeAttribute("data-time");
   }
-  for (const element of document.querySelectorAll("[data-zone]")) {
+  for (const element of page.querySelectorAll("[data-zone]")) {
     element.textContent = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "local";
     element.removeAttribute("data-zone");
   }
-  for (const input of document.querySelectorAll("[data-typed-time='']")) {
+  for (const input of page.querySelectorAll("[data-typed-time='']")) {
     input.setAttribute("value", withoutZone(input.getAttribute("value") ?? ""));
     input.setAttribute("data-typed-time", "local");
   }
 }
 
 document.addEventListener("DOMContentLoaded", () => {
-  localize();
-  new MutationObserver(localize).observe(document.body, { childList: true, subtree: true });
+  localize(document);
+  new MutationObserver(() => localize(document)).observe(document.body, { childList: true, subtree: true });
 });
 
 document.addEventListener(

@@ -1,19 +1,26 @@
 //! The pages about a topic's records.
 
+mod draft;
+mod export;
 mod list;
 mod payload;
 mod read;
 mod scan;
+mod search;
+mod selection;
 mod send;
 mod single;
+mod standing;
+mod view;
 
 use axum::Router;
-use axum::routing::get;
+use axum::routing::{get, post};
 use maud::{Markup, html};
+use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 use crate::page::Failure;
-use crate::visit::Fields;
+use crate::visit::{Fields, Visit};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -21,13 +28,15 @@ pub(crate) fn routes() -> Router {
         .route("/records/tail", get(list::tail))
         // Its rows, with their relative links, become part of the tail's page: both paths must have the same depth.
         .route("/records/new", get(list::news))
+        .route("/records/export", get(export::download))
         .route("/records/send", get(send::show).post(send::send))
         .route("/record", get(single::show))
         .route("/record/download", get(single::download))
+        .route("/record/send", post(send::again))
 }
 
 /// The partition that a form names, if any.
-fn chosen_partition(fields: &Fields, topic: &Topic) -> Result<Option<i32>, Failure> {
+pub(crate) fn chosen_partition(fields: &Fields, topic: &Topic) -> Result<Option<i32>, Failure> {
     let Some(index) = fields.number("partition")? else { return Ok(None) };
     let known = i32::try_from(index).ok().filter(|index| topic.partition(*index).is_some());
     known.map(Some).ok_or_else(|| {
@@ -37,10 +46,27 @@ fn chosen_partition(fields: &Fields, topic: &Topic) -> Result<Option<i32>, Failu
 }
 
 /// The control for [`chosen_partition`]; `otherwise` says what happens without a choice.
-fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -> Markup {
+pub(crate) fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -> Markup {
     html! {
         input.narrow type="number" name="partition" min="0" max=(topic.partitions_count() - 1)
             placeholder=(otherwise) value=(fields.text("partition"));
     }
 }
 
+/// A link to a page that shows keys and values as this one does.
+fn with_views(visit: &Visit, path: &str, query: &[(&str, &str)]) -> String {
+    let views = ["key_as", "value_as"].into_iter().filter_map(|name| Some((name, visit.query.get(name)?)));
+    visit.link(path, &query.iter().copied().chain(views).collect::<Vec<_>>())
+}
+
+fn record_link(visit: &Visit, topic: &str, partition: i32, offset: i64) -> String {
+    with_views(
+        visit,
+        "/record",
+        &[("topic", topic), ("partition", &partition.to_string()), ("offset", &offset.to_string())],
+    )
+}
+
+fn counted(count: usize, one: &str, many: &str) -> String {
+    format!("{} {}", count_text(count as i64), if count == 1 { one } else { many })
+}

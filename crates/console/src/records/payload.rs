@@ -1,9 +1,12 @@
-//! Keys, values and headers as markup: JSON as JSON, text as text, other bytes as hex. Whatever they contain stays text.
+//! Keys, values and headers as markup, in the form that `view` has found for them. Whatever they contain stays text.
 
 use std::fmt::Write as _;
 use std::ops::Range;
 
 use maud::{Markup, PreEscaped, Render as _, html};
+
+use super::view::{Shown, View, hex};
+use crate::table::Key;
 
 /// How much of a key or value a list shows.
 const PREVIEW_BYTES_MAX: usize = 200;
@@ -16,68 +19,72 @@ const JSON_DEPTH_MAX: usize = 32;
 const JSON_MARKUP_BYTES_MAX: usize = 6 << 20;
 const HEX_LINE_BYTES: usize = 16;
 
-/// Where `needle`, which is in lower case, first occurs. The case of ASCII letters is ignored. In bytes that are not
-/// UTF-8 the range is only approximate.
-pub(super) fn find(bytes: &[u8], needle: &str) -> Option<Range<usize>> {
-    let at = String::from_utf8_lossy(bytes).to_ascii_lowercase().find(needle)?;
-    Some(at..at + needle.len())
-}
-
 /// One short line, which shows the match if there is one.
-pub(super) fn preview(bytes: Option<&[u8]>, found: Option<Range<usize>>) -> Markup {
+pub(super) fn preview(bytes: Option<&[u8]>, view: View, found: Option<Range<usize>>) -> Markup {
     let Some(bytes @ [_, ..]) = bytes else { return absent(bytes) };
-    let mut out = String::new();
-    let is_cut = match as_text(bytes) {
-        None => {
-            let shown = bytes.len().min(PREVIEW_BYTES_MAX / 4);
-            out.push_str("<span class=\"payload-tag\">hex</span> ");
-            push_hex(&mut out, &bytes[..shown]);
-            shown < bytes.len()
-        }
-        Some(text) => {
-            let lead = found.as_ref().map_or(0, |found| found.start.saturating_sub(PREVIEW_LEAD_BYTES));
-            let (start, end) = (boundary(text, lead), boundary(text, lead + PREVIEW_BYTES_MAX));
-            let (shown, is_cut) = (&text[start..end], end < text.len());
-            if let Some(found) = found {
-                let found = found.start..found.end.min(end);
-                out.push_str(if start > 0 { "…" } else { "" });
-                push_text(&mut out, &text[start..found.start], Style::LINE);
-                out.push_str("<mark>");
-                push_text(&mut out, &text[found.clone()], Style::LINE);
-                out.push_str("</mark>");
-                push_text(&mut out, &text[found.end..end], Style::LINE);
-            } else if is_json(shown, is_cut) {
-                push_json(&mut out, shown, Style::LINE);
-            } else {
-                push_text(&mut out, shown, Style::LINE);
-            }
-            is_cut
+    let (shown, remark) = view.show(bytes);
+    let mut out = html! { @if let Some(remark) = remark { span.payload-tag { (remark) } " " } }.0;
+    let text: &str = match &shown {
+        Shown::Text(text) => text,
+        Shown::Json(text) => text,
+        Shown::Number(text) => text,
+        Shown::Hex(_) => {
+            let head = &bytes[..bytes.len().min(PREVIEW_BYTES_MAX / 4)];
+            return html! { (PreEscaped(out)) span.payload-tag { "hex" } " " (hex(head)) @if head.len() < bytes.len() { "…" } };
         }
     };
-    out.push_str(if is_cut { "…" } else { "" });
+    let lead = found.as_ref().map_or(0, |found| found.start.saturating_sub(PREVIEW_LEAD_BYTES));
+    let (start, end) = (boundary(text, lead), boundary(text, lead + PREVIEW_BYTES_MAX));
+    if let Some(found) = found {
+        let found = found.start..found.end.min(end);
+        out.push_str(if start > 0 { "…" } else { "" });
+        push_text(&mut out, &text[start..found.start], Style::LINE);
+        out.push_str("<mark>");
+        push_text(&mut out, &text[found.clone()], Style::LINE);
+        out.push_str("</mark>");
+        push_text(&mut out, &text[found.end..end], Style::LINE);
+    } else if matches!(shown, Shown::Text(_)) {
+        push_text(&mut out, &text[..end], Style::LINE);
+    } else {
+        push_json(&mut out, &text[..end], Style::LINE);
+    }
+    out.push_str(if end < text.len() { "…" } else { "" });
     PreEscaped(out)
 }
 
+/// By what a column of previews is sorted.
+pub(super) fn order(bytes: Option<&[u8]>, view: View) -> Key {
+    let head = |text: &str| text[..boundary(text, PREVIEW_BYTES_MAX)].into();
+    // As in `f64::total_cmp`.
+    let rank = |float: f64| (float.to_bits() as i64) ^ if float.is_sign_negative() { i64::MAX } else { 0 };
+    match bytes.map(|bytes| view.show(bytes).0) {
+        None => Key::Unknown,
+        Some(Shown::Text(text)) => head(&text),
+        Some(Shown::Json(text)) => head(text),
+        Some(Shown::Number(text)) => text.parse().or_else(|_| text.parse().map(rank)).ok().into(),
+        Some(Shown::Hex(bytes)) => Key::Text(hex(&bytes[..bytes.len().min(PREVIEW_BYTES_MAX)])),
+    }
+}
+
 /// The name of the format, and at most `bytes_max` of the payload as the content of a `pre`.
-pub(super) fn full(bytes: &[u8], bytes_max: usize) -> (&'static str, Markup) {
-    let style = Style { has_lines: true, has_colours: bytes.len() <= COLOURED_BYTES_MAX };
+pub(super) fn full(shown: &Shown<'_>, bytes_max: usize) -> (&'static str, Markup) {
     let mut out = String::new();
-    let format = match as_text(bytes) {
-        None => {
+    let text: &str = match shown {
+        Shown::Text(text) => text,
+        Shown::Json(text) => text,
+        Shown::Number(text) => return ("Number", html! { (text) }),
+        Shown::Hex(bytes) => {
             push_dump(&mut out, &bytes[..bytes.len().min(bytes_max)]);
-            "Hex"
-        }
-        Some(text) if text.len() <= bytes_max && is_json(text, false) && push_json(&mut out, text, style) => {
-            "JSON"
-        }
-        Some(text) => {
-            out.clear();
-            push_text(&mut out, &text[..boundary(text, bytes_max)], style);
-            "Text"
+            return ("Hex", PreEscaped(out + if bytes.len() > bytes_max { "…" } else { "" }));
         }
     };
-    out.push_str(if bytes.len() > bytes_max { "…" } else { "" });
-    (format, PreEscaped(out))
+    let style = Style { has_lines: true, has_colours: text.len() <= COLOURED_BYTES_MAX };
+    if matches!(shown, Shown::Json(_)) && text.len() <= bytes_max && push_json(&mut out, text, style) {
+        return ("JSON", PreEscaped(out));
+    }
+    out.clear();
+    push_text(&mut out, &text[..boundary(text, bytes_max)], style);
+    ("Text", PreEscaped(out + if text.len() > bytes_max { "…" } else { "" }))
 }
 
 /// Null or empty, in a way that no text looks like.
@@ -95,24 +102,9 @@ impl Style {
     const LINE: Style = Style { has_lines: false, has_colours: true };
 }
 
-/// Binary numbers are often valid UTF-8, so that the share of control characters counts, too.
-fn as_text(bytes: &[u8]) -> Option<&str> {
-    let head = &bytes[..bytes.len().min(PREVIEW_BYTES_MAX)];
-    let controls = head.iter().filter(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()).count();
-    str::from_utf8(bytes).ok().filter(|_| controls * 4 <= head.len())
-}
-
 /// The last boundary between characters that is not after `at`.
 fn boundary(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0)
-}
-
-/// Whether this is an object or an array, or, if it `is_cut`, the beginning of one.
-fn is_json(text: &str, is_cut: bool) -> bool {
-    text.trim_start().starts_with(['{', '['])
-        && serde_json::from_str::<serde::de::IgnoredAny>(text)
-            .err()
-            .is_none_or(|error| is_cut && error.is_eof())
 }
 
 /// Works on tokens and not on parsed values, which would round numbers, sort keys and drop duplicates. Returns false if
@@ -185,20 +177,13 @@ fn push_text(out: &mut String, text: &str, style: Style) {
     text[start..].render_to(out);
 }
 
-fn push_hex(out: &mut String, bytes: &[u8]) {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    for byte in bytes {
-        out.extend([digit(byte >> 4), digit(byte & 15), ' ']);
-    }
-}
-
 /// Lines of position, hex and ASCII.
 fn push_dump(out: &mut String, bytes: &[u8]) {
     for (index, line) in bytes.chunks(HEX_LINE_BYTES).enumerate() {
         write!(out, "{:06x}  ", index * HEX_LINE_BYTES).expect("a string takes everything");
-        push_hex(out, line);
+        out.push_str(&hex(line));
         out.extend(std::iter::repeat_n("   ", HEX_LINE_BYTES - line.len()));
-        out.push(' ');
+        out.push_str("  ");
         let shown = |byte: &u8| if matches!(byte, b' '..=b'~') { char::from(*byte) } else { '.' };
         line.iter().map(shown).collect::<String>().render_to(out);
         out.push('\n');
@@ -216,7 +201,7 @@ mod tests {
     }
 
     fn check(bytes: &[u8], format: &str, expected: &str) {
-        let (found, markup) = full(bytes, 1 << 20);
+        let (found, markup) = full(&View::Auto.show(bytes).0, 1 << 20);
         assert_eq!((found, seen(&markup).as_str()), (format, expected));
     }
 
@@ -243,24 +228,40 @@ mod tests {
     #[test]
     fn a_script_stays_text_in_every_format() {
         for bytes in [&b"<script>x</script>"[..], br#"{"<script>":"<script>"}"#, b"\xff<script>"] {
-            let found = find(bytes, "<script>");
-            for markup in [full(bytes, 100).1, preview(Some(bytes), None), preview(Some(bytes), found)] {
-                assert!(!markup.0.contains("<script"), "{}", markup.0);
+            for (view, ..) in View::ALL {
+                for markup in [
+                    full(&view.show(bytes).0, 100).1,
+                    preview(Some(bytes), view, None),
+                    preview(Some(bytes), view, Some(0..3)),
+                ] {
+                    assert!(!markup.0.contains("<script"), "{}", markup.0);
+                }
             }
         }
     }
 
     #[test]
+    fn numbers_are_sorted_by_value() {
+        assert!([-10, -2, 3, 20_i32].map(|one| order(Some(&one.to_be_bytes()), View::Integer)).is_sorted());
+        assert!(
+            [-10.0, -2.5, 0.0, 0.25, 3.0, 1e30_f64]
+                .map(|one| order(Some(&one.to_be_bytes()), View::Float))
+                .is_sorted()
+        );
+    }
+
+    #[test]
     fn null_empty_and_the_word_null_look_different() {
-        let [null, empty, word] = [None, Some(&b""[..]), Some(b"null")].map(|bytes| preview(bytes, None).0);
+        let [null, empty, word] =
+            [None, Some(&b""[..]), Some(b"null")].map(|bytes| preview(bytes, View::Auto, None).0);
         assert!(null != empty && null != word, "{null}");
     }
 
     #[test]
     fn a_preview_is_short_and_shows_the_match() {
         let text = format!("{0}Needle{0}", "€".repeat(200_000));
-        for found in [None, find(text.as_bytes(), "needle")] {
-            let markup = preview(Some(text.as_bytes()), found.clone()).0;
+        for found in [None, Some(600_000..600_006)] {
+            let markup = preview(Some(text.as_bytes()), View::Auto, found.clone()).0;
             assert!(markup.len() < 300 && markup.ends_with('…'), "{markup}");
             assert_eq!(markup.contains("<mark>Needle</mark>"), found.is_some());
         }

@@ -7,8 +7,8 @@ use ottla_client_sdk::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::payload;
 use super::scan::{Direction, Ranges, Row, Scan};
+use super::standing;
 
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES_MAX: usize = 128 << 20;
@@ -17,12 +17,19 @@ const FETCH_BYTES_MAX: usize = 4 << 20;
 /// What a record counts for besides its contents, so that empty ones are not free.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 /// Markers and gaps move a position without a record. After this long without one, the positions are looked at.
-const QUIET: Duration = Duration::from_millis(10);
+pub(super) const QUIET: Duration = Duration::from_millis(10);
+
+/// Where a page ends, besides the limits of all reading.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub rows: usize,
+    /// Of the records that are picked.
+    pub kept_bytes: usize,
+}
 
 /// What has been read for a page.
-#[derive(Default)]
-pub(super) struct Reading {
-    pub rows: Vec<Row>,
+pub(super) struct Reading<T> {
+    pub rows: Vec<Row<T>>,
     /// The offsets for further pages.
     pub left: Ranges,
     pub records_count: usize,
@@ -50,14 +57,28 @@ impl Reader<'_> {
         Ok(both.map(|((place, start), end)| (place.partition, start.offset..end.offset)).collect())
     }
 
-    /// One page of the records in `ranges` whose key or value contains `search`.
-    pub async fn page(&self, ranges: Ranges, direction: Direction, search: &str) -> Reading {
-        let mut reading = Reading::default();
+    /// One page of the records in `ranges` of which `pick` makes something.
+    pub async fn page<T>(
+        &self,
+        ranges: Ranges,
+        direction: Direction,
+        limits: Limits,
+        pick: impl Fn(&ConsumerRecord) -> Option<T>,
+    ) -> Reading<T> {
+        let mut reading = Reading {
+            rows: Vec::new(),
+            left: Ranges::new(),
+            records_count: 0,
+            bytes: 0,
+            is_cut_short: false,
+            error: None,
+        };
         let partitions_count = ranges.len();
-        let mut scan = Scan::new(ranges, direction);
-        let search = search.to_ascii_lowercase();
-        reading.error = self.fill(&mut scan, partitions_count, &search, &mut reading).await.err();
+        let mut scan = Scan::new(ranges, direction, limits.rows);
+        reading.error =
+            self.fill(&mut scan, partitions_count, limits.kept_bytes, pick, &mut reading).await.err();
         (reading.rows, reading.left) = scan.finish();
+        standing::mark(self, &mut reading.rows).await;
         reading
     }
 
@@ -74,17 +95,18 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    async fn fill(
+    async fn fill<T>(
         &self,
-        scan: &mut Scan,
+        scan: &mut Scan<T>,
         partitions_count: usize,
-        search: &str,
-        reading: &mut Reading,
+        kept_bytes_max: usize,
+        pick: impl Fn(&ConsumerRecord) -> Option<T>,
+        reading: &mut Reading<T>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + READ_TIME_MAX;
         let mut consumer = self.consumer(partitions_count)?;
-        // The limit of bytes waits for the first complete window, or the next page would begin where this one did.
-        let mut has_advanced = false;
+        // The limits of bytes wait for the first complete window, or the next page would begin where this one did.
+        let (mut has_advanced, mut kept_bytes) = (false, 0);
         let mut open = Ranges::new();
         loop {
             if open.is_empty() {
@@ -97,7 +119,8 @@ impl Reader<'_> {
                 consumer
                     .assign(open.iter().map(|(index, at)| (self.place(*index), Position::Offset(at.start))));
             }
-            if Instant::now() >= deadline || (has_advanced && reading.bytes >= READ_BYTES_MAX) {
+            let is_full = reading.bytes >= READ_BYTES_MAX || kept_bytes >= kept_bytes_max;
+            if Instant::now() >= deadline || (has_advanced && is_full) {
                 reading.is_cut_short = true;
                 return Ok(());
             }
@@ -106,10 +129,12 @@ impl Reader<'_> {
                 let record = record?;
                 let Some(window) = open.get(&record.partition()) else { continue };
                 if window.contains(&record.offset()) {
-                    let bytes = size_bytes(&record);
+                    let bytes = size_bytes(&record) + RECORD_OVERHEAD_BYTES;
+                    let row = pick(&record).map(|content| Row::of(&record, content));
+                    kept_bytes += if row.is_some() { bytes } else { 0 };
                     reading.records_count += 1;
-                    reading.bytes += bytes + RECORD_OVERHEAD_BYTES;
-                    scan.add(record.partition(), bytes + RECORD_OVERHEAD_BYTES, row(&record, search));
+                    reading.bytes += bytes;
+                    scan.add(record.partition(), bytes, row);
                 }
                 if record.offset() >= window.end - 1 {
                     complete.push(record.partition());
@@ -130,7 +155,7 @@ impl Reader<'_> {
         }
     }
 
-    fn consumer(&self, partitions_count: usize) -> Result<Consumer, Error> {
+    pub fn consumer(&self, partitions_count: usize) -> Result<Consumer, Error> {
         self.client
             .consumer()
             .isolation(self.isolation)
@@ -142,7 +167,7 @@ impl Reader<'_> {
             .start()
     }
 
-    fn place(&self, partition: i32) -> TopicPartition {
+    pub fn place(&self, partition: i32) -> TopicPartition {
         TopicPartition::new(self.topic, partition)
     }
 }
@@ -152,19 +177,4 @@ pub(super) fn size_bytes(record: &ConsumerRecord) -> usize {
     let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers: usize = record.headers().map(|(name, value)| name.len() + size(value)).sum();
     size(record.key()) + size(record.value()) + headers
-}
-
-/// `None` if the record does not match.
-fn row(record: &ConsumerRecord, search: &str) -> Option<Row> {
-    let find = |bytes: Option<&[u8]>| payload::find(bytes.filter(|_| !search.is_empty())?, search);
-    let (in_key, in_value) = (find(record.key()), find(record.value()));
-    (search.is_empty() || in_key.is_some() || in_value.is_some()).then(|| Row {
-        partition: record.partition(),
-        offset: record.offset(),
-        timestamp_ms: record.timestamp_ms(),
-        key: payload::preview(record.key(), in_key),
-        value: payload::preview(record.value(), in_value),
-        headers_count: record.headers().len(),
-        size_bytes: size_bytes(record),
-    })
 }

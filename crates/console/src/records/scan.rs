@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use maud::Markup;
+use ottla_client_sdk::ConsumerRecord;
 
-/// The records on a page.
-pub(super) const ROWS_MAX: usize = 50;
+use super::standing::Standing;
+
 /// The size that the windows of all partitions together should stay below.
 const ROUND_BYTES: usize = 8 << 20;
 
@@ -22,53 +22,66 @@ pub(super) enum Direction {
     Backward,
 }
 
-/// What a list shows of a record. It keeps none of the record's memory.
-pub(super) struct Row {
+/// A record on a page, with what the page wants of it.
+pub(super) struct Row<T> {
     pub partition: i32,
     pub offset: i64,
     pub timestamp_ms: i64,
-    pub key: Markup,
-    pub value: Markup,
-    pub headers_count: usize,
-    pub size_bytes: usize,
+    pub transaction_producer_id: Option<i64>,
+    pub standing: Option<Standing>,
+    pub content: T,
 }
 
-pub(super) struct Scan {
+impl<T> Row<T> {
+    pub fn of(record: &ConsumerRecord, content: T) -> Row<T> {
+        Row {
+            partition: record.partition(),
+            offset: record.offset(),
+            timestamp_ms: record.timestamp_ms(),
+            transaction_producer_id: record.transaction_producer_id(),
+            standing: None,
+            content,
+        }
+    }
+}
+
+pub(super) struct Scan<T> {
+    rows_max: usize,
     direction: Direction,
-    partitions: BTreeMap<i32, PartitionScan>,
-    rows: Vec<Row>,
+    partitions: BTreeMap<i32, PartitionScan<T>>,
+    rows: Vec<Row<T>>,
 }
 
-struct PartitionScan {
+struct PartitionScan<T> {
     unread: Range<i64>,
     /// Read but not yet on the page, in the direction of the scan.
-    rows: VecDeque<Row>,
+    rows: VecDeque<Row<T>>,
     width: i64,
-    window: Option<Window>,
+    window: Option<Window<T>>,
 }
 
-struct Window {
+struct Window<T> {
     offsets: Range<i64>,
     /// By offset.
-    rows: VecDeque<Row>,
+    rows: VecDeque<Row<T>>,
     bytes: usize,
     has_dropped_rows: bool,
 }
 
-impl Scan {
-    pub fn new(ranges: Ranges, direction: Direction) -> Scan {
+impl<T> Scan<T> {
+    pub fn new(ranges: Ranges, direction: Direction, rows_max: usize) -> Scan<T> {
         let width = (64 / ranges.len().max(1)).clamp(2, 8) as i64;
         let start = |unread| PartitionScan { unread, rows: VecDeque::new(), width, window: None };
         let partitions = ranges.into_iter().map(|(index, unread)| (index, start(unread))).collect();
-        Scan { direction, partitions, rows: Vec::new() }
+        Scan { rows_max, direction, partitions, rows: Vec::new() }
     }
 
     /// Opens the windows that have to be read next; none if the page is complete.
     pub fn next_windows(&mut self) -> Ranges {
-        let needs_more = |part: &PartitionScan| part.rows.is_empty() && !part.unread.is_empty();
+        let needs_more = |part: &PartitionScan<T>| part.rows.is_empty() && !part.unread.is_empty();
         while !self.partitions.values().any(needs_more) && self.take_row() {}
         let mut windows = Ranges::new();
-        if self.rows.len() == ROWS_MAX {
+        if self.rows.len() == self.rows_max {
             return windows;
         }
         for (index, part) in self.partitions.iter_mut().filter(|(_, part)| needs_more(part)) {
@@ -84,13 +97,13 @@ impl Scan {
     }
 
     /// Notes a record in an open window; `row` is `None` if it does not match the search.
-    pub fn add(&mut self, partition: i32, bytes: usize, row: Option<Row>) {
+    pub fn add(&mut self, partition: i32, bytes: usize, row: Option<Row<T>>) {
         let Some(window) = self.partitions.get_mut(&partition).and_then(|part| part.window.as_mut()) else {
             return;
         };
         window.bytes += bytes;
         window.rows.extend(row);
-        if window.rows.len() > ROWS_MAX {
+        if window.rows.len() > self.rows_max {
             window.has_dropped_rows = true;
             match self.direction {
                 Direction::Forward => window.rows.pop_back(),
@@ -121,7 +134,7 @@ impl Scan {
     }
 
     /// The page, and the offsets that are left for further pages. Windows that are still open count as unread.
-    pub fn finish(mut self) -> (Vec<Row>, Ranges) {
+    pub fn finish(mut self) -> (Vec<Row<T>>, Ranges) {
         while self.take_row() {}
         let mut left = Ranges::new();
         for (index, PartitionScan { mut unread, rows, .. }) in self.partitions {
@@ -139,7 +152,7 @@ impl Scan {
 
     /// Moves the next row to the page; false if that is full, or there is none.
     fn take_row(&mut self) -> bool {
-        if self.rows.len() == ROWS_MAX {
+        if self.rows.len() == self.rows_max {
             return false;
         }
         let waiting = self.partitions.values_mut().filter(|part| !part.rows.is_empty());
@@ -155,6 +168,8 @@ impl Scan {
 mod tests {
     use super::*;
 
+    const ROWS_MAX: usize = 50;
+
     /// Pages through logs of offsets, which are also the timestamps. A page gives up in the round `rounds_max`, before
     /// its windows are complete.
     fn page_through(logs: &[Vec<i64>], direction: Direction, rounds_max: usize) -> Vec<i64> {
@@ -162,19 +177,17 @@ mod tests {
         let mut left: Ranges = (0..).zip(logs.iter().map(whole)).collect();
         let mut seen = Vec::new();
         for _page in 0..1000 {
-            let mut scan = Scan::new(left, direction);
+            let mut scan = Scan::new(left, direction, ROWS_MAX);
             for round in 1..=rounds_max {
                 for (partition, window) in scan.next_windows() {
                     for &offset in logs[partition as usize].iter().filter(|offset| window.contains(offset)) {
-                        let (key, value, timestamp_ms) = (Markup::default(), Markup::default(), offset);
                         let row = Row {
                             partition,
                             offset,
-                            timestamp_ms,
-                            key,
-                            value,
-                            headers_count: 0,
-                            size_bytes: 0,
+                            timestamp_ms: offset,
+                            transaction_producer_id: None,
+                            standing: None,
+                            content: (),
                         };
                         scan.add(partition, 100, Some(row));
                     }
@@ -217,7 +230,7 @@ mod tests {
 
     #[test]
     fn windows_of_large_records_stay_narrow() {
-        let mut scan = Scan::new(Ranges::from([(0, 0..1000)]), Direction::Backward);
+        let mut scan = Scan::<()>::new(Ranges::from([(0, 0..1000)]), Direction::Backward, ROWS_MAX);
         assert_eq!(scan.next_windows()[&0], 992..1000);
         scan.add(0, 8 << 20, None);
         scan.close_window(0);

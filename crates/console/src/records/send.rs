@@ -1,107 +1,127 @@
-//! Sends one record.
+//! Sends one record: one that was typed, or one of the log again.
 
 use std::time::Duration;
 
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use maud::{Markup, html};
-use ottla_client_sdk::{Receipt, Record, Topic};
+use ottla_admin::record_json::ParsedRecord;
+use ottla_admin::units::bytes_text;
+use ottla_client_sdk::{ConsumerRecord, Receipt, Record, Topic};
 
-use super::{chosen_partition, partition_input};
+use super::read::size_bytes;
+use super::single::find;
+use super::{chosen_partition, draft, partition_input, record_link};
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page};
-use crate::topics::{Tab, form_card, frame, refused, textarea};
+use crate::topics::{Tab, form_card, frame, textarea};
 use crate::visit::{Fields, Visit};
 
 const DELIVERY_MAX: Duration = Duration::from_secs(10);
+/// The largest record that is put into the form, which the gate has to take back.
+const EDITED_BYTES_MAX: usize = 1 << 20;
 
+/// With an offset in its address, the form begins as a copy of that record.
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    Ok(form(&visit, &topic, Markup::default()))
+    let mut fields = visit.typed("/records/send").clone();
+    if !visit.is_refused("/records/send") && visit.query.get("offset").is_some() {
+        let record = find(&visit, &visit.query).await?;
+        if size_bytes(&record) > EDITED_BYTES_MAX {
+            let most = bytes_text(EDITED_BYTES_MAX as i64);
+            return Err(Failure::bad_request(format!(
+                "A record of more than {most} can only be sent again as it is."
+            )));
+        }
+        fields = draft::fields(&copy(&record));
+    }
+    Ok(frame(&visit, &topic, Tab::Send, form(&visit, &topic, &fields)).await)
 }
 
 pub(super) async fn send(visit: Visit) -> Result<Response, Failure> {
     // This comes first, since a producer would create a topic that is missing.
     let topic = visit.admin().describe_topic(visit.form.required("topic")?).await?;
-    let Receipt { partition, offset, .. } = match produce(&visit, &topic).await {
-        Ok(receipt) => receipt,
-        Err(failure) => return Ok(refused(failure, |notice| form(&visit, &topic, notice)).into_response()),
-    };
-    let (name, partition) = (topic.name.as_str(), partition.to_string());
-    let link = match offset.map(|offset| offset.to_string()) {
-        Some(offset) => {
-            visit.link("/record", &[("topic", name), ("partition", &partition), ("offset", &offset)])
-        }
-        None => visit.link("/records", &[("topic", name), ("partition", &partition)]),
-    };
-    Ok(visit.done(&format!("Sent the record to partition {partition}."), &link))
+    let partition = chosen_partition(&visit.form, &topic)?;
+    produce(&visit, &topic, &ParsedRecord { partition, ..draft::parse(&visit.form)? }).await
 }
 
-async fn produce(visit: &Visit, topic: &Topic) -> Result<Receipt, Failure> {
-    let fields = &visit.form;
+/// The bytes do not pass the browser. In its own topic the record keeps its partition, which its producer may have chosen by other rules.
+pub(super) async fn again(visit: Visit) -> Result<Response, Failure> {
+    let topic = visit.admin().describe_topic(visit.form.required("to")?.trim()).await?;
+    let record = find(&visit, &visit.form).await?;
+    let partition = (record.topic() == topic.name.as_str()).then_some(record.partition());
+    produce(&visit, &topic, &ParsedRecord { partition, ..copy(&record) }).await
+}
+
+/// Without the time: with an old one, retention could delete the copy at once.
+fn copy(record: &ConsumerRecord) -> ParsedRecord {
+    ParsedRecord {
+        partition: Some(record.partition()),
+        timestamp_ms: None,
+        key: record.key().map(Vec::from),
+        value: record.value().map(Vec::from),
+        headers: record.headers().map(|(name, value)| (name.to_vec(), value.map(Vec::from))).collect(),
+    }
+}
+
+async fn produce(visit: &Visit, topic: &Topic, parts: &ParsedRecord) -> Result<Response, Failure> {
     let mut record = Record::to(&topic.name);
-    if let Some(partition) = chosen_partition(fields, topic)? {
+    if let Some(partition) = parts.partition {
         record = record.partition(partition);
     }
-    if let Some(key) = fields.get("key") {
+    if let Some(key) = &parts.key {
         record = record.key(key);
     }
-    let value = value(fields.text("value"), fields.get("tombstone").is_some())?;
-    if let Some(value) = &value {
+    if let Some(value) = &parts.value {
         record = record.value(value);
     }
-    for (name, value) in headers(fields.text("headers")) {
-        record = record.header(name, value.map(str::as_bytes));
+    for (name, value) in &parts.headers {
+        record = record.header(name, value.as_deref());
     }
     // Without a producer id, a refusal names the topic rather than the cluster.
     let options =
         visit.client.producer().idempotence(false).linger(Duration::ZERO).delivery_max(DELIVERY_MAX);
     let producer = options.start().await?;
-    Ok(producer.send(record).await?.await?)
+    let Receipt { partition, offset, .. } = producer.send(record).await?.await?;
+    let link = match offset {
+        Some(offset) => record_link(visit, &topic.name, partition, offset),
+        None => visit.link("/records", &[("topic", &topic.name), ("partition", &partition.to_string())]),
+    };
+    Ok(visit.done(&format!("Sent the record to partition {partition}."), &link))
 }
 
-/// Browsers send each line break as CRLF, though it was typed as LF.
-fn value(text: &str, is_tombstone: bool) -> Result<Option<String>, Failure> {
-    if is_tombstone && !text.is_empty() {
-        return Err(Failure::bad_request("A tombstone has no value. Clear the value, or untick Tombstone."));
-    }
-    Ok((!is_tombstone).then(|| text.replace("\r\n", "\n")))
-}
-
-fn headers(text: &str) -> Vec<(&str, Option<&str>)> {
-    let lines = text.lines().filter(|line| !line.trim().is_empty());
-    lines.map(|line| line.split_once('=').map_or((line, None), |(name, value)| (name, Some(value)))).collect()
-}
-
-/// After a refusal it has what was typed.
-fn form(visit: &Visit, topic: &Topic, notice: Markup) -> Page {
-    let fields: &Fields = &visit.form;
+fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
+    let written_as = |label: &str, name: &str, choices: [(&str, &str); 2]| {
+        page::field(
+            label,
+            "",
+            html! {
+                select name=(name) { @for (word, label) in choices { option value=(word) selected[fields.text(name) == word] { (label) } } }
+            },
+        )
+    };
+    let bytes = [("", "Text"), ("hex", "Hex")];
     let content = html! {
         input type="hidden" name="topic" value=(topic.name.as_str());
-        (page::field("Key", "If empty, the key is null.", html! {
-            input.mono type="text" name="key" value=(fields.text("key")) autocomplete="off" spellcheck="false";
-        }))
-        (page::field("Value", "Sent as UTF-8, with LF between lines.", textarea(fields, "value", 10, "")))
+        div.record-part {
+            (page::field("Key", "If left empty, the key is null. As hex, it is then an empty key.", html! {
+                input.mono type="text" name="key" value=(fields.text("key")) autocomplete="off" spellcheck="false";
+            }))
+            (written_as("Key as", "key_as", bytes))
+        }
+        div.record-part {
+            (page::field("Value", "Text is sent as UTF-8, with LF between lines.", textarea(fields, "value", 10, "")))
+            (written_as("Value as", "value_as", bytes))
+        }
         label.check {
             input type="checkbox" name="tombstone" checked[fields.get("tombstone").is_some()];
             "Tombstone: a null value, which deletes the key from a compacted topic"
         }
-        (page::field("Headers", "One name=value on each line. A name alone has a null value.", textarea(fields, "headers", 3, "")))
+        div.record-part {
+            (page::field("Headers", "One name=value on each line; a name alone has a null value. JSON is a list as in an export.", textarea(fields, "headers", 3, "")))
+            (written_as("Headers as", "headers_as", [("", "Lines"), ("json", "JSON")]))
+        }
         (page::field("Partition", "If empty, the key decides.", partition_input(fields, topic, "Any")))
         div.row { button.primary { (Icon::Send) "Send record" } }
     };
-    frame(visit, topic, Tab::Send, html! { (notice) (form_card(visit, "/records/send", content)) })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_record_is_sent_as_typed() {
-        assert_eq!(value("\r\n a\r\nb ", false).ok(), Some(Some("\n a\nb ".to_owned())));
-        assert_eq!(value("", false).ok(), Some(Some(String::new())));
-        assert_eq!(value("", true).ok(), Some(None));
-        assert!(value("a", true).is_err());
-        assert_eq!(headers("a=b=c\r\n\r\na=\r\nn\r\n"), [("a", Some("b=c")), ("a", Some("")), ("n", None)]);
-    }
+    form_card(visit, "/records/send", content)
 }

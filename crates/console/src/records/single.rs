@@ -6,14 +6,20 @@ use maud::{Markup, PreEscaped, html};
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
+use super::export::json_line;
 use super::read::{Reader, size_bytes};
-use super::{chosen_partition, payload};
+use super::scan::Row;
+use super::view::{View, Views};
+use super::{chosen_partition, payload, standing, with_views};
 use crate::format;
+use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Section};
-use crate::visit::Visit;
+use crate::visit::{Fields, Visit};
 
 /// How much of a key or value the page shows. The download has all of it.
 const SHOWN_BYTES_MAX: usize = 2 << 20;
+/// The largest record that the page has a second time, as a line of JSON.
+const LINE_BYTES_MAX: usize = 256 << 10;
 /// As in the rule for `.lines` in the style sheet.
 const BLOCK_LINES: usize = 500;
 const HEADERS_MAX: usize = 200;
@@ -22,20 +28,17 @@ const HEADER_BYTES_MAX: usize = 4 << 10;
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.query.required("topic")?;
     // Somebody who may only write comes here after sending a record.
-    let body = match find(&visit).await {
-        Ok(record) => details(&visit, &record),
-        Err(failure) => failure.notice(),
-    };
+    let body = details(&visit).await.unwrap_or_else(|failure| failure.notice());
     let (partition, offset) = (visit.query.text("partition"), visit.query.text("offset"));
     let onward = [("topic", topic), ("partition", partition), ("from", "offset"), ("at", offset)];
     Ok(Page::new(Section::Topics, format!("Offset {offset} of partition {partition}"), body)
         .parent("Topics", visit.link("/topics", &[]))
-        .parent(topic, visit.link("/records", &[("topic", topic)]))
-        .actions(html! { a.button href=(visit.link("/records", &onward)) { "Records from here" } }))
+        .parent(topic, with_views(&visit, "/records", &[("topic", topic)]))
+        .actions(html! { a.button href=(with_views(&visit, "/records", &onward)) { "Records from here" } }))
 }
 
 pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
-    let record = find(&visit).await?;
+    let record = find(&visit, &visit.query).await?;
     let (part, bytes) = match visit.query.text("part") {
         "key" => ("key", record.key_bytes()),
         _ => ("value", record.value_bytes()),
@@ -46,9 +49,10 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     Ok(([(header::CONTENT_DISPOSITION, file)], bytes).into_response())
 }
 
-async fn find(visit: &Visit) -> Result<ConsumerRecord, Failure> {
-    let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let place = chosen_partition(&visit.query, &topic)?.zip(visit.query.number("offset")?);
+/// The record that `fields` name by topic, partition and offset.
+pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecord, Failure> {
+    let topic = visit.admin().describe_topic(fields.required("topic")?).await?;
+    let place = chosen_partition(fields, &topic)?.zip(fields.number("offset")?);
     let (partition, offset) = place.ok_or_else(|| Failure::bad_request("Name a partition and an offset."))?;
     let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Uncommitted };
     let ranges = reader.ranges(&[partition], Position::Beginning).await?;
@@ -63,7 +67,12 @@ async fn find(visit: &Visit) -> Result<ConsumerRecord, Failure> {
     })
 }
 
-fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
+async fn details(visit: &Visit) -> Result<Markup, Failure> {
+    let (views, record) = (Views::of(&visit.query)?, &find(visit, &visit.query).await?);
+    let reader = Reader { client: &visit.client, topic: record.topic(), isolation: Isolation::Uncommitted };
+    let mut row = Row::of(record, record.clone());
+    standing::mark(&reader, std::slice::from_mut(&mut row)).await;
+
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
     let facts = html! {
         dl.facts {
@@ -71,10 +80,14 @@ fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
             dd { (format::time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
             dt { "Size" }
             dd { (bytes_text(size_bytes(record) as i64)) }
+            @if row.transaction_producer_id.is_some() {
+                dt { "Transaction" }
+                dd { @if let Some(standing) = row.standing { (standing.badge()) " " (standing.meaning()) } @else { "Committed" } }
+            }
         }
     };
     let header = |bytes: Option<&[u8]>| match bytes {
-        Some(bytes @ [_, ..]) => payload::full(bytes, HEADER_BYTES_MAX).1,
+        Some(bytes @ [_, ..]) => payload::full(&View::Auto.show(bytes).0, HEADER_BYTES_MAX).1,
         _ => payload::absent(bytes),
     };
     let headers_count = record.headers().len();
@@ -86,32 +99,70 @@ fn details(visit: &Visit, record: &ConsumerRecord) -> Markup {
             tr { td.muted colspan="2" { "And " (headers_count - HEADERS_MAX) " more." } }
         }
     };
-    html! {
+    Ok(html! {
         (page::card("", facts))
-        (page::card("Key", part(visit, record, "key", record.key())))
-        (page::card("Value", part(visit, record, "value", record.value())))
+        (page::card("Key", part(visit, "key", record.key(), views.key)))
+        (page::card("Value", part(visit, "value", record.value(), views.value)))
         @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
-    }
+        @if size_bytes(record) <= LINE_BYTES_MAX {
+            (page::card("Copy", html! {
+                div.row {
+                    span.muted { "Every byte, as a line for " code { "ottla produce --json" } }
+                    span.spacer {}
+                    button.small type="button" data-copy="line" { "Copy record" }
+                }
+                pre.record-line id="line" tabindex="0" { (json_line(&row)) }
+            }))
+        }
+        @if !visit.read_only { (page::card("Send again", again(visit))) }
+    })
 }
 
-fn part(visit: &Visit, record: &ConsumerRecord, name: &str, bytes: Option<&[u8]>) -> Markup {
+/// The parameters that name the record of this page.
+fn place(visit: &Visit) -> [(&str, &str); 3] {
+    ["topic", "partition", "offset"].map(|name| (name, visit.query.text(name)))
+}
+
+fn again(visit: &Visit) -> Markup {
+    let to = visit.typed("/record/send").get("to").unwrap_or(visit.query.text("topic"));
+    visit.post("/record/send", html! {
+        @for (name, value) in place(visit) { input type="hidden" name=(name) value=(value); }
+        (page::field("To topic", "The same key, value and headers, with a new time. In another topic, the key decides the partition.", html! {
+            input type="text" name="to" value=(to) required autocomplete="off" spellcheck="false";
+        }))
+        div.row {
+            button { (Icon::Send) "Send again" }
+            a.button href=(visit.link("/records/send", &place(visit))) { "Edit a copy" }
+        }
+    })
+}
+
+fn part(visit: &Visit, name: &str, bytes: Option<&[u8]>, view: View) -> Markup {
     let Some(bytes @ [_, ..]) = bytes else { return payload::absent(bytes) };
-    let (kind, content) = payload::full(bytes, SHOWN_BYTES_MAX);
+    let (shown, remark) = view.show(bytes);
+    let (kind, content) = payload::full(&shown, SHOWN_BYTES_MAX);
     let lines: Vec<&str> = content.0.split_inclusive('\n').collect();
-    let (partition, offset) = (record.partition().to_string(), record.offset().to_string());
-    let query = [("topic", record.topic()), ("partition", &partition), ("offset", &offset), ("part", name)];
+    let download = visit.link("/record/download", &[&place(visit)[..], &[("part", name)]].concat());
     html! {
         div.stack {
             div.row {
+                nav.record-views aria-label={ "Show the " (name) " as" } {
+                    @for (one, word, label) in View::ALL {
+                        a href=(visit.link_with(&[(&format!("{name}_as"), word)])) aria-current=[(one == view).then_some("true")] { (label) }
+                    }
+                }
                 span.muted {
-                    (kind) " · " (bytes_text(bytes.len() as i64))
+                    (kind) @if let Some(remark) = remark { " (" (remark) ")" } " · " (bytes_text(bytes.len() as i64))
                     @if bytes.len() > SHOWN_BYTES_MAX { ", of which " (bytes_text(SHOWN_BYTES_MAX as i64)) " are shown" }
                 }
                 span.spacer {}
-                a.button.small href=(visit.link("/record/download", &query)) { "Download " (name) }
+                div.row {
+                    button.small type="button" data-copy=(name) title="As it is shown" { "Copy " (name) }
+                    a.button.small href=(download) { "Download " (name) }
+                }
             }
             // A browser lays out only the blocks that are in sight; 100,000 lines would take it seconds. No element spans lines.
-            pre.code id=(name) tabindex="0" {
+            pre.code.dump[kind == "Hex"] id=(name) tabindex="0" {
                 @for block in lines.chunks(BLOCK_LINES) { span.lines { (PreEscaped(block.concat())) } }
             }
         }

@@ -1,0 +1,161 @@
+//! The records that a list selects, as a file: JSON lines with every byte, or a table for a spreadsheet.
+
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use ottla_admin::record_json::JsonRecord;
+use ottla_admin::times::time_text;
+use ottla_admin::units::{bytes_text, count_text};
+use ottla_client_sdk::ConsumerRecord;
+
+use super::counted;
+use super::read::Limits;
+use super::scan::{Direction, Row};
+use super::selection::{Selection, cursor_after, offsets_count};
+use super::standing::Standing;
+use super::view::{Shown, View, Views, hex};
+use crate::page::Failure;
+use crate::visit::Visit;
+
+/// A file is put together in memory, which may be that of a broker.
+const LIMITS: Limits = Limits { rows: 10_000, kept_bytes: 16 << 20 };
+/// Without the byte order mark, Excel does not read UTF-8.
+const CSV_HEAD: &str = "\u{feff}partition,offset,time,timestamp_ms,key,value,headers,transaction\r\n";
+/// Excel holds 32,767 units of UTF-16 in a cell. It puts the rest into another one, where it may begin like a formula.
+const CELL_UNITS_MAX: usize = 32_000;
+
+pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
+    let (is_csv, ending, kind) = match visit.query.text("format") {
+        "csv" => (true, "csv", "text/csv; charset=utf-8"),
+        "jsonl" => (false, "jsonl", "application/jsonl; charset=utf-8"),
+        _ => return Err(Failure::bad_request("Export as jsonl or csv.")),
+    };
+    let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
+    let selection = Selection::of(&visit, &topic)?;
+    let (ranges, direction) = selection.ranges().await?;
+    let pick = |record: &ConsumerRecord| {
+        selection.search.in_record(record, selection.views).map(|_| record.detached())
+    };
+    let mut reading = selection.reader.page(ranges, direction, LIMITS, pick).await;
+    if let Some(error) = reading.error {
+        return Err(error.into());
+    }
+    // Whoever produces the file needs the order of the log.
+    if direction == Direction::Backward {
+        reading.rows.reverse();
+    }
+    let mut file = String::from(if is_csv { CSV_HEAD } else { "" });
+    for row in &reading.rows {
+        file += &if is_csv { csv_line(row, selection.views) } else { json_line(row) + "\n" };
+    }
+
+    let mut summary = format!("Exported {}.", counted(reading.rows.len(), "record", "records"));
+    if !reading.left.is_empty() {
+        summary += &format!(
+            " The file is incomplete: an export ends at {} records, about {} or a few seconds. Up to {} more are left.",
+            count_text(LIMITS.rows as i64),
+            bytes_text(LIMITS.kept_bytes as i64),
+            count_text(offsets_count(&reading.left))
+        );
+    }
+    if selection.warning.is_some() {
+        summary += " Some partitions are left out.";
+    }
+    let is_complete = reading.left.is_empty() && selection.warning.is_none();
+    let name =
+        format!("{}-records{}.{ending}", topic.name.as_str(), if is_complete { "" } else { "-incomplete" });
+    let head = [
+        (header::CONTENT_TYPE, kind.to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    // For `records.js`. A remark in the file would be taken for a record.
+    let told = [("ottla-summary", summary), ("ottla-cursor", cursor_after(&reading.left, direction))];
+    Ok((head, told, file).into_response())
+}
+
+/// What `ottla produce --json` reads.
+pub(super) fn json_line(row: &Row<ConsumerRecord>) -> String {
+    let record = JsonRecord::from(&row.content).with_transaction(row.standing.map(Standing::word));
+    serde_json::to_string(&record).expect("its keys are text")
+}
+
+fn csv_line(row: &Row<ConsumerRecord>, views: Views) -> String {
+    let record = &row.content;
+    let header = |(name, value): (&[u8], Option<&[u8]>)| {
+        let parts = [Some(name), value].into_iter().flatten().map(|part| plain(View::Auto.show(part).0));
+        parts.collect::<Vec<_>>().join("=")
+    };
+    let headers = record.headers().map(header).collect::<Vec<_>>().join("\n");
+    let cells = [
+        row.partition.to_string(),
+        row.offset.to_string(),
+        time_text(row.timestamp_ms).filter(|_| row.timestamp_ms >= 0).unwrap_or_default(),
+        row.timestamp_ms.to_string(),
+        payload_cell(record.key(), views.key),
+        payload_cell(record.value(), views.value),
+        if headers.is_empty() { headers } else { text_cell(&headers) },
+        row.standing.map_or("", Standing::word).to_owned(),
+    ];
+    cells.join(",") + "\r\n"
+}
+
+/// Nothing for null, which an empty text differs from by its quotes.
+fn payload_cell(bytes: Option<&[u8]>, view: View) -> String {
+    match bytes.map(|bytes| view.show(bytes).0) {
+        None => String::new(),
+        Some(Shown::Number(number)) if number.ends_with(|sign: char| sign.is_ascii_digit()) => number,
+        Some(shown) => text_cell(&plain(shown)),
+    }
+}
+
+fn plain(shown: Shown<'_>) -> String {
+    match shown {
+        Shown::Text(text) => text.into_owned(),
+        Shown::Json(text) => text.to_owned(),
+        Shown::Number(text) => text,
+        Shown::Hex(bytes) => hex(bytes),
+    }
+}
+
+/// Quoted as in RFC 4180. An apostrophe keeps a spreadsheet from running what begins like a formula.
+fn text_cell(text: &str) -> String {
+    let is_formula = text.starts_with(['\t', '\r', '\n'])
+        || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let (mut cell, mut units) = (String::from(if is_formula { "\"'" } else { "\"" }), 0);
+    for sign in text.chars() {
+        units += sign.len_utf16();
+        match sign {
+            _ if units > CELL_UNITS_MAX => return cell + "… (cut)\"",
+            '"' => cell.push_str("\"\""),
+            '\t' | '\r' | '\n' => cell.push(sign),
+            _ if sign.is_control() => cell.push(char::REPLACEMENT_CHARACTER),
+            _ => cell.push(sign),
+        }
+    }
+    cell + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_begins_like_a_formula_stays_text() {
+        for text in ["=1+1", "+1", "-1+1", "@SUM(A1)", "\t=1", "\r=1", " =1", "＝1"] {
+            assert_eq!(payload_cell(Some(text.as_bytes()), View::Auto), format!("\"'{text}\""));
+        }
+        assert_eq!(text_cell("a\",=1\n\0"), "\"a\"\",=1\n\u{fffd}\"");
+        assert_eq!(payload_cell(Some(&f32::NEG_INFINITY.to_be_bytes()), View::Float), "\"'-inf\"");
+    }
+
+    #[test]
+    fn cells_follow_the_view_and_fit_a_spreadsheet() {
+        let minus_two = Some(&b"\xff\xfe"[..]);
+        assert_eq!(
+            [View::Integer, View::Auto].map(|view| payload_cell(minus_two, view)),
+            ["-2", "\"ff fe\""]
+        );
+        assert_eq!([None, Some(&b""[..])].map(|bytes| payload_cell(bytes, View::Auto)), ["", "\"\""]);
+        let long = text_cell(&"😀".repeat(20_000));
+        assert!(long.encode_utf16().count() < 32_767 && long.ends_with("(cut)\""));
+    }
+}

@@ -1,0 +1,195 @@
+//! Finds a text in keys, values and headers: in any case, and however JSON has escaped it.
+
+use std::ops::Range;
+
+use ottla_client_sdk::ConsumerRecord;
+
+use super::view::{Shown, View, Views, parse_hex};
+
+/// JSON in a string of JSON is escaped twice, and so on.
+const ESCAPE_DEPTH_MAX: usize = 4;
+
+pub(super) struct Search {
+    /// The spellings that count, in lower case; none if every record matches.
+    needles: Vec<String>,
+    /// The text as hex, and whether it has spaces: `1234` is more likely a number.
+    bytes: Option<(Vec<u8>, bool)>,
+}
+
+/// Where a record matches, in the text that is shown. A match that cannot be pointed at has an empty range.
+#[derive(Default)]
+pub(super) struct Found {
+    pub in_key: Option<Range<usize>>,
+    pub in_value: Option<Range<usize>>,
+    /// With the header as `name=value`.
+    pub in_header: Option<(String, Range<usize>)>,
+}
+
+impl Search {
+    pub fn new(text: &str) -> Search {
+        // What is copied from a page has spaces between the tokens of JSON, which the record may lack.
+        let compact = text.replace("\": ", "\":").replace(", \"", ",\"");
+        let plain = unescaped(text).map(|(sign, _)| sign).collect();
+        let mut needles: Vec<String> =
+            [text.to_owned(), compact, plain].iter().map(|text| lower(text)).collect();
+        needles.retain(|needle| !needle.is_empty());
+        needles.sort_unstable();
+        needles.dedup();
+        let bytes = parse_hex(text).filter(|bytes| !bytes.is_empty());
+        Search { needles, bytes: bytes.map(|bytes| (bytes, text.trim().contains(' '))) }
+    }
+
+    pub fn in_record(&self, record: &ConsumerRecord, views: Views) -> Option<Found> {
+        if self.needles.is_empty() {
+            return Some(Found::default());
+        }
+        let in_key = record.key().and_then(|key| self.in_payload(key, views.key));
+        let in_value = record.value().and_then(|value| self.in_payload(value, views.value));
+        let in_header = record.headers().find_map(|(name, value)| self.in_header(name, value));
+        let matches = in_key.is_some() || in_value.is_some() || in_header.is_some();
+        matches.then_some(Found { in_key, in_value, in_header })
+    }
+
+    fn in_payload(&self, bytes: &[u8], view: View) -> Option<Range<usize>> {
+        let unseen = || self.in_text(&String::from_utf8_lossy(bytes), ESCAPE_DEPTH_MAX).map(|_| 0..0);
+        match view.show(bytes).0 {
+            Shown::Text(text) => self.in_text(&text, ESCAPE_DEPTH_MAX),
+            Shown::Json(text) => self.in_text(text, ESCAPE_DEPTH_MAX),
+            Shown::Number(text) => self.in_text(&text, 0),
+            Shown::Hex(_) => match &self.bytes {
+                Some((wanted, has_spaces))
+                    if (*has_spaces || view == View::Hex)
+                        && bytes.windows(wanted.len()).any(|some| some == wanted) =>
+                {
+                    Some(0..0)
+                }
+                _ => unseen(),
+            },
+        }
+    }
+
+    fn in_header(&self, name: &[u8], value: Option<&[u8]>) -> Option<(String, Range<usize>)> {
+        let bytes = value.map_or_else(|| name.to_vec(), |value| [name, b"=", value].concat());
+        let text = String::from_utf8_lossy(&bytes);
+        self.in_text(&text, ESCAPE_DEPTH_MAX).map(|found| (text.into_owned(), found))
+    }
+
+    /// `depth` is how often escapes are still undone.
+    fn in_text(&self, text: &str, depth: usize) -> Option<Range<usize>> {
+        let lowered = lower(text);
+        let find = |needle: &String| lowered.find(needle).map(|at| at..at + needle.len());
+        if let Some(found) = self.needles.iter().find_map(find) {
+            return Some(if text.is_ascii() { found } else { source(in_lower_case(text), found) });
+        }
+        if depth == 0 || !text.contains('\\') {
+            return None;
+        }
+        let plain: String = unescaped(text).map(|(sign, _)| sign).collect();
+        let found = (plain.len() < text.len()).then(|| self.in_text(&plain, depth - 1))??;
+        Some(source(unescaped(text), found))
+    }
+}
+
+/// A character of a converted text, and the bytes of the original from which it comes.
+type Converted = (char, Range<usize>);
+
+/// The bytes of the original for a range of the converted text.
+fn source(converted: impl Iterator<Item = Converted>, found: Range<usize>) -> Range<usize> {
+    let (mut at, mut source) = (0, 0..0);
+    for (sign, from) in converted {
+        if at >= found.end {
+            break;
+        }
+        source = if at <= found.start { from } else { source.start..from.end };
+        at += sign.len_utf8();
+    }
+    source
+}
+
+fn lower(text: &str) -> String {
+    if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        in_lower_case(text).map(|(sign, _)| sign).collect()
+    }
+}
+
+fn in_lower_case(text: &str) -> impl Iterator<Item = Converted> {
+    let lower =
+        |(at, sign): (usize, char)| sign.to_lowercase().map(move |low| (low, at..at + sign.len_utf8()));
+    text.char_indices().flat_map(lower)
+}
+
+/// A backslash that begins no escape of JSON stays.
+fn unescaped(text: &str) -> impl Iterator<Item = Converted> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let first = text[at..].chars().next()?;
+        let (sign, size) = escape(&text[at..]).unwrap_or((first, first.len_utf8()));
+        at += size;
+        Some((sign, at - size..at))
+    })
+}
+
+/// The character for the escape with which `text` begins, and the length of that.
+fn escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix("\\u").filter(|digits| !digits.starts_with('+'))?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let sign = match text.strip_prefix('\\')?.chars().next()? {
+        sign @ ('"' | '\\' | '/') => sign,
+        'b' => '\u{8}',
+        'f' => '\u{c}',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        _ => {
+            let sign = char::decode_utf16(std::iter::once(unit(0)?).chain(unit(6))).next()?.ok()?;
+            return Some((sign, 6 * sign.len_utf16()));
+        }
+    };
+    Some((sign, 2))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_found_however_it_is_escaped_and_in_any_case() {
+        for (value, search, marked) in [
+            (r#"{"a":"Caf\u00E9 noir"}"#, "café", Some(r"Caf\u00E9")),
+            (r#"{"a":"\u00c9cole"}"#, "école", Some(r"\u00c9cole")),
+            (r#"{"a":"http:\/\/x\/y"}"#, "//x/y", Some(r"\/\/x\/y")),
+            (r#"{"a":"say \"hi\""}"#, "y \"hi\"", Some(r#"y \"hi\""#)),
+            (r#"{"a":"C:\\new"}"#, r"c:\new", Some(r"C:\\new")),
+            (r#"["\ud83d\ude00!"]"#, "😀", Some(r"\ud83d\ude00")),
+            (r#"{"body":"{\"name\":\"Zo\\u00eb\"}"}"#, r#""name":"zoë""#, Some(r#"\"name\":\"Zo\\u00eb\""#)),
+            (r#"{"a":"\u00e9"}"#, r"\u00e9", Some(r"\u00e9")),
+            ("İİ CAFÉ", r"caf\u00e9", Some("CAFÉ")),
+            (r#"{"a":1,"b":2}"#, r#""a": 1, "b""#, Some(r#""a":1,"b""#)),
+            (r"\ud83d \u12 \u+0e9 \u00€ \", "é", None),
+        ] {
+            let found = Search::new(search).in_payload(value.as_bytes(), View::Auto);
+            assert_eq!(found.map(|found| &value[found]), marked, "{search} in {value}");
+        }
+    }
+
+    #[test]
+    fn bytes_are_searched_as_they_are_shown() {
+        let bytes = b"\x00\x00\x12\x34";
+        let finds = |search: &str, view| Search::new(search).in_payload(bytes, view).is_some();
+        assert!(finds("4660", View::Integer) && !finds("4660", View::Auto));
+        assert!(finds("12 34", View::Auto) && finds("1234", View::Hex) && !finds("1234", View::Auto));
+        assert!(Search::new("anna").in_payload(b"\xff\x08Anna", View::Auto).is_some());
+    }
+
+    #[test]
+    fn a_header_is_found_by_name_value_or_both() {
+        for search in ["trace", "AB1", "id=ab"] {
+            assert!(Search::new(search).in_header(b"trace-id", Some(b"ab1")).is_some(), "{search}");
+        }
+        assert!(Search::new("id=").in_header(b"trace-id", None).is_none());
+    }
+}
