@@ -3,8 +3,6 @@
 use futures_util::{StreamExt, stream};
 use ottla_client_sdk::{Admin, Error, Resource, TopicPartition};
 
-use crate::lookups::{PATIENCE, briefly};
-
 const PARTITIONS_AT_ONCE_MAX: usize = 16;
 
 /// What a topic's `cleanup.policy` means for a purge.
@@ -20,7 +18,7 @@ pub enum Compaction {
 impl Compaction {
     /// `None` if the topic's settings cannot be read.
     pub async fn of(admin: &Admin, topic: &str) -> Option<Compaction> {
-        let entries = briefly(PATIENCE, admin.describe_configs(&Resource::Topic(topic.to_owned()))).await?;
+        let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await.ok()?;
         let policy = entries.into_iter().find(|entry| entry.key == "cleanup.policy")?.value?;
         Some(Compaction::of_policy(&policy))
     }

@@ -28,6 +28,8 @@ async function load(address) {
   if (response.redirected) throw new Error("The session has ended: load the page again.");
   const loaded = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Error(loaded.querySelector(".failure")?.textContent ?? response.statusText);
+  // Otherwise whatever has a time would differ from what is shown.
+  localize(loaded);
   return loaded;
 }
 
@@ -208,6 +210,11 @@ document.addEventListener("keydown", (event) => {
 document.addEventListener("DOMContentLoaded", () => {
   const seconds = document.querySelector("[data-refresh]")?.getAttribute("data-refresh");
   if (seconds) void refresh(Number(seconds));
+  // On a phone, the navigation and the tabs scroll sideways.
+  for (const current of document.querySelectorAll("nav > [aria-current]")) {
+    const bar = current.parentElement;
+    if (bar) bar.scrollLeft = current.getBoundingClientRect().right - bar.getBoundingClientRect().right + 48;
+  }
   const search = document.querySelector("form.search");
   if (search instanceof HTMLFormElement) filterWhileTyping(search);
   const list = document.querySelector("[data-tail]");

@@ -33,7 +33,8 @@ pub(crate) fn routes() -> Router {
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let groups = admin.list_groups().await?;
-    let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"]);
+    let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"])
+        .minor(&["Type", "Topics"]);
     let mut listing = Listing::new(table, groups.iter().collect(), |group| {
         format!("{} {}", group.id, group.state.as_deref().unwrap_or_default())
     });
@@ -64,8 +65,8 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
             tr {
                 td { (visit.group_link(&group.id)) }
                 td { (state_badge(group.state.as_deref().unwrap_or("unknown"))) }
-                td { (type_name(group.group_type, &group.protocol_type)) }
-                td { (topic_links(&visit, partitions)) }
+                td.minor { (type_name(group.group_type, &group.protocol_type)) }
+                td.minor { (topic_links(&visit, partitions)) }
                 td.num { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
                 td.num { (lag_cell(partitions)) }
             }

@@ -122,6 +122,7 @@ fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Mark
 
 fn list(visit: &Visit, owner: Owner<'_>, entries: Vec<ConfigEntry>) -> Markup {
     let table = Table::new(visit, ["Setting", "Value", "Source", ""]);
+    let table = if matches!(owner, Owner::Broker(_)) { table.at("settings") } else { table };
     let mut listing = Listing::new(table, entries, |entry| {
         format!("{} {} {}", entry.key, entry.value.as_deref().unwrap_or_default(), source(owner, entry))
     });
@@ -133,9 +134,9 @@ fn list(visit: &Visit, owner: Owner<'_>, entries: Vec<ConfigEntry>) -> Markup {
     let rows = html! {
         @for entry in listing.shown() {
             @let value = entry.value.as_deref().unwrap_or(if entry.is_sensitive { "(secret)" } else { "" });
-            tr {
-                td.mono.setting title=[&entry.documentation] { (entry.key) }
-                td.setting {
+            tr.setting {
+                td.mono title=[&entry.documentation] { (entry.key) }
+                td {
                     span.mono { (value) }
                     @if let Some(meaning) = meaning(&entry.key, value) { " " span.muted.nowrap { "· " (meaning) } }
                 }

@@ -100,6 +100,7 @@ pub(crate) struct Table<'a, const N: usize> {
     /// Of its element, to which the browser scrolls after sorting.
     id: Option<&'a str>,
     headers: [&'a str; N],
+    minor: &'a [&'a str],
     order: Option<Order>,
 }
 
@@ -111,12 +112,17 @@ impl<'a, const N: usize> Table<'a, N> {
     /// A further table of a page. The name is also its `id`.
     pub fn named(visit: &'a Visit, name: &'a str, headers: [&'a str; N]) -> Self {
         let order = Order::parse(visit.query.text(&parameter(name)), &headers);
-        Table { visit, name, id: Some(name).filter(|name| !name.is_empty()), headers, order }
+        Table { visit, name, id: Some(name).filter(|name| !name.is_empty()), headers, minor: &[], order }
     }
 
     /// For a main table that is far down on its page.
     pub fn at(self, id: &'a str) -> Self {
         Table { id: Some(id), ..self }
+    }
+
+    /// The columns that a phone leaves out. Their cells need the class `minor`.
+    pub fn minor(self, minor: &'a [&'a str]) -> Self {
+        Table { minor, ..self }
     }
 
     pub fn is_sorted_by(&self, headers: &[&str]) -> bool {
@@ -148,7 +154,7 @@ impl<'a, const N: usize> Table<'a, N> {
         };
         let direction = now.map(|is_descending| if is_descending { "descending" } else { "ascending" });
         html! {
-            th.num[is_numeric] scope="col" aria-sort=[direction] {
+            th.num[is_numeric].minor[self.minor.contains(&header)] scope="col" aria-sort=[direction] {
                 @if !header.is_empty() { a.sort href={ (link) @if let Some(id) = self.id { "#" (id) } } { (header.trim_start_matches('#')) } }
             }
         }

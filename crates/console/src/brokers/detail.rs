@@ -33,8 +33,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         div.stats {
             (page::stat("Version", software.version.as_deref().unwrap_or(format::UNKNOWN)))
-            (page::stat("Replicas", &count_text(load.replicas)))
-            (page::stat("In sync", &count_text(load.in_sync)))
+            (page::stat("Replicas in sync", &format!("{} of {}", count_text(load.in_sync), count_text(load.replicas))))
             (page::stat("Leaders", &count_text(load.leaders)))
             (page::stat("Size", &size(load.bytes)))
         }

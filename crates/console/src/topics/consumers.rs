@@ -52,7 +52,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         }
     }
 
-    let table = Table::new(&visit, ["Group", "State", "Type", "#Members", "#Partitions", "#Lag", ""]);
+    let table = Table::new(&visit, ["Group", "State", "Type", "#Members", "#Partitions", "#Lag", ""])
+        .minor(&["Type", "#Partitions", ""]);
     let mut listing = Listing::new(table, consumers, |one| one.group.id.clone());
     listing.sort(|one| {
         [
@@ -70,11 +71,11 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             tr {
                 td { (visit.group_link(&one.group.id)) }
                 td { (state_badge(one.state())) }
-                td { (type_name(one.group.group_type, &one.group.protocol_type)) }
+                td.minor { (type_name(one.group.group_type, &one.group.protocol_type)) }
                 td.num { (one.members()) }
-                td.num { (one.partitions.len()) " of " (topic.partitions.len()) }
+                td.num.minor { (one.partitions.len()) " of " (topic.partitions.len()) }
                 td.num { (lag_cell(&one.partitions)) }
-                td { @if !visit.read_only { div.row.setting-actions {
+                td.minor { @if !visit.read_only { div.row.setting-actions {
                     a.button.small href=(visit.link("/group/reset", &[("name", &one.group.id), ("topic", name)])) { "Reset offsets" }
                 } } }
             }

@@ -21,7 +21,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         all.iter().filter(|topic| topic.is_internal && listing::is_found(&visit, &topic.name)).count();
     let topics: Vec<&Topic> = all.iter().filter(|topic| shows_internal || !topic.is_internal).collect();
     let closed = copies::closed(&admin).await;
-    let table = Table::new(&visit, ["Name", "State", "#Partitions", "#Replicas", "#Records", "#Size"]);
+    let table = Table::new(&visit, ["Name", "State", "#Partitions", "#Replicas", "#Records", "#Size"])
+        .minor(&["#Partitions", "#Replicas"]);
     let mut listing = Listing::new(table, topics, |topic| topic.name.to_string());
     // The figures have a limit of their own.
     let of_all = match listing.needs(&["#Records", "#Size"], usize::MAX) {
@@ -56,10 +57,10 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                     }
                     (health(&topic.partitions))
                 }
-                td.num { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show the partitions" {
+                td.num.minor { a href=(visit.link("/topic", &[("name", &topic.name)])) title="Show the partitions" {
                     (count_text(topic.partitions_count().into()))
                 } }
-                td.num { (replication_factor(topic)) }
+                td.num.minor { (replication_factor(topic)) }
                 td.num { (figures.records_text(topic, &topic.partitions)) }
                 td.num { (figures.size_text(topic, &topic.partitions)) }
             }
