@@ -6,6 +6,7 @@ of a broker with an authorizer, the super user admin, and alice.
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import sys
@@ -40,7 +41,7 @@ class Visitor:
         self.address = address
         self.base = urljoin(address, ".")
         self.problems: list[str] = []
-        self.context = browser.new_context(color_scheme="light", reduced_motion="reduce")
+        self.context = browser.new_context(color_scheme="light", reduced_motion="reduce", timezone_id="Europe/Berlin")
         self.context.set_default_timeout(WAIT_S * 1000)
         self.page = self.context.new_page()
         self.page.on("console", self.logged)
@@ -60,7 +61,7 @@ class Visitor:
         dialog.accept()
 
     def requested(self, request: Request) -> None:
-        if not request.url.startswith((self.base, "data:")):
+        if not request.url.startswith((self.base, "data:", "blob:")):
             self.problems.append(f"a request to {request.url}")
 
     def open(self, path: str, status: int = 200, **query: str) -> None:
@@ -140,6 +141,11 @@ def committed(group: str) -> int:
         return consumer.committed([TopicPartition("orders", 0)], WAIT_S)[0].offset
 
 
+def offsets_of(topic: str) -> tuple[int, int]:
+    with consumer_of("nobody") as consumer:
+        return consumer.get_watermark_offsets(TopicPartition(topic, 0), WAIT_S)
+
+
 def records_are_sent_tailed_and_found(visitor: Visitor) -> None:
     visitor.open("topics")
     visitor.follow("Create topic")
@@ -212,6 +218,22 @@ def a_finding_is_mended_by_a_reset(visitor: Visitor) -> None:
     expect(visitor.main).to_contain_text("No findings")
 
 
+def a_refused_producer_is_shown(visitor: Visitor) -> None:
+    visitor.create_topic("scans")
+    producer = Producer({"bootstrap.servers": BROKER, "client.id": SCRIPT, "message.max.bytes": 4 << 20})
+    producer.produce("scans", b"x" * (2 << 20))
+    assert producer.flush(WAIT_S) == 0
+    refused = visitor.main.locator("[data-error=MESSAGE_TOO_LARGE]")
+    visitor.open("errors", q="scans")
+    expect(refused).to_contain_text(SCRIPT)
+    visitor.follow("scans")
+    expect(visitor.main.locator("[data-cause=producer-refused]")).to_be_visible()
+    expect(refused).to_contain_text(SCRIPT)
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    visitor.open("topic/why", name="scnas")
+    expect(visitor.main.locator("[data-cause=topic-missing]")).to_contain_text("Did you mean scans?")
+
+
 def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
     for number in range(52):
         producer = Producer({"bootstrap.servers": BROKER, "transactional.id": f"sink-{number:02}"})
@@ -226,9 +248,157 @@ def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
     expect(rows.first).to_contain_text(re.compile("sink-51.*Ongoing.*payments-0"))
     visitor.follow("Next")
     expect(rows).to_contain_text(["sink-49", "sink-50"])
-    visitor.open("transactions", q="sink-07 empty")
-    expect(rows).to_contain_text(["sink-07"])
+    visitor.follow("Transactional id")
+    expect(rows.first).to_contain_text("sink-00")
+    # This one is on the second page.
+    visitor.main.get_by_role("searchbox").press_sequentially("sink-50 empty")
+    expect(rows).to_have_text([re.compile("sink-50")])
     producer.abort_transaction(WAIT_S)
+
+
+def exported(visitor: Visitor, link: str) -> tuple[str, list[str]]:
+    """The name and the lines of the file."""
+    with visitor.page.expect_download() as download:
+        visitor.main.get_by_role("link", name=link).click()
+    return download.value.suggested_filename, download.value.path().read_text("utf-8-sig").splitlines()
+
+
+def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
+    visitor.open("topics/new")
+    visitor.submit("Create topic", name="ledger", partitions="1", settings="retention.ms=-1")
+    producer = Producer({"bootstrap.servers": BROKER})
+    # 12:00 UTC on January 31 and on July 1, 2025.
+    winter, summer = 1_738_324_800_000, 1_751_371_200_000
+    producer.produce("ledger", key=(4660).to_bytes(8, "big"), value=rb'{"at":"caf\u00e9"}', timestamp=winter)
+    headers: list[tuple[str, str | bytes | None]] = [("trace", b"\xff\r\n"), ("trace", None), ("by", "zoe")]
+    producer.produce("ledger", key=b"", value=b"=1+1\r\n", headers=headers, timestamp=summer)
+    assert producer.flush(WAIT_S) == 0
+
+    rows = visitor.main.locator(".record-list tbody tr")
+    visitor.open("records", topic="ledger", key_as="integer")
+    expect(rows).to_contain_text(["2025-07-01 14:00:00.000", "2025-01-31 13:00:00.000"])
+    for search, shown in [("CAFÉ", "4660"), ("by=zoe", "=1+1")]:
+        visitor.submit("Show", search=search)
+        expect(rows).to_have_text([re.compile(re.escape(shown))])
+    for time, count in [("2025-01-31 13:00", 2), ("2025-01-31 13:01", 1), ("2025-07-01 14:00", 1)]:
+        visitor.submit("Show", **{"from": "time", "at": time, "search": ""})
+        expect(rows).to_have_count(count)
+        expect(visitor.main.locator("[name=at]")).to_have_value(time)
+
+    visitor.open("record", topic="ledger", partition="0", offset="1")
+    visitor.submit("Send again")
+    visitor.follow("Edit a copy")
+    visitor.submit("Send record")
+    visitor.open("records", topic="ledger")
+    name, lines = exported(visitor, "Export JSON lines")
+    contents = [[json.loads(line)[part] for part in ["key", "value", "headers"]] for line in lines]
+    assert name == "ledger-records.jsonl" and contents[1][:2] == ["", "=1+1\r\n"], (name, lines)
+    assert len(contents[1][2]) == 3 and contents[1:] == [contents[1]] * 3, lines
+    assert "\"'=1+1" in exported(visitor, "Export CSV")[1][2]
+
+    viewport = visitor.page.viewport_size
+    visitor.page.set_viewport_size({"width": 360, "height": 800})
+    for cell in [".record-key", ".record-value"]:
+        rows.first.locator(cell).evaluate("cell => scrollBy(0, cell.getBoundingClientRect().top - 100)")
+        expect(rows.first.locator(cell)).to_be_in_viewport(ratio=0.99)
+    assert viewport
+    visitor.page.set_viewport_size(viewport)
+
+
+def an_export_that_is_cut_says_so(visitor: Visitor) -> None:
+    visitor.create_topic("clicks")
+    producer = Producer({"bootstrap.servers": BROKER, "enable.idempotence": True})
+    numbers = [str(number) for number in range(10_001)]
+    for number in numbers:
+        producer.produce("clicks", number)
+    assert producer.flush(WAIT_S) == 0
+    visitor.open("records?topic=clicks&from=start")
+    name, lines = exported(visitor, "Export JSON lines")
+    assert name == "clicks-records-incomplete.jsonl", name
+    expect(visitor.main).to_contain_text("The file is incomplete")
+    while "incomplete" in name:
+        name, more = exported(visitor, "Export the next part")
+        lines += more
+    assert [json.loads(line)["value"] for line in lines] == numbers
+
+
+def records_of_transactions_are_marked(visitor: Visitor) -> None:
+    def write(producer: Producer, value: str) -> None:
+        """The markers of the producer's last transaction are in the log before this record is."""
+        producer.begin_transaction()
+        producer.produce("transfers", value)
+        assert producer.flush(WAIT_S) == 0
+
+    visitor.create_topic("transfers")
+    settings: dict[str, str | int] = {"bootstrap.servers": BROKER, "transaction.timeout.ms": 900_000}
+    one, other = (Producer({**settings, "transactional.id": name}) for name in ["one", "other"])
+    one.init_transactions(WAIT_S)
+    other.init_transactions(WAIT_S)
+    write(one, "first")
+    one.abort_transaction(WAIT_S)
+    write(one, "second")
+    one.commit_transaction(WAIT_S)
+    write(one, "third")
+    write(other, "fourth")
+    other.abort_transaction(WAIT_S)
+    write(other, "fifth")
+    visitor.open("records", topic="transfers")
+    marked = ["Open transaction fifth", "Held back fourth", "Open transaction third", "second", "Aborted first"]
+    expect(visitor.main.locator(".record-value")).to_have_text(marked)
+    visitor.open("record", topic="transfers", partition="0", offset="0")
+    expect(visitor.main).to_contain_text("Its transaction was aborted")
+    one.abort_transaction(WAIT_S)
+    other.abort_transaction(WAIT_S)
+
+
+def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
+    main = visitor.main
+    visitor.open("topics/new")
+    visitor.submit("Create topic", name="stock", partitions="1", settings="cleanup.policy=compact\nretention.ms=2d")
+    visitor.send("stock", key="figs", value="3")
+    visitor.open("records", topic="stock")
+    visitor.follow("Purge…")
+    expect(main).to_contain_text("compacted, and cannot be purged")
+    visitor.follow("Show the settings")
+    expect(main.get_by_role("row").filter(has_text=re.compile(r"^retention\.ms"))).to_contain_text("172800000")
+    visitor.submit("Set", value="compact,erase")
+    expect(main.get_by_role("alert")).to_contain_text("erase")
+    expect(main.locator("[name=value]")).to_have_value("compact,erase")
+    visitor.submit("Set", value="compact,delete")
+
+    visitor.follow("Partitions")
+    visitor.submit("Add partitions…", count="2")
+    expect(main).to_contain_text("cannot be undone")
+    visitor.submit("Add partitions")
+    expect(main.locator("tbody tr")).to_have_count(2)
+
+    with consumer_of("audit") as consumer:
+        consumer.commit(offsets=[TopicPartition("stock", index, 0) for index in (0, 1)], asynchronous=False)
+    visitor.follow("Consumers")
+    expect(main.locator("tbody tr")).to_have_text([re.compile("^audit.*2 of 2")])
+    visitor.follow("Reset offsets")
+    visitor.submit("Preview", partition="0", to="latest")
+    expect(main.locator("tbody tr")).to_have_text([re.compile("skips 1")])
+
+    visitor.open("topic/purge", name="stock")
+    visitor.submit("Purge records", confirm="stok")
+    expect(main.get_by_role("alert")).to_contain_text("Nothing was deleted")
+    assert offsets_of("stock") == (0, 1)
+    visitor.submit("Purge records", confirm="stock")
+    assert offsets_of("stock") == (1, 1)
+
+
+def a_broker_has_a_page(visitor: Visitor) -> None:
+    visitor.open("brokers")
+    with visitor.page.expect_navigation():
+        visitor.main.locator("tbody a").click()
+    expect(visitor.main.locator(".stat").first).to_have_text(re.compile(r"VersionOttla \d"))
+    expect(visitor.main.locator("#disks tbody tr")).to_contain_text(["online"])
+    visitor.main.get_by_role("searchbox").fill("log.retention.bytes")
+    expect(visitor.page).to_have_url(re.compile("=log.retention.bytes$"))
+    visitor.follow("Change log.retention.bytes")
+    visitor.submit("Set", value="2TiB")
+    expect(visitor.main.locator("#found tbody tr").first).to_contain_text(re.compile(f"{2 << 40}.*This broker"))
 
 
 def every_page_opens(visitor: Visitor) -> None:
@@ -258,8 +428,7 @@ def the_keyboard_is_enough(visitor: Visitor) -> None:
         page.keyboard.press("Enter")
     page.keyboard.press("/")
     page.keyboard.type("ord")
-    with page.expect_navigation(url=re.compile("=ord")):
-        page.keyboard.press("Enter")
+    expect(page).to_have_url(re.compile("=ord$"))
     tab_to(page, visitor.topic("orders"))
     with page.expect_navigation():
         page.keyboard.press("Enter")
@@ -355,7 +524,9 @@ def the_admin_gives_rights(visitor: Visitor) -> None:
         visitor.create_topic(topic)
         visitor.send(topic, value=f"the first of {topic}")
     visitor.open("rights")
-    visitor.submit("Add right", principal="User:alice", operation="READ", resource_type="TOPIC", resource="news")
+    visitor.submit("Add right", principal="User:alice", operation="READ", resource_type="TOPIC")
+    expect(visitor.main.get_by_role("alert")).to_contain_text("resource")
+    visitor.submit("Add right", resource="news")
     expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
 
 
@@ -401,7 +572,8 @@ def the_command_needs_its_token(visitor: Visitor) -> None:
 
 def read_only_changes_nothing(visitor: Visitor) -> None:
     visitor.open(visitor.address)
-    for path in ["topics/new", "topic/settings?name=orders", "quotas", "group/reset?name=billing&to=earliest"]:
+    of_topic = [f"topic/{page}?name=orders&count=2" for page in ["settings", "purge", "partitions"]]
+    for path in ["topics/new", *of_topic, "quotas", "group/reset?name=billing&to=earliest"]:
         visitor.open(path)
         expect(visitor.page.get_by_text("Read-only", exact=True)).to_be_visible()
         expect(visitor.main.locator("form[method=post]")).to_have_count(0)
@@ -413,6 +585,9 @@ def read_only_changes_nothing(visitor: Visitor) -> None:
     assert response.status == 403 and "read-only" in response.text().lower(), response.text()
     visitor.open("records", topic="orders")
     expect(visitor.main).to_contain_text("a pear")
+    visitor.open("record", topic="orders", partition="0", offset="1")
+    expect(visitor.main.get_by_role("button")).to_contain_text(["Copy record"])
+    expect(visitor.main.locator("form[method=post]")).to_have_count(0)
 
 
 # Each line is one visitor. Later steps use what earlier ones have made.
@@ -423,6 +598,8 @@ VISITS = [
             records_are_sent_tailed_and_found,
             scripts_stay_text,
             a_finding_is_mended_by_a_reset,
+            a_topic_is_changed_only_after_asking,
+            a_broker_has_a_page,
             every_page_opens,
             the_keyboard_is_enough,
             other_sites_are_refused,
@@ -433,6 +610,8 @@ VISITS = [
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),
     (OPEN, [transactions_are_paged_with_the_open_one_first]),
+    (OPEN, [a_refused_producer_is_shown]),
+    (OPEN, [records_are_shown_copied_and_exported, an_export_that_is_cut_says_so, records_of_transactions_are_marked]),
 ]
 
 

@@ -134,7 +134,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Ma
         }
         (members(visit, group))
         (partitions_card(visit, why, &partitions))
-        @if let Some(explanation) = &why.explanation { (progress::events(&explanation.events)) }
+        @if let Some(explanation) = &why.explanation { (progress::events(visit, &explanation.events)) }
         p.muted.small {
             "Type " (type_name(group.group_type, &group.protocol_type))
             @if !group.assignor.is_empty() { ", assignor " (group.assignor) }

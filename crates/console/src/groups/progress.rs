@@ -9,6 +9,8 @@ use ottla_client_sdk::GroupEvent;
 
 use crate::format;
 use crate::page::{self, Tone};
+use crate::table::Table;
+use crate::visit::Visit;
 use crate::why::with_code;
 
 const EVENTS_MAX: usize = 10;
@@ -55,9 +57,14 @@ pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Markup {
 }
 
 /// The most recent first.
-pub(super) fn events(events: &[GroupEvent]) -> Markup {
+pub(super) fn events(visit: &Visit, events: &[GroupEvent]) -> Markup {
+    let table = Table::named(visit, "events", ["Time", "#Generation", "Event", "What happened"]);
+    let mut events: Vec<_> = events.iter().rev().take(EVENTS_MAX).collect();
+    table.sort(&mut events, |one| {
+        [one.timestamp_ms.into(), one.generation.into(), one.kind.as_str().into(), one.text.as_str().into()]
+    });
     let rows = html! {
-        @for event in events.iter().rev().take(EVENTS_MAX) {
+        @for event in &events {
             tr {
                 td.nowrap { (format::time(event.timestamp_ms)) }
                 td.num { (event.generation) }
@@ -68,7 +75,7 @@ pub(super) fn events(events: &[GroupEvent]) -> Markup {
     };
     html! {
         @if !events.is_empty() {
-            (page::card("Recent events", page::table(&["Time", "#Generation", "Event", "What happened"], rows)))
+            (page::card("Recent events", table.render(rows)))
         }
     }
 }
