@@ -24,6 +24,8 @@ pub(super) struct Evidence {
     pub id: String,
     pub now_ms: i64,
     pub group: Option<DescribedGroup>,
+    /// Whether the group exists, but is not described to this user.
+    pub is_hidden: bool,
     /// The partition that stores the group, if it has no leader.
     pub leaderless_coordinator: Option<Partition>,
     pub events: Vec<GroupEvent>,

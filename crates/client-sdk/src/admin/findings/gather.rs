@@ -39,9 +39,13 @@ impl Admin {
         }
         evidence.group = match self.describe_group(id).await {
             Ok(group) => Some(group),
-            // Newer types of groups are described only to those who may describe all their topics.
             Err(error) => match error.code() {
-                Some(ErrorCode::GroupIdNotFound | ErrorCode::TopicAuthorizationFailed) => None,
+                Some(ErrorCode::GroupIdNotFound) => None,
+                // Newer types of groups are described only to those who may describe all their topics.
+                Some(ErrorCode::TopicAuthorizationFailed) => {
+                    evidence.is_hidden = true;
+                    None
+                }
                 _ => return Err(error),
             },
         };

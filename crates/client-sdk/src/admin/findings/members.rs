@@ -2,14 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::evidence::{Evidence, RECENT_MS, Readers, is_of, is_open, is_within, may_be_observer, readers_of};
-use super::wording::{self, command, seen, span};
+use super::evidence::{
+    Evidence, RECENT_MS, Readers, is_of, is_open, is_same_client, is_within, may_be_observer, readers_of,
+};
+use super::wording::{self, command, option, seen, span};
 use super::{Cause, Finding};
 use crate::admin::{GroupEvent, GroupMember};
 use crate::offsets::TopicPartition;
 
 /// The default of `max.poll.interval.ms`. Until then a silent member may be busy.
 const BUSY_MS_MAX: i64 = 300_000;
+/// A client that has a topic has joined this long after it looked for its group.
+const JOIN_MS_MAX: i64 = 10_000;
 /// Older events say nothing about the present.
 const REBALANCES_MS: i64 = 30 * 60_000;
 /// How often a client has to be thrown out, or to disturb the group in other ways.
@@ -22,6 +26,7 @@ const OVERDUE_MS: i64 = 15_000;
 pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
     let mut findings = endless_rebalances(evidence);
     findings.extend(nobody_reads(evidence));
+    findings.extend(no_subscription(evidence).filter(|_| found.is_empty()));
     if evidence.group.as_ref().is_none_or(|group| group.state != "Stable") {
         return findings;
     }
@@ -79,6 +84,40 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
         ),
     );
     (count > 0).then(|| finding.hint_if(true))
+}
+
+/// Brokers see no error here: librdkafka does not join while it has no topic, and other clients join with none.
+fn no_subscription(evidence: &Evidence) -> Option<Finding> {
+    let (text, lines): (_, Vec<String>) = match &evidence.group {
+        None if evidence.is_hidden => return None,
+        None => {
+            let waiting = evidence.connections.iter().filter(|it| {
+                let stays =
+                    evidence.connections.iter().any(|other| is_same_client(it, other) && is_open(other));
+                it.group_age_ms >= JOIN_MS_MAX && stays && !it.other_group && !may_be_observer(it)
+            });
+            let lines = waiting
+                .map(|it| seen(it, &format!("looked for its coordinator {} ago", span(it.group_age_ms))));
+            ("A client has looked for the group, but has neither joined it nor committed.", lines.collect())
+        }
+        Some(group) => {
+            let is_settled =
+                evidence.events.last().is_none_or(|it| evidence.age_ms(it.timestamp_ms) >= JOIN_MS_MAX);
+            let has_topic = |member: &GroupMember| !member.topics.is_empty() || !member.partitions.is_empty();
+            let is_stable = group.state == "Stable" && group.protocol_type == "consumer" && is_settled;
+            if !is_stable || group.members.iter().any(has_topic) {
+                return None;
+            }
+            let lines = group.members.iter().map(|member| format!("{} has none", wording::member(member)));
+            ("No member of the group subscribes to a topic.", lines.collect())
+        }
+    };
+    let remedy = format!(
+        "Unless `ottla errors {}` shows a refusal, it has no topic: a pattern has to match one that it may describe (`ottla topic list`), and partitions that it assigns itself have to exist.",
+        option("group", &evidence.id)
+    );
+    (!lines.is_empty())
+        .then(|| Finding::new(Cause::NoSubscription, text.to_owned(), lines, remedy).hint_if(true))
 }
 
 fn spare_members(evidence: &Evidence) -> Option<Finding> {

@@ -51,6 +51,8 @@ pub enum Cause {
     MoreMembersThanPartitions,
     /// Records wait, but the group has no members and has not committed for a minute.
     NobodyReads,
+    /// A client has looked for the group and does not join it, or its members subscribe to no topic.
+    NoSubscription,
 }
 
 impl Cause {
@@ -71,6 +73,7 @@ impl Cause {
             Cause::Throttled => "throttled",
             Cause::MoreMembersThanPartitions => "more-members-than-partitions",
             Cause::NobodyReads => "nobody-reads",
+            Cause::NoSubscription => "no-subscription",
         }
     }
 }

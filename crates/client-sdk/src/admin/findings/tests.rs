@@ -280,6 +280,26 @@ fn a_backlog_without_members_counts_after_a_minute_without_a_commit() {
 }
 
 #[test]
+fn a_client_without_a_topic_is_found_whether_it_joins_or_not() {
+    let mut evidence = Evidence { connections: vec![connection(9_000)], ..Evidence::default() };
+    check(&evidence, "");
+    evidence.connections[0].group_age_ms = 10_000;
+    assert!(check(&evidence, "no-subscription?").contains("client app at h looked for its coordinator"));
+    evidence.is_hidden = true;
+    check(&evidence, "");
+    (evidence.is_hidden, evidence.connections[0].closed_age_ms) = (false, 5);
+    check(&evidence, "");
+
+    let mut evidence = Evidence { group: healthy().group, ..Evidence::default() };
+    group(&mut evidence).protocol_type = "consumer".to_owned();
+    check(&evidence, "");
+    group(&mut evidence).members = vec![GroupMember::default()];
+    check(&evidence, "no-subscription?");
+    group(&mut evidence).protocol_type = "connect".to_owned();
+    check(&evidence, "");
+}
+
+#[test]
 fn spare_members_leaders_and_quotas() {
     let mut evidence = healthy();
     group(&mut evidence).members.push(GroupMember::default());
