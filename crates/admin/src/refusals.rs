@@ -38,7 +38,7 @@ pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<Rememb
 pub fn gaps(report: &Report<RememberedError>) -> Vec<String> {
     let silent = report.silent_brokers.iter().map(|id| format!("broker {id} does not tell its errors"));
     let others = [
-        (report.is_own_only, "errors of other users are left out: they need Describe on the cluster"),
+        (report.is_own_only, "other users are left out: seeing them takes Describe on the cluster"),
         (report.is_incomplete, "some errors were left out or forgotten for lack of room"),
     ];
     silent.chain(others.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())).collect()
@@ -161,7 +161,10 @@ impl Subject<'_> {
         members.extend(refused.map(|one| (one.client_id.as_str(), Some(one.host.as_str()))));
         let tied = entries.iter().filter_map(|one| Some((self.tie(one, &members)?, one.clone())));
         let mut entries: Vec<_> = tied.collect();
-        // Strangers must not crowd out what is certain.
+        // Strangers must not distract from what is certain.
+        if entries.iter().any(|(tie, one)| *tie != Tie::Unknown && is_recent(one)) {
+            entries.retain(|(tie, _)| *tie != Tie::Unknown);
+        }
         entries.sort_by_key(|(tie, _)| *tie == Tie::Unknown);
         if entries.len() > RELATED_MAX {
             gaps.push(format!("`ottla errors` lists {} more", entries.len() - RELATED_MAX));
@@ -280,10 +283,10 @@ mod tests {
         let cases = [
             ("app JoinGroup - g", "group"),
             ("app ListOffsets orders", "member"),
-            ("stranger SaslAuthenticate", "unknown"),
-            ("stranger InitProducerId", ""),
+            ("stranger SaslAuthenticate", ""),
         ];
         check(&subject, &cases);
+        check(&subject, &[("stranger SaslAuthenticate", "unknown"), ("stranger InitProducerId", "")]);
     }
 
     #[test]
@@ -291,7 +294,6 @@ mod tests {
         let mut subject = Subject { topics: ["orders"].into(), ..Subject::default() };
         for tie in ["", "unknown"] {
             let cases = [
-                ("a Produce orders", "topic"),
                 ("a Produce other", ""),
                 ("a JoinGroup - g", ""),
                 ("a Metadata ordres", tie),
@@ -299,6 +301,7 @@ mod tests {
                 ("- -", tie),
             ];
             check(&subject, &cases);
+            check(&subject, &[("a Produce orders", "topic")]);
             subject.lacks_writers = true;
         }
     }

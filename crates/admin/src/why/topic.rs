@@ -6,8 +6,8 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_sdk::{
-    Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction, Position,
-    Resource, Topic, TopicPartition, TopicWriter,
+    Admin, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation, OpenTransaction,
+    Operation, Position, Resource, Topic, TopicPartition, TopicWriter,
 };
 use ottla_protocol::settings::typed::distance;
 
@@ -165,6 +165,11 @@ impl Evidence {
     /// Records are read only where transactions have ended, and only by a user who may read.
     async fn gather_transactions(&mut self, client: &Client) {
         let admin = client.admin();
+        // Asking without the right would add to the errors that brokers remember.
+        let allowed = briefly(PATIENCE, admin.topic_authorized_operations(&self.name)).await;
+        if allowed.is_some_and(|allowed| !allowed.contains(&Operation::Read)) {
+            return;
+        }
         let places = |is_wanted: fn(&Log) -> bool| -> Vec<TopicPartition> {
             self.logs.iter().filter(|(_, log)| is_wanted(log)).map(|(place, _)| place.clone()).collect()
         };

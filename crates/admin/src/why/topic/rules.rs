@@ -1,7 +1,7 @@
 //! The findings on a topic. One that gets records has none, so a rule that lacks evidence says nothing.
 
-use ottla_client_sdk::OpenTransaction;
 use ottla_client_sdk::internals::{command, option};
+use ottla_client_sdk::{ErrorCode, OpenTransaction};
 
 use super::{Evidence, Near};
 use crate::copies::{CLOSED_MEANING, CLOSED_REMEDY};
@@ -33,6 +33,7 @@ impl Evidence {
         if findings.is_empty() {
             findings.extend(self.nobody_writes());
         }
+        findings.sort_by_key(|finding| finding.is_hint);
         findings
     }
 
@@ -63,17 +64,18 @@ impl Evidence {
     }
 
     fn topic_missing(&self) -> Option<Finding> {
-        self.missing.as_ref()?;
+        let create = match self.missing.as_ref()?.code() {
+            Some(ErrorCode::InvalidTopicException) => ": no topic can have it".to_owned(),
+            _ => format!(", or create the topic: {}", command("topic create", &self.name, "")),
+        };
         let question =
             self.near.first().map(|near| format!(" Did you mean {}?", near.name)).unwrap_or_default();
+        let text = format!("Topic {} does not exist.{question}", self.name);
         Some(self.finding(
             "topic-missing",
-            format!("Topic {} does not exist.{question}", self.name),
+            text,
             Vec::new(),
-            format!(
-                "Correct the name (`ottla topic list`), or create the topic: {}.",
-                command("topic create", &self.name, "")
-            ),
+            format!("Correct the name (`ottla topic list`){create}."),
         ))
     }
 
