@@ -10,6 +10,7 @@ mod moves;
 mod quotas;
 mod security;
 mod transactions;
+mod why;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Output, Stdio};

@@ -29,6 +29,11 @@ fn consumers_switch_first_and_then_producers() {
     follower.await_no_lag();
     assert_eq!(committed(&target, "t"), committed(&source, "t"));
     assert_closed(&target);
+    for line in ["topic list t", "topic describe t"] {
+        assert_eq!(ottla(&target, line)[0]["is_closed"], true, "{line}");
+    }
+    assert_eq!(ottla(&target, "topic why t")[0]["cause"], "closed-by-copy");
+    assert!(column(&ottla(&target, "doctor"), "text").contains(&"topic t is closed by a copy".into()));
     assert_fails(&run(&target, &words("topic purge t --yes")), 5, "POLICY_VIOLATION");
 
     let await_position = |target: &Broker, group: &str, offset: i64| {
@@ -57,6 +62,7 @@ fn consumers_switch_first_and_then_producers() {
     assert_eq!(ottla(&target, "config describe topic t retention.ms")[0]["value"], "-1");
     assert_eq!(positions(&target, "switched")[0], 3);
     produce(&target, "t --partition 0", "6\n");
+    assert_eq!(ottla(&target, "topic list t")[0]["is_closed"], false);
     assert_eq!(column(&committed(&target, "t"), "value"), ["0", "1", "2", "3", "4", "5", "6", "added"]);
 }
 
