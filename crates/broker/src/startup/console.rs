@@ -51,14 +51,18 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
     let index = settings.listener_index.or((settings.enable && protects_nothing).then_some(0))?;
     let (listener, own) = (&config.listeners[index], reachable(bound[index]));
 
+    let advertised = config.advertised(&listener.name).map(|told| {
+        let port = if told.port == 0 { own.port() } else { told.port };
+        let host = if told.host.contains(':') { format!("[{}]", told.host) } else { told.host.clone() };
+        format!("{host}:{port}")
+    });
+
     let mut client = Client::options(&own.to_string());
     if listener.protocol.is_encrypted() {
         client = client.tls(settings.authorities.iter().fold(Tls::new(), Tls::authorities));
         // That is the name in its certificate.
-        if let Some(told) = config.advertised(&listener.name) {
-            let port = if told.port == 0 { own.port() } else { told.port };
-            let host = if told.host.contains(':') { format!("[{}]", told.host) } else { told.host.clone() };
-            client = client.bootstrap(&format!("{host}:{port}"));
+        if let Some(address) = &advertised {
+            client = client.bootstrap(address);
         }
     }
     let admission = config.sasl.listeners.get(&listener.name).map_or(Admission::Open, |sasl| {
@@ -72,7 +76,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
     let proxies = settings.trusted_proxies.clone();
     Some(Console {
         client,
-        name: None,
+        name: Some(advertised.unwrap_or_else(|| own.to_string())),
         admission,
         base: PATH,
         hosts: settings.hosts.clone(),
