@@ -136,14 +136,14 @@ def commit(group: str, offset: int) -> None:
         consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
 
 
-def committed(group: str) -> int:
+def committed(group: str, topic: str = "orders", partition: int = 0) -> int:
     with consumer_of(group) as consumer:
-        return consumer.committed([TopicPartition("orders", 0)], WAIT_S)[0].offset
+        return consumer.committed([TopicPartition(topic, partition)], WAIT_S)[0].offset
 
 
-def offsets_of(topic: str) -> tuple[int, int]:
+def offsets_of(topic: str, partition: int) -> tuple[int, int]:
     with consumer_of("nobody") as consumer:
-        return consumer.get_watermark_offsets(TopicPartition(topic, 0), WAIT_S)
+        return consumer.get_watermark_offsets(TopicPartition(topic, partition), WAIT_S)
 
 
 def records_are_sent_tailed_and_found(visitor: Visitor) -> None:
@@ -284,6 +284,14 @@ def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
         visitor.submit("Show", **{"from": "time", "at": time, "search": ""})
         expect(rows).to_have_count(count)
         expect(visitor.main.locator("[name=at]")).to_have_value(time)
+    for time, count in [("2025-07-01 14:00:00.000 UTC+02:00", 1), ("2025-01-31 12:00:00.001 UTC", 1)]:
+        visitor.submit("Show", at=time)
+        expect(rows).to_have_count(count)
+
+    visitor.open("record", topic="ledger", partition="0", offset="0", value_as="hex")
+    visitor.page.evaluate("() => { navigator.clipboard.writeText = async text => { window.copied = text } }")
+    visitor.main.get_by_role("button", name="Copy value").click()
+    assert visitor.page.evaluate("window.copied") == rb'{"at":"caf\u00e9"}'.hex(" ")
 
     visitor.open("record", topic="ledger", partition="0", offset="1")
     visitor.submit("Send again")
@@ -320,6 +328,16 @@ def an_export_that_is_cut_says_so(visitor: Visitor) -> None:
         name, more = exported(visitor, "Export the next part")
         lines += more
     assert [json.loads(line)["value"] for line in lines] == numbers
+
+
+def a_compressed_record_is_sent_again(visitor: Visitor) -> None:
+    visitor.create_topic("blanks")
+    producer = Producer({"bootstrap.servers": BROKER, "compression.type": "gzip", "message.max.bytes": 4 << 20})
+    producer.produce("blanks", bytes(1_500_000))
+    assert producer.flush(WAIT_S) == 0
+    visitor.open("record", topic="blanks", partition="0", offset="0", value_as="integer")
+    visitor.submit("Send again")
+    assert offsets_of("blanks", 0) == (0, 2)
 
 
 def records_of_transactions_are_marked(visitor: Visitor) -> None:
@@ -371,21 +389,27 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
     expect(main).to_contain_text("cannot be undone")
     visitor.submit("Add partitions")
     expect(main.locator("tbody tr")).to_have_count(2)
+    visitor.send("stock", key="plums", value="4", partition="1")
 
     with consumer_of("audit") as consumer:
         consumer.commit(offsets=[TopicPartition("stock", index, 0) for index in (0, 1)], asynchronous=False)
+    visitor.open("topic", name="stock")
     visitor.follow("Consumers")
     expect(main.locator("tbody tr")).to_have_text([re.compile("^audit.*2 of 2")])
     visitor.follow("Reset offsets")
     visitor.submit("Preview", partition="0", to="latest")
     expect(main.locator("tbody tr")).to_have_text([re.compile("skips 1")])
+    visitor.submit("Reset offsets")
+    assert [committed("audit", "stock", index) for index in (0, 1)] == [1, 0]
 
     visitor.open("topic/purge", name="stock")
     visitor.submit("Purge records", confirm="stok")
     expect(main.get_by_role("alert")).to_contain_text("Nothing was deleted")
-    assert offsets_of("stock") == (0, 1)
+    visitor.submit("Purge records", confirm="stock", partition="1")
+    assert [offsets_of("stock", index) for index in (0, 1)] == [(0, 1), (1, 1)]
+    visitor.follow("Purge…")
     visitor.submit("Purge records", confirm="stock")
-    assert offsets_of("stock") == (1, 1)
+    assert offsets_of("stock", 0) == (1, 1)
 
 
 def a_broker_has_a_page(visitor: Visitor) -> None:
@@ -610,7 +634,7 @@ VISITS = [
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),
     (OPEN, [transactions_are_paged_with_the_open_one_first]),
-    (OPEN, [a_refused_producer_is_shown]),
+    (OPEN, [a_refused_producer_is_shown, a_compressed_record_is_sent_again]),
     (OPEN, [records_are_shown_copied_and_exported, an_export_that_is_cut_says_so, records_of_transactions_are_marked]),
 ]
 

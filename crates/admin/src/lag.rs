@@ -160,13 +160,27 @@ pub async fn of_groups(
     lookups: &mut Lookups<'_>,
     groups: &[&GroupListing],
 ) -> Result<BTreeMap<String, ListedGroup>, Error> {
+    of_groups_in(lookups, groups, |_| true).await
+}
+
+/// Like [`of_groups`], but looks up and returns only the partitions that are wanted.
+///
+/// # Errors
+/// Those of complete lookups.
+pub async fn of_groups_in(
+    lookups: &mut Lookups<'_>,
+    groups: &[&GroupListing],
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> Result<BTreeMap<String, ListedGroup>, Error> {
     let asked = groups.iter().map(|group| progress(lookups.admin, group)).collect();
     let groups = lookups.all("groups", asked).await?;
-    let wanted = groups.iter().flat_map(|(group, committed)| places(group, committed)).collect();
+    let wanted =
+        groups.iter().flat_map(|(group, committed)| places(group, committed)).filter(&is_wanted).collect();
     let leaders = lookups.leaders(&wanted).await?;
     let ends = lookups.ends(&leaders).await?;
     let listed = groups.into_iter().map(|(group, committed)| {
-        let partitions = with_ends(&group, &committed, &ends);
+        let mut partitions = with_ends(&group, &committed, &ends);
+        partitions.retain(|partition| is_wanted(&partition.place));
         (group.id, ListedGroup { members: group.members.len(), partitions })
     });
     Ok(listed.collect())

@@ -41,7 +41,8 @@ pub fn parse_timestamp(text: &str) -> Result<i64, String> {
 /// # Errors
 /// The same as for [`parse_time`].
 pub fn parse_timestamp_in_utc(text: &str) -> Result<i64, String> {
-    let text = text.trim();
+    // Pages show `12:00 UTC` and `14:00 UTC+02:00`.
+    let text = &text.trim().replacen(" UTC", "", 1);
     let without_zone = || {
         let time: DateTime = text.parse().ok().filter(|_| unsigned(text).is_none())?;
         Some(TimeZone::UTC.to_timestamp(time).ok()?.as_millisecond())

@@ -169,8 +169,11 @@ function switchTheme() {
 async function copy(button) {
   const source = document.getElementById(button.getAttribute("data-copy") ?? "");
   if (!source) return;
+  let text = source.textContent ?? "";
+  // A line of a dump has a position, the bytes in hex, and the same as text.
+  if (source.matches(".dump")) text = text.replace(/^\w+ {2}((?:\w\w )+).*\n/gm, "$1").trim();
   try {
-    await navigator.clipboard.writeText(source.textContent ?? "");
+    await navigator.clipboard.writeText(text);
     button.classList.add("copied");
     await pause(1500);
     button.classList.remove("copied");

@@ -8,7 +8,7 @@ use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 
 use super::counted;
-use super::read::Limits;
+use super::read::{Limits, memory_bytes};
 use super::scan::{Direction, Row};
 use super::selection::{Selection, cursor_after, offsets_count};
 use super::standing::Standing;
@@ -22,6 +22,7 @@ const LIMITS: Limits = Limits { rows: 10_000, kept_bytes: 16 << 20 };
 const CSV_HEAD: &str = "\u{feff}partition,offset,time,timestamp_ms,key,value,headers,transaction\r\n";
 /// Excel holds 32,767 units of UTF-16 in a cell. It puts the rest into another one, where it may begin like a formula.
 const CELL_UNITS_MAX: usize = 32_000;
+const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let (is_csv, ending, kind) = match visit.query.text("format") {
@@ -32,8 +33,15 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
     let selection = Selection::of(&visit, &topic)?;
     let (ranges, direction) = selection.ranges().await?;
+    let line = |row: &Row<ConsumerRecord>| {
+        if is_csv { csv_line(row, selection.views) } else { json_line(row) + "\n" }
+    };
     let pick = |record: &ConsumerRecord| {
-        selection.search.in_record(record, selection.views).map(|_| record.detached())
+        selection.search.in_record(record, selection.views)?;
+        // Escapes make a line up to six times as large as its record.
+        let row = Row::of(record, record.detached());
+        let bytes = line(&row).len().max(memory_bytes(record));
+        Some((row.content, bytes))
     };
     let mut reading = selection.reader.page(ranges, direction, LIMITS, pick).await;
     if let Some(error) = reading.error {
@@ -44,9 +52,7 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         reading.rows.reverse();
     }
     let mut file = String::from(if is_csv { CSV_HEAD } else { "" });
-    for row in &reading.rows {
-        file += &if is_csv { csv_line(row, selection.views) } else { json_line(row) + "\n" };
-    }
+    file.extend(reading.rows.iter().map(line));
 
     let mut summary = format!("Exported {}.", counted(reading.rows.len(), "record", "records"));
     if !reading.left.is_empty() {
@@ -56,6 +62,9 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
             bytes_text(LIMITS.kept_bytes as i64),
             count_text(offsets_count(&reading.left))
         );
+        if direction == Direction::Backward {
+            summary += " The next part has older records: produce it before this one.";
+        }
     }
     if selection.warning.is_some() {
         summary += " Some partitions are left out.";
@@ -117,11 +126,19 @@ fn plain(shown: Shown<'_>) -> String {
 }
 
 /// Quoted as in RFC 4180. An apostrophe keeps a spreadsheet from running what begins like a formula.
+///
+/// Where lists are separated by semicolons or tabs, the quotes mean nothing, and a cell also begins after these and after a line break.
 fn text_cell(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r', '\n'])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let is_formula = text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(FORMULA_SIGNS);
     let (mut cell, mut units) = (String::from(if is_formula { "\"'" } else { "\"" }), 0);
+    let mut may_begin_cell = false;
     for sign in text.chars() {
+        if may_begin_cell && FORMULA_SIGNS.contains(&sign) {
+            cell.push('\'');
+            units += 1;
+        }
+        may_begin_cell = matches!(sign, ';' | '\t' | '\r' | '\n')
+            || (may_begin_cell && (sign == '"' || sign.is_whitespace()));
         units += sign.len_utf16();
         match sign {
             _ if units > CELL_UNITS_MAX => return cell + "… (cut)\"",
@@ -140,11 +157,24 @@ mod tests {
 
     #[test]
     fn what_begins_like_a_formula_stays_text() {
-        for text in ["=1+1", "+1", "-1+1", "@SUM(A1)", "\t=1", "\r=1", " =1", "＝1"] {
+        for text in ["=1+1", "+1", "-1+1", "@SUM(A1)", "\t1", "\r1", " =1", "＝1"] {
             assert_eq!(payload_cell(Some(text.as_bytes()), View::Auto), format!("\"'{text}\""));
         }
         assert_eq!(text_cell("a\",=1\n\0"), "\"a\"\",=1\n\u{fffd}\"");
         assert_eq!(payload_cell(Some(&f32::NEG_INFINITY.to_be_bytes()), View::Float), "\"'-inf\"");
+    }
+
+    #[test]
+    fn no_other_separator_uncovers_a_formula() {
+        for (text, cell) in [
+            ("a;=1+1;", "a;'=1+1;"),
+            ("x\n=1+1", "x\n'=1+1"),
+            ("\t@a\r -1", "'\t'@a\r '-1"),
+            ("a;\"+1", "a;\"\"'+1"),
+            ("a;b=-1", "a;b=-1"),
+        ] {
+            assert_eq!(text_cell(text), format!("\"{cell}\""));
+        }
     }
 
     #[test]

@@ -119,13 +119,17 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
         Direction::Backward => "Older records",
     };
     let cursor = cursor_after(&reading.left, direction);
+    let is_one_of_several = !cursor.is_empty() || visit.query.get("cursor").is_some();
     let export = |format| selecting_link(visit, "/records/export", ("format", format));
     Ok(html! {
         (warning(&selection))
         @if let Some(error) = &reading.error { (page::error(error)) }
         @if !reading.rows.is_empty() {
             div.row {
-                span.muted { "Times: " (format::zone()) }
+                span.muted {
+                    "Times: " (format::zone())
+                    @if is_one_of_several && table.is_sorted_by(&COLUMNS) { " · Only the records of this page are sorted." }
+                }
                 span.spacer {}
                 a.button.small href=(export("jsonl")) title="All results, with every byte, for ottla produce --json" data-export { "Export JSON lines" }
                 a.button.small href=(export("csv")) title="All results as they are shown, for a spreadsheet" data-export { "Export CSV" }
@@ -174,7 +178,7 @@ async fn read(selection: &Selection<'_>, ranges: Ranges, direction: Direction) -
     let Selection { reader, search, views, .. } = selection;
     let preview = |record: &ConsumerRecord| {
         let found = search.in_record(record, *views)?;
-        Some(Preview {
+        let preview = Preview {
             key: payload::preview(record.key(), views.key, found.in_key),
             value: payload::preview(record.value(), views.value, found.in_value),
             header: found
@@ -183,7 +187,8 @@ async fn read(selection: &Selection<'_>, ranges: Ranges, direction: Direction) -
             order: [payload::order(record.key(), views.key), payload::order(record.value(), views.value)],
             headers_count: record.headers().len(),
             size_bytes: size_bytes(record),
-        })
+        };
+        Some((preview, 0))
     };
     reader.page(ranges, direction, LIMITS, preview).await
 }

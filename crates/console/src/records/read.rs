@@ -14,8 +14,8 @@ const READ_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES_MAX: usize = 128 << 20;
 /// What is fetched ahead, for all partitions together.
 const FETCH_BYTES_MAX: usize = 4 << 20;
-/// What a record counts for besides its contents, so that empty ones are not free.
-const RECORD_OVERHEAD_BYTES: usize = 32;
+/// What a record or a header counts for besides its contents, so that empty ones are not free.
+const OVERHEAD_BYTES: usize = 32;
 /// Markers and gaps move a position without a record. After this long without one, the positions are looked at.
 pub(super) const QUIET: Duration = Duration::from_millis(10);
 
@@ -23,7 +23,7 @@ pub(super) const QUIET: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub rows: usize,
-    /// Of the records that are picked.
+    /// Of what is picked.
     pub kept_bytes: usize,
 }
 
@@ -57,13 +57,13 @@ impl Reader<'_> {
         Ok(both.map(|((place, start), end)| (place.partition, start.offset..end.offset)).collect())
     }
 
-    /// One page of the records in `ranges` of which `pick` makes something.
+    /// One page of the records in `ranges` of which `pick` makes something, with the bytes that this counts for.
     pub async fn page<T>(
         &self,
         ranges: Ranges,
         direction: Direction,
         limits: Limits,
-        pick: impl Fn(&ConsumerRecord) -> Option<T>,
+        pick: impl Fn(&ConsumerRecord) -> Option<(T, usize)>,
     ) -> Reading<T> {
         let mut reading = Reading {
             rows: Vec::new(),
@@ -100,7 +100,7 @@ impl Reader<'_> {
         scan: &mut Scan<T>,
         partitions_count: usize,
         kept_bytes_max: usize,
-        pick: impl Fn(&ConsumerRecord) -> Option<T>,
+        pick: impl Fn(&ConsumerRecord) -> Option<(T, usize)>,
         reading: &mut Reading<T>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + READ_TIME_MAX;
@@ -129,9 +129,11 @@ impl Reader<'_> {
                 let record = record?;
                 let Some(window) = open.get(&record.partition()) else { continue };
                 if window.contains(&record.offset()) {
-                    let bytes = size_bytes(&record) + RECORD_OVERHEAD_BYTES;
-                    let row = pick(&record).map(|content| Row::of(&record, content));
-                    kept_bytes += if row.is_some() { bytes } else { 0 };
+                    let bytes = memory_bytes(&record);
+                    let row = pick(&record).map(|(content, picked_bytes)| {
+                        kept_bytes += picked_bytes;
+                        Row::of(&record, content)
+                    });
                     reading.records_count += 1;
                     reading.bytes += bytes;
                     scan.add(record.partition(), bytes, row);
@@ -170,6 +172,11 @@ impl Reader<'_> {
     pub fn place(&self, partition: i32) -> TopicPartition {
         TopicPartition::new(self.topic, partition)
     }
+}
+
+/// What a record counts for in limits.
+pub(super) fn memory_bytes(record: &ConsumerRecord) -> usize {
+    size_bytes(record) + (1 + record.headers().len()) * OVERHEAD_BYTES
 }
 
 /// Of key, value and headers.

@@ -6,9 +6,9 @@ use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::units::bytes_text;
-use ottla_client_sdk::{ConsumerRecord, Receipt, Record, Topic};
+use ottla_client_sdk::{Compression, ConsumerRecord, Receipt, Record, Topic};
 
-use super::read::size_bytes;
+use super::read::{memory_bytes, size_bytes};
 use super::single::find;
 use super::{chosen_partition, draft, partition_input, record_link};
 use crate::icons::Icon;
@@ -19,6 +19,8 @@ use crate::visit::{Fields, Visit};
 const DELIVERY_MAX: Duration = Duration::from_secs(10);
 /// The largest record that is put into the form, which the gate has to take back.
 const EDITED_BYTES_MAX: usize = 1 << 20;
+/// A larger record may have fitted its topic only because it was compressed.
+const UNCOMPRESSED_BYTES_MAX: usize = 64 << 10;
 
 /// With an offset in its address, the form begins as a copy of that record.
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
@@ -26,7 +28,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let mut fields = visit.typed("/records/send").clone();
     if !visit.is_refused("/records/send") && visit.query.get("offset").is_some() {
         let record = find(&visit, &visit.query).await?;
-        if size_bytes(&record) > EDITED_BYTES_MAX {
+        if memory_bytes(&record) > EDITED_BYTES_MAX {
             let most = bytes_text(EDITED_BYTES_MAX as i64);
             return Err(Failure::bad_request(format!(
                 "A record of more than {most} can only be sent again as it is."
@@ -41,7 +43,8 @@ pub(super) async fn send(visit: Visit) -> Result<Response, Failure> {
     // This comes first, since a producer would create a topic that is missing.
     let topic = visit.admin().describe_topic(visit.form.required("topic")?).await?;
     let partition = chosen_partition(&visit.form, &topic)?;
-    produce(&visit, &topic, &ParsedRecord { partition, ..draft::parse(&visit.form)? }).await
+    produce(&visit, &topic, &ParsedRecord { partition, ..draft::parse(&visit.form)? }, Compression::None)
+        .await
 }
 
 /// The bytes do not pass the browser. In its own topic the record keeps its partition, which its producer may have chosen by other rules.
@@ -49,7 +52,10 @@ pub(super) async fn again(visit: Visit) -> Result<Response, Failure> {
     let topic = visit.admin().describe_topic(visit.form.required("to")?.trim()).await?;
     let record = find(&visit, &visit.form).await?;
     let partition = (record.topic() == topic.name.as_str()).then_some(record.partition());
-    produce(&visit, &topic, &ParsedRecord { partition, ..copy(&record) }).await
+    // Every client reads gzip.
+    let compression =
+        if size_bytes(&record) > UNCOMPRESSED_BYTES_MAX { Compression::Gzip(-1) } else { Compression::None };
+    produce(&visit, &topic, &ParsedRecord { partition, ..copy(&record) }, compression).await
 }
 
 /// Without the time: with an old one, retention could delete the copy at once.
@@ -63,7 +69,12 @@ fn copy(record: &ConsumerRecord) -> ParsedRecord {
     }
 }
 
-async fn produce(visit: &Visit, topic: &Topic, parts: &ParsedRecord) -> Result<Response, Failure> {
+async fn produce(
+    visit: &Visit,
+    topic: &Topic,
+    parts: &ParsedRecord,
+    compression: Compression,
+) -> Result<Response, Failure> {
     let mut record = Record::to(&topic.name);
     if let Some(partition) = parts.partition {
         record = record.partition(partition);
@@ -80,7 +91,7 @@ async fn produce(visit: &Visit, topic: &Topic, parts: &ParsedRecord) -> Result<R
     // Without a producer id, a refusal names the topic rather than the cluster.
     let options =
         visit.client.producer().idempotence(false).linger(Duration::ZERO).delivery_max(DELIVERY_MAX);
-    let producer = options.start().await?;
+    let producer = options.compression(compression).start().await?;
     let Receipt { partition, offset, .. } = producer.send(record).await?.await?;
     let link = match offset {
         Some(offset) => record_link(visit, &topic.name, partition, offset),
@@ -100,6 +111,12 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
         )
     };
     let bytes = [("", "Text"), ("hex", "Hex")];
+    let partition_hint = match visit.query.get("offset") {
+        Some(_) => {
+            "A copy begins with the partition of its original. If you change the key, clear this, so that the key decides."
+        }
+        None => "If empty, the key decides.",
+    };
     let content = html! {
         input type="hidden" name="topic" value=(topic.name.as_str());
         div.record-part {
@@ -120,7 +137,7 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
             (page::field("Headers", "One name=value on each line; a name alone has a null value. JSON is a list as in an export.", textarea(fields, "headers", 3, "")))
             (written_as("Headers as", "headers_as", [("", "Lines"), ("json", "JSON")]))
         }
-        (page::field("Partition", "If empty, the key decides.", partition_input(fields, topic, "Any")))
+        (page::field("Partition", partition_hint, partition_input(fields, topic, "Any")))
         div.row { button.primary { (Icon::Send) "Send record" } }
     };
     form_card(visit, "/records/send", content)

@@ -7,7 +7,7 @@ use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
 use super::export::json_line;
-use super::read::{Reader, size_bytes};
+use super::read::{Reader, memory_bytes, size_bytes};
 use super::scan::Row;
 use super::view::{View, Views};
 use super::{chosen_partition, payload, standing, with_views};
@@ -104,7 +104,7 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
         (page::card("Key", part(visit, "key", record.key(), views.key)))
         (page::card("Value", part(visit, "value", record.value(), views.value)))
         @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
-        @if size_bytes(record) <= LINE_BYTES_MAX {
+        @if memory_bytes(record) <= LINE_BYTES_MAX {
             (page::card("Copy", html! {
                 div.row {
                     span.muted { "Every byte, as a line for " code { "ottla produce --json" } }
@@ -157,7 +157,7 @@ fn part(visit: &Visit, name: &str, bytes: Option<&[u8]>, view: View) -> Markup {
                 }
                 span.spacer {}
                 div.row {
-                    button.small type="button" data-copy=(name) title="As it is shown" { "Copy " (name) }
+                    button.small type="button" data-copy=(name) title=(if kind == "Hex" { "As plain hex" } else { "As it is shown" }) { "Copy " (name) }
                     a.button.small href=(download) { "Download " (name) }
                 }
             }

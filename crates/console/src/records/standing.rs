@@ -11,10 +11,11 @@ use ottla_client_sdk::{Error, Isolation, Position, TopicPartition};
 use tokio::time::timeout;
 
 use super::read::{QUIET, Reader};
-use super::scan::Row;
+use super::scan::{Ranges, Row};
 use crate::page::{self, Tone};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(10);
+const LOG_START_MAX: Duration = Duration::from_secs(5);
 /// A longer way to the next record in question is skipped, at the price of a new fetch.
 const GAP_RECORDS_MAX: i64 = 1000;
 
@@ -73,10 +74,11 @@ pub(super) async fn mark<T>(reader: &Reader<'_>, rows: &mut [Row<T>]) {
     }
     rows.sort_by_key(|row| row.offset);
     let mut doubts = Doubts::new();
-    for row in rows {
+    for row in &mut rows {
         row.standing = Some(Standing::Unknown);
-        doubts.entry(row.partition).or_default().push_back(row);
+        doubts.entry(row.partition).or_default().push_back(&mut **row);
     }
+    let partitions: Vec<i32> = doubts.keys().copied().collect();
     let reader = Reader { isolation: Isolation::Committed, ..*reader };
     let lookup = async {
         mark_unstable(&reader, &mut doubts).await?;
@@ -84,6 +86,19 @@ pub(super) async fn mark<T>(reader: &Reader<'_>, rows: &mut [Row<T>]) {
     };
     // After a failure the records are still worth showing, and those that are left say that their standing is unknown.
     drop(timeout(LOOKUP_MAX, lookup).await);
+    if rows.iter().any(|row| row.standing == Some(Standing::Aborted)) {
+        let logs = timeout(LOG_START_MAX, reader.ranges(&partitions, Position::Beginning)).await;
+        unmark_deleted(&mut rows, &logs.ok().and_then(Result::ok).unwrap_or_default());
+    }
+}
+
+/// The second reading also passes over what retention or a purge has deleted since the first.
+fn unmark_deleted<T>(rows: &mut [&mut Row<T>], logs: &Ranges) {
+    for row in rows.iter_mut().filter(|row| row.standing == Some(Standing::Aborted)) {
+        if logs.get(&row.partition).is_none_or(|log| row.offset < log.start) {
+            row.standing = Some(Standing::Unknown);
+        }
+    }
 }
 
 /// Takes the rows from the last stable offset on out of `doubts`.
@@ -138,4 +153,26 @@ async fn mark_stable<T>(reader: &Reader<'_>, mut doubts: Doubts<'_, T>) -> Resul
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_record_that_is_still_there_is_called_aborted() {
+        let (aborted, unknown) = (Some(Standing::Aborted), Some(Standing::Unknown));
+        let mut rows = [(0, 3, None), (0, 4, aborted), (0, 5, aborted), (1, 5, aborted)].map(
+            |(partition, offset, standing)| Row {
+                partition,
+                offset,
+                timestamp_ms: 0,
+                transaction_producer_id: Some(1),
+                standing,
+                content: (),
+            },
+        );
+        unmark_deleted(&mut rows.each_mut(), &Ranges::from([(0, 5..9)]));
+        assert_eq!(rows.map(|row| row.standing), [None, unknown, aborted, unknown]);
+    }
 }

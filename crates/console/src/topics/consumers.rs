@@ -42,11 +42,10 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let is_cut = groups.len() > LOOKED_UP_MAX;
     groups.truncate(LOOKED_UP_MAX);
     let mut lookups = Lookups::partial(&admin, PATIENCE);
-    let mut listed = lag::of_groups(&mut lookups, &groups).await?;
+    let mut listed = lag::of_groups_in(&mut lookups, &groups, |place| place.topic == topic.name).await?;
     let mut consumers = Vec::new();
     for group in groups {
-        let mut partitions = listed.remove(&group.id).map(|listed| listed.partitions).unwrap_or_default();
-        partitions.retain(|partition| partition.place.topic == topic.name);
+        let partitions = listed.remove(&group.id).map(|listed| listed.partitions).unwrap_or_default();
         if !partitions.is_empty() {
             consumers.push(Consumer { group, partitions });
         }

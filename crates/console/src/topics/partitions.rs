@@ -1,11 +1,13 @@
 //! A topic's partitions, and adding some.
 
 use std::slice;
+use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Partition, Topic};
+use tokio::time::{sleep, timeout};
 
 use super::figures::{Figures, or_unknown};
 use super::{Tab, form_card, frame, health, health_rank, positive, question, replication_factor};
@@ -14,6 +16,9 @@ use crate::page::{self, Failure, Page, Paging, Tone};
 use crate::table::Table;
 use crate::visit::{Fields, Visit};
 
+/// How long, and how often, brokers are asked whether they know of new partitions.
+const METADATA_WAIT_MAX: Duration = Duration::from_secs(10);
+const METADATA_PAUSE: Duration = Duration::from_millis(50);
 const HEADERS: [&str; 9] = [
     "Partition",
     "State",
@@ -130,7 +135,15 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
 
 pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
     let (name, count) = (visit.form.required("name")?, count_in(&visit.form)?);
-    visit.admin().create_partitions(name, count).await?;
+    let admin = visit.admin();
+    admin.create_partitions(name, count).await?;
+    // Brokers learn of them a moment after the controller. They are there even if that takes too long.
+    let known = async {
+        while admin.describe_topic(name).await.is_ok_and(|topic| topic.partitions_count() < count) {
+            sleep(METADATA_PAUSE).await;
+        }
+    };
+    timeout(METADATA_WAIT_MAX, known).await.unwrap_or_default();
     Ok(visit
         .done(&format!("The topic has {count} partitions now."), &visit.link("/topic", &[("name", name)])))
 }
