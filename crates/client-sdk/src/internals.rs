@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::wire::{Message, Str};
 
+pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, option};
 use crate::connection::{Connection, api_key};
 use crate::retry::{Retries, TIMEOUT_MAX};

@@ -99,18 +99,8 @@ impl Evidence {
         self.share_settings.get(key).map(String::as_str)
     }
 
-    /// How long a healthy member may go without a commit. By default consumers commit every 5 s, Kafka Streams every 30 s, and Kafka
-    /// Connect every 60 s. Programs that commit without joining, such as Flink at its checkpoints, get a minute.
     pub fn patience_ms(&self) -> i64 {
-        let is_streams =
-            |group: &DescribedGroup| group.group_type == GroupType::Streams || group.assignor == "stream";
-        if self.id.starts_with("connect-") || self.group.as_ref().is_some_and(is_streams) {
-            90_000
-        } else if self.members().is_empty() {
-            RECENT_MS
-        } else {
-            12_000
-        }
+        commit_patience_ms(&self.id, self.group.as_ref())
     }
 
     pub fn age_ms(&self, timestamp_ms: i64) -> i64 {
@@ -153,6 +143,21 @@ impl Evidence {
             }
         }
         readers
+    }
+}
+
+/// How long a healthy member may go without a commit. By default consumers commit every 5 s, Kafka Streams every 30 s, and Kafka
+/// Connect every 60 s. Programs that commit without joining, such as Flink at its checkpoints, get a minute.
+#[must_use]
+pub fn commit_patience_ms(id: &str, group: Option<&DescribedGroup>) -> i64 {
+    let is_streams =
+        |group: &DescribedGroup| group.group_type == GroupType::Streams || group.assignor == "stream";
+    if id.starts_with("connect-") || group.is_some_and(is_streams) {
+        90_000
+    } else if group.is_none_or(|group| group.members.is_empty()) {
+        RECENT_MS
+    } else {
+        12_000
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::{
-    Evidence, RECENT_MS, Readers, is_of, is_open, is_same_client, is_within, may_be_observer, readers_of,
+    Evidence, RECENT_MS, Readers, is_foreign, is_of, is_open, is_same_client, is_within, may_be_observer,
+    readers_of,
 };
 use super::wording::{self, command, option, seen, span};
 use super::{Cause, Finding};
@@ -92,9 +93,16 @@ fn no_subscription(evidence: &Evidence) -> Option<Finding> {
         None if evidence.is_hidden => return None,
         None => {
             let waiting = evidence.connections.iter().filter(|it| {
-                let stays =
-                    evidence.connections.iter().any(|other| is_same_client(it, other) && is_open(other));
-                it.group_age_ms >= JOIN_MS_MAX && stays && !it.other_group && !may_be_observer(it)
+                let own = || evidence.connections.iter().filter(|other| is_same_client(it, other));
+                // It may assign itself partitions, and never commit.
+                let mut positions =
+                    own().filter(|other| !is_foreign(other)).flat_map(|other| &other.positions);
+                let reads = positions.any(|position| is_within(position.age_ms, RECENT_MS));
+                it.group_age_ms >= JOIN_MS_MAX
+                    && own().any(is_open)
+                    && !reads
+                    && !it.other_group
+                    && !may_be_observer(it)
             });
             let lines = waiting
                 .map(|it| seen(it, &format!("looked for its coordinator {} ago", span(it.group_age_ms))));

@@ -2,7 +2,7 @@
 //!
 //! A healthy group has no findings, so a rule that lacks evidence says nothing.
 
-mod evidence;
+pub(crate) mod evidence;
 mod gather;
 mod members;
 mod partitions;

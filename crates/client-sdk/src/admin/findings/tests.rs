@@ -285,6 +285,10 @@ fn a_client_without_a_topic_is_found_whether_it_joins_or_not() {
     check(&evidence, "");
     evidence.connections[0].group_age_ms = 10_000;
     assert!(check(&evidence, "no-subscription?").contains("client app at h looked for its coordinator"));
+    let positions = vec![ExplainedPosition { age_ms: 100, ..Default::default() }];
+    evidence.connections.push(ExplainedConnection { positions, ..connection(-1) });
+    check(&evidence, "");
+    evidence.connections.pop();
     evidence.is_hidden = true;
     check(&evidence, "");
     (evidence.is_hidden, evidence.connections[0].closed_age_ms) = (false, 5);
