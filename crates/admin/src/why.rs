@@ -35,15 +35,19 @@ impl From<ottla_client_sdk::Finding> for Finding {
 
 /// Whether one topic may be meant by the name of another: a third of the letters differ at most, or one lacks a prefix or a suffix.
 pub(crate) fn is_near(name: &str, other: &str) -> bool {
+    let is_misspelled = || {
+        name.len().abs_diff(other.len()) <= name.len() / 2 && distance(name, other) <= letters(name).len() / 3
+    };
+    name != other && (differ_by_affix(name, other) || is_misspelled())
+}
+
+fn differ_by_affix(name: &str, other: &str) -> bool {
     let extends = |long: &str, short: &str| {
         let is_separator = |sign| "._-".contains(sign);
         long.strip_prefix(short).is_some_and(|rest| rest.starts_with(is_separator))
             || long.strip_suffix(short).is_some_and(|rest| rest.ends_with(is_separator))
     };
-    let is_misspelled = || {
-        name.len().abs_diff(other.len()) <= name.len() / 2 && distance(name, other) <= letters(name).len() / 3
-    };
-    name != other && (extends(name, other) || extends(other, name) || is_misspelled())
+    extends(name, other) || extends(other, name)
 }
 
 /// `3 min ago`

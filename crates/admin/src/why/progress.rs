@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_client_sdk::internals::option;
-use ottla_client_sdk::{Admin, DescribedGroup, Error, GroupExplanation, GroupType, PartitionExplanation};
+use ottla_client_sdk::internals::{commit_patience_ms, option};
+use ottla_client_sdk::{
+    Admin, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation, Position,
+};
 use tokio::time::Instant;
 
 use crate::lag::{self, ConsumedPartition};
-use crate::lookups::Lookups;
+use crate::lookups::{Lookups, PATIENCE};
 use crate::times::now_ms;
 use crate::units::duration_in_sentence;
 
@@ -18,6 +20,8 @@ pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Programs that commit without joining do so rarely: Flink at its checkpoints, Spark after its batches.
 const OUTSIDE_COMMITS_APART_MAX: Duration = Duration::from_secs(60);
+/// How long a partition may wait for its turn while its reader has no backlog elsewhere.
+const TURN_MAX: Duration = Duration::from_secs(300);
 
 /// Whether a group gets further in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +65,27 @@ impl Why {
         let group = admin.describe_group(id).await?;
         let now_ms = now_ms();
         let consumed = lag::of_group(lookups, &group).await?;
-        Ok(Why::new(group, explanation, consumed, now_ms))
+        let mut why = Why::new(group, explanation, consumed, now_ms);
+        // Boxed, since unoptimized builds copy this large future onto the stack of each caller.
+        Box::pin(why.find_old_records(admin, now_ms)).await;
+        why.find_turns();
+        Ok(why)
+    }
+
+    /// Looks them up by time, which takes no right to read. It stays unknown where no leader answers soon.
+    async fn find_old_records(&mut self, admin: &Admin, now_ms: i64) {
+        let is_read = |it: &&WatchedPartition| it.consumed.member.is_some() || it.is_read_outside;
+        let behind =
+            self.partitions.iter().filter(is_read).filter(|it| it.consumed.end.is_some() && !it.is_done());
+        let places: BTreeSet<_> = behind.map(|it| it.consumed.place.clone()).collect();
+        let due = Position::Timestamp(now_ms - commit_patience_ms(&self.group.id, Some(&self.group)));
+        let mut lookups = Lookups::partial(admin, PATIENCE);
+        let leaders = lookups.leaders(&places).await.unwrap_or_default();
+        let young = lookups.offsets(&leaders, due, Isolation::Committed).await.unwrap_or_default();
+        for WatchedPartition { consumed, has_old_records, .. } in &mut self.partitions {
+            *has_old_records =
+                young.get(&consumed.place).map(|young| young.offset > consumed.committed.unwrap_or(0));
+        }
     }
 
     fn new(
@@ -73,6 +97,7 @@ impl Why {
         let (told, events) =
             explanation.as_ref().map_or((&[][..], &[][..]), |it| (&it.partitions, &it.events));
         let left_ms = events.iter().rfind(|event| event.member_id.is_some()).map(|event| event.timestamp_ms);
+        let patience = Duration::from_millis(commit_patience_ms(&group.id, Some(&group)).unsigned_abs());
         let partitions = consumed.into_iter().map(|consumed| {
             let told = told.iter().find(|told| told.place == consumed.place).cloned();
             let commit_ms = told.as_ref().and_then(|told| told.commit_timestamp_ms);
@@ -90,30 +115,45 @@ impl Why {
                 is_read_outside,
                 is_watched: false,
                 has_moved: false,
-                waits_its_turn: false,
+                patience,
+                has_old_records: None,
+                turn: Turn::None,
             }
         });
-        let mut why = Why { partitions: partitions.collect(), group, explanation };
-        why.find_turns();
-        why
+        Why { partitions: partitions.collect(), group, explanation }
     }
 
-    /// A reader that is getting on with the backlog of one partition may leave its others for later.
+    /// A reader that is getting on with one partition may leave its others for later: for long only if it has a backlog there.
     fn find_turns(&mut self) {
         let reader =
             |partition: &WatchedPartition| partition.consumed.member.as_ref().map(|it| it.id.clone());
-        let busy: BTreeSet<_> =
-            self.partitions.iter().filter(|it| it.moves() && !it.is_done()).map(reader).collect();
+        let moving = || self.partitions.iter().filter(|it| it.moves() && !it.is_done());
+        let busy: BTreeSet<_> = moving().map(reader).collect();
+        let behind: BTreeSet<_> =
+            moving().filter(|it| it.has_old_records == Some(true)).map(reader).collect();
         let has_members = !self.group.members.is_empty();
         for partition in &mut self.partitions {
             let reader = reader(partition);
-            partition.waits_its_turn = reader.is_some() == has_members && busy.contains(&reader);
+            let is_recent = partition.committed_ago.is_some_and(|ago| ago <= TURN_MAX)
+                || partition.has_old_records == Some(false);
+            partition.turn = if reader.is_some() != has_members || !busy.contains(&reader) {
+                Turn::None
+            } else if is_recent || behind.contains(&reader) {
+                Turn::Awaited
+            } else {
+                Turn::Overdue
+            };
         }
     }
 
     /// Whether [`Why::watch`] has anything to wait for.
     pub fn may_be_stuck(&self) -> bool {
-        self.partitions.iter().any(WatchedPartition::may_be_stuck)
+        self.partitions.iter().any(|partition| !partition.is_watched && partition.may_be_stuck())
+    }
+
+    /// Whether [`Why::watch`] has seen an offset move.
+    pub fn has_moved(&self) -> bool {
+        self.partitions.iter().any(|partition| partition.has_moved)
     }
 
     /// Watches partitions that may be stuck, until all of them make progress or it is clear that they do not.
@@ -170,8 +210,20 @@ pub struct WatchedPartition {
     is_watched: bool,
     /// Whether its offset was committed while it was watched.
     has_moved: bool,
-    /// Whether its reader is busy with another partition.
-    waits_its_turn: bool,
+    /// How long a healthy reader of its group may go without a commit.
+    patience: Duration,
+    /// Whether its first unread record is older than `patience`, if that is known.
+    has_old_records: Option<bool>,
+    turn: Turn,
+}
+
+/// What it means for a partition that its reader is busy with another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// It is not.
+    None,
+    Awaited,
+    Overdue,
 }
 
 impl WatchedPartition {
@@ -186,17 +238,29 @@ impl WatchedPartition {
         self.has_moved |= has_less_lag || Some(offset) > self.consumed.committed;
     }
 
+    /// Whether a watch is too short to see its member commit, as with Kafka Streams and Kafka Connect.
+    fn commits_rarely(&self) -> bool {
+        self.consumed.member.is_some() && self.patience > 2 * COMMITS_APART_MAX
+    }
+
+    fn awaits_rare_commit(&self) -> bool {
+        self.commits_rarely() && self.has_old_records == Some(false)
+    }
+
     fn moves(&self) -> bool {
         let is_within = |limit| self.committed_ago.is_some_and(|ago| ago <= limit);
         self.has_moved
             || (self.consumed.member.is_some() && is_within(COMMITS_APART_MAX))
+            || (self.commits_rarely() && is_within(self.patience))
             || (self.is_read_outside && is_within(OUTSIDE_COMMITS_APART_MAX))
     }
 
     fn may_be_stuck(&self) -> bool {
         let may_be_read =
             self.consumed.member.is_some() || (self.is_read_outside && self.committed_ago.is_none());
-        may_be_read && self.consumed.end.is_some() && !self.is_done() && !self.moves() && !self.waits_its_turn
+        let is_well =
+            self.is_done() || self.moves() || self.turn == Turn::Awaited || self.awaits_rare_commit();
+        may_be_read && self.consumed.end.is_some() && !is_well
     }
 }
 
@@ -235,6 +299,7 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
     if partition.moves() {
         let why = match &consumed.member {
+            Some(member) if partition.commits_rarely() => format!("{} committed last{ago}", member.client_id),
             Some(member) => format!("{} committed just now", member.client_id),
             None => format!(
                 "it was committed without a member{ago}: by a program that does not join, such as Flink or Spark, or by a reset"
@@ -242,15 +307,20 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         };
         return (Progress::Moving, why);
     }
-    if partition.waits_its_turn {
+    if partition.awaits_rare_commit() {
+        let why = "its records are new, and Kafka Streams and Kafka Connect commit rarely";
+        return (Progress::Moving, why.to_owned());
+    }
+    if partition.turn == Turn::Awaited {
         let reader = consumed.member.as_ref().map_or("its reader", |member| &member.client_id);
         return (
             Progress::Moving,
             format!("it waits its turn: {reader} is working through another partition"),
         );
     }
-    // A commit that is overdue by a whole watch needs none.
-    let is_overdue = partition.committed_ago.is_some_and(|ago| ago > 2 * COMMITS_APART_MAX);
+    // What is overdue needs no watch. An old commit alone says nothing: the topic may have been quiet until now.
+    let is_overdue = partition.committed_ago.is_some_and(|ago| ago > partition.patience)
+        && partition.has_old_records == Some(true);
     if partition.may_be_stuck() && !partition.is_watched && !is_overdue {
         return (
             Progress::Unknown,
@@ -282,7 +352,9 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         (Some(offset), Some(lag)) => format!("committed {offset} last{ago}, {lag} behind"),
         _ => "has not committed anything yet".to_owned(),
     };
-    let why = if consumed.committed.is_some() {
+    let why = if partition.turn == Turn::Overdue {
+        "its program reads other partitions, and has paused this one or gives it no turn"
+    } else if consumed.committed.is_some() {
         "its program hangs, is busy with a record, or does not commit"
     } else {
         "no record has arrived since it started, or its program hangs or does not commit"
@@ -321,7 +393,9 @@ mod tests {
             is_read_outside: false,
             is_watched: true,
             has_moved: false,
-            waits_its_turn: false,
+            patience: Duration::from_secs(12),
+            has_old_records: None,
+            turn: Turn::None,
         }
     }
 
@@ -414,8 +488,39 @@ mod tests {
         why.partitions[0].observe(2, None);
         why.partitions[2].committed_ago = Some(Duration::ZERO);
         why.partitions[3].committed_ago = Some(Duration::from_secs(13));
-        why.find_turns();
-        assert_eq!(verdicts(&why), ["moving", "moving", "done", "stuck"]);
+        why.partitions[3].has_old_records = Some(true);
+        why.partitions[1].has_old_records = Some(true);
+        for (has_backlog, waited_s, expected) in
+            [(false, 300, "moving"), (true, 301, "moving"), (false, 301, "stuck")]
+        {
+            why.partitions[0].has_old_records = Some(has_backlog);
+            why.partitions[1].committed_ago = Some(Duration::from_secs(waited_s));
+            why.find_turns();
+            assert_eq!(verdicts(&why), ["moving", expected, "done", "stuck"], "{has_backlog} {waited_s}");
+        }
+        assert!(why.verdict(&why.partitions[1]).1.ends_with("gives it no turn"));
+    }
+
+    #[test]
+    fn without_a_watch_both_the_commit_and_a_record_have_to_be_overdue() {
+        for (patience_s, committed_s, has_old_records, expected) in [
+            (12, 3600, Some(false), "unknown"),
+            (12, 3600, None, "unknown"),
+            (12, 13, Some(true), "stuck"),
+            (90, 59, Some(true), "moving"),
+            (90, 3600, Some(false), "moving"),
+            (90, 91, Some(true), "stuck"),
+        ] {
+            let partition = WatchedPartition {
+                is_watched: false,
+                patience: Duration::from_secs(patience_s),
+                committed_ago: Some(Duration::from_secs(committed_s)),
+                has_old_records,
+                ..partition(Some(5), Some(9), true)
+            };
+            let judged = judged("Stable", &partition);
+            assert!(judged.starts_with(expected), "{patience_s} {committed_s}: {judged}");
+        }
     }
 
     #[test]

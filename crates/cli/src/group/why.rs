@@ -6,7 +6,7 @@ use ottla_admin::lookups::Lookups;
 use ottla_admin::times::time_text;
 use ottla_admin::why::group::{self, Surroundings};
 use ottla_admin::why::progress::{COMMITS_APART_MAX, Why, state_meaning};
-use ottla_client_sdk::{DescribedGroup, GroupEvent, GroupExplanation, GroupType};
+use ottla_client_sdk::{Admin, Cause, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
 use serde::Serialize;
 
 use crate::output::{Column, Highlight, remark};
@@ -53,22 +53,39 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     // These come first also because a group that does not exist may have some.
     let found = group::findings(&admin, id).await?;
+    // Where the cluster tells no times of commits, only a watch shows whether somebody reads.
+    let (doubtful, mut found): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|finding| finding.cause == Cause::NobodyReads.name());
     findings::show("finding", Some(id), &found, &mut session.out)?;
-    let why = Why::ask(&mut Lookups::complete(&admin), id).await;
+    let mut why = Why::ask(&mut Lookups::complete(&admin), id).await;
+    if !doubtful.is_empty() {
+        if let Ok(why) = &mut why {
+            watch(why, &admin).await?;
+        }
+        if !why.as_ref().is_ok_and(Why::has_moved) {
+            findings::show("finding", Some(id), &doubtful, &mut session.out)?;
+            found.extend(doubtful);
+        }
+    }
     let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
     findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
     errors::show_related(&around.errors, &mut session.out)?;
     let mut why = why?;
-    if why.may_be_stuck() {
-        remark(&format!("watching the commits of the members for {} s", COMMITS_APART_MAX.as_secs()));
-        why.watch(&admin).await?;
-    }
+    watch(&mut why, &admin).await?;
     headline(&why.group, why.explanation.as_ref(), session)?;
     if let Some(explanation) = &why.explanation {
         events(id, &explanation.events, session)?;
         session.out.line("")?;
     }
     show(&why, session)
+}
+
+async fn watch(why: &mut Why, admin: &Admin) -> Result<()> {
+    if why.may_be_stuck() {
+        remark(&format!("watching the commits of the members for {} s", COMMITS_APART_MAX.as_secs()));
+        why.watch(admin).await?;
+    }
+    Ok(())
 }
 
 fn headline(

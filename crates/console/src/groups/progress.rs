@@ -15,7 +15,7 @@ use crate::why::with_code;
 
 const EVENTS_MAX: usize = 10;
 
-/// What stands above a group without findings. It is green only if the group is known to be well.
+/// What stands above a group without problems. It is green only if the group is known to be well.
 pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     let verdicts: Vec<_> = why.partitions.iter().map(|partition| why.verdict(partition)).collect();
     let with =
@@ -25,7 +25,8 @@ pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> 
         .entries
         .iter()
         .any(|(tie, one)| *tie != refusals::Tie::Unknown && refusals::is_recent(one));
-    let (tone, title, text) = if !findings.is_empty() || !around.topic_findings.is_empty() {
+    let all_findings = || findings.iter().chain(&around.topic_findings);
+    let (tone, title, text) = if all_findings().any(|finding| !finding.is_hint) {
         return html! {};
     } else if let Some(reason) = with(Progress::Stuck).next() {
         let title =
@@ -39,6 +40,8 @@ pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> 
         )
     } else if let Some(reason) = with(Progress::Unknown).next() {
         (Tone::Neutral, "Progress is unknown".to_owned(), reason.as_str())
+    } else if all_findings().next().is_some() {
+        return html! {};
     } else {
         (Tone::Ok, "No findings".to_owned(), "none of the usual causes keeps this group from reading")
     };

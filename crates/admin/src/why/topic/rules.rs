@@ -7,11 +7,13 @@ use super::{Evidence, Near};
 use crate::copies::{CLOSED_MEANING, CLOSED_REMEDY};
 use crate::health::Trouble;
 use crate::refusals::{self, Related, Tie};
-use crate::why::{Finding, ago};
+use crate::why::{Finding, ago, differ_by_affix};
 
 const EVIDENCE_LINES_MAX: usize = 6;
 /// Transactions of healthy programs are open all the time, each for a moment.
 const TRANSACTION_MS_MIN: i64 = 2_000;
+/// Words in the names of topics that stay empty while all is well.
+const FAILURE_WORDS: [&str; 6] = ["dlq", "dlt", "dead", "retry", "error", "errors"];
 const BROKERS_REMEDY: &str =
     "`ottla cluster brokers` and `ottla cluster health` show which are offline or behind.";
 
@@ -27,7 +29,7 @@ impl Evidence {
             self.open_transaction(),
             self.only_aborted(),
             self.records_deleted(),
-            self.similar_topic(),
+            self.similar_topic(|near| self.is_silent() || self.is_taken_over_by(near)),
         ];
         let mut findings: Vec<Finding> = found.into_iter().flatten().collect();
         if findings.is_empty() {
@@ -44,7 +46,7 @@ impl Evidence {
             self.too_few_replicas(),
             self.only_aborted(),
             self.records_deleted(),
-            self.similar_topic().filter(|_| self.is_silent()),
+            self.similar_topic(|near| self.is_silent() && (self.is_unused() || self.is_taken_over_by(near))),
         ];
         found.into_iter().flatten().collect()
     }
@@ -215,14 +217,25 @@ impl Evidence {
         self.is_emptied().then(|| hint(finding))
     }
 
-    /// While this topic gets records, another counts only if its writers began after the last of them.
-    fn similar_topic(&self) -> Option<Finding> {
-        let has_taken_over =
-            |near: &Near| near.writers.iter().map(|writer| writer.first_timestamp_ms).min() > self.written_ms;
+    fn is_unused(&self) -> bool {
+        self.written_ms.is_none() && self.logs.values().all(|log| log.end == 0)
+    }
+
+    /// Whether the other topic's writers began after the last record of this one.
+    fn is_taken_over_by(&self, near: &Near) -> bool {
+        near.writers.iter().map(|writer| writer.first_timestamp_ms).min() > self.written_ms
+    }
+
+    /// Topics that belong together differ by an affix, so that counts only if this one should have had records, and never had any.
+    fn similar_topic(&self, counts: impl Fn(&Near) -> bool) -> Option<Finding> {
+        let is_for_failures =
+            self.name.to_lowercase().split(['.', '_', '-']).any(|word| FAILURE_WORDS.contains(&word));
+        let may_be_meant =
+            |near: &Near| !differ_by_affix(&self.name, &near.name) || (self.is_unused() && !is_for_failures);
         let busy: Vec<&Near> = self
             .near
             .iter()
-            .filter(|near| near.written_ms > self.written_ms && (self.is_silent() || has_taken_over(near)))
+            .filter(|near| near.written_ms > self.written_ms && may_be_meant(near) && counts(near))
             .collect();
         let lines = busy.iter().filter_map(|near| {
             let writer = near.writers.first().map(|it| {
@@ -361,6 +374,26 @@ mod tests {
         let findings = missing.findings(&no_errors());
         assert_eq!(causes(&findings), "topic-missing similar-topic?");
         assert!(findings[0].text.ends_with("Did you mean ordres?"));
+    }
+
+    #[test]
+    fn an_idle_topic_beside_a_busy_one_alarms_no_reader() {
+        let beside_orders = |name: &str, written_age_ms: Option<i64>, first_age_ms| {
+            let end = i64::from(written_age_ms.is_some());
+            let writers = vec![writer(first_age_ms)];
+            let near = vec![Near { name: "orders".to_owned(), written_ms: Some(NOW_MS), writers }];
+            Evidence {
+                name: name.to_owned(),
+                near,
+                ..topic(Log { start: 0, stable: end, end }, written_age_ms)
+            }
+        };
+        check(&beside_orders("orders-eu", Some(5_000), 500), "", "");
+        check(&beside_orders("orders-eu", Some(90_000), 500), "nobody-writes?", "");
+        check(&beside_orders("orders-eu", None, 500), "similar-topic?", "similar-topic?");
+        check(&beside_orders("orders.DLT", None, 500), "nobody-writes?", "");
+        check(&beside_orders("order", Some(90_000), 100_000), "similar-topic?", "");
+        check(&beside_orders("order", Some(90_000), 500), "similar-topic?", "similar-topic?");
     }
 
     #[test]
