@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use ottla_client_sdk::{Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, Topic};
 
 use crate::brokers;
-use crate::lookups::briefly;
+use crate::lookups::{PATIENCE, briefly};
 use crate::units::count_text;
 
 /// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
@@ -110,10 +110,11 @@ pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item =
     directories.iter().filter(|directory| directory.error.is_some())
 }
 
-/// The budgets that will soon refuse a client, or do; the fullest first. None if the brokers do not tell, or not within `patience`.
-pub async fn nearly_full_budgets(admin: &Admin, patience: Duration) -> Vec<BudgetUsage> {
+/// The budgets that will soon refuse a client, or do; the fullest first. None of the brokers that do not tell, or not soon.
+pub async fn nearly_full_budgets(admin: &Admin) -> Vec<BudgetUsage> {
+    // After the first answer, the client itself waits as long as `PATIENCE` for a broker that hangs.
     nearly_full(
-        briefly(patience, admin.list_budgets()).await.map(|report| report.entries).unwrap_or_default(),
+        briefly(2 * PATIENCE, admin.list_budgets()).await.map(|report| report.entries).unwrap_or_default(),
     )
 }
 
@@ -165,7 +166,7 @@ impl<'a> Health<'a> {
             brokers::controller(admin, cluster, patience),
             briefly(patience, brokers::offline(admin, cluster)),
             troubled(admin, topics, patience),
-            nearly_full_budgets(admin, patience),
+            nearly_full_budgets(admin),
         );
         Health {
             controller,

@@ -390,12 +390,13 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
     session.out.flush()?;
     if !unreachable.is_empty() {
         remark_on_unreachable(&unreachable);
+        warn_of_budgets(&health::nearly_full_budgets(&admin).await);
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
     let (directories, budgets) = tokio::join!(
         briefly(PATIENCE, admin.describe_log_directories()),
-        health::nearly_full_budgets(&admin, PATIENCE)
+        health::nearly_full_budgets(&admin)
     );
     let offline = remark_on_offline(&directories.unwrap_or_default());
     warn_of_budgets(&budgets);
