@@ -54,8 +54,8 @@ pub fn identity(one: &RememberedError) -> Identity {
     )
 }
 
-/// `entries` has the most recent first.
-fn merged(entries: Vec<RememberedError>) -> Vec<RememberedError> {
+/// Makes one of the errors with the same [`identity`]. `entries` has the most recent first.
+pub fn merged(entries: Vec<RememberedError>) -> Vec<RememberedError> {
     let (mut merged, mut indexes) = (Vec::<RememberedError>::new(), BTreeMap::new());
     for one in entries {
         match indexes.entry(identity(&one)) {

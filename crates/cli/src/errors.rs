@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use ottla_admin::refusals::{self, NOT_REMEMBERED, Related, Tie};
+use ottla_admin::refusals::{self, Identity, NOT_REMEMBERED, Related, Tie};
 use ottla_admin::times::{now_ms, parse_time, time_text};
 use ottla_admin::units::duration_text;
-use ottla_client_sdk::{Error, ErrorFilter, RememberedError};
+use ottla_client_sdk::{Error, ErrorCode, ErrorFilter, RememberedError};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::settings::typed::{letters, misspelled};
 use serde::Serialize;
@@ -78,17 +78,47 @@ pub async fn run(args: ErrorsArgs, session: &mut Session) -> Result<ExitCode> {
     (filter.client_id, filter.user, filter.topics) = (args.client_id, args.principal, args.topic);
     (filter.group, filter.transactional_id, filter.api) = (args.group, args.transactional_id, args.api);
     filter.error = args.error.map(|name| name.replace('-', "_"));
-    filter.age_max = args.since.map(|ms| Duration::from_millis((now_ms() - ms).try_into().unwrap_or(0)));
-    let done = if args.follow { follow(&filter, session).await } else { list(&filter, session).await };
+    let done = if args.follow {
+        follow(&filter, args.since, session).await
+    } else {
+        list(&since(&filter, args.since), session).await
+    };
     done.map(|()| ExitCode::SUCCESS).map_err(|error| match error.downcast_ref() {
         Some(Error::Unsupported { .. }) => error.context(NOT_REMEMBERED),
         _ => error,
     })
 }
 
+/// Brokers take an age, so it is worked out anew for each question.
+fn since(filter: &ErrorFilter, since_ms: Option<i64>) -> ErrorFilter {
+    let mut filter = filter.clone();
+    filter.age_max =
+        since_ms.map(|ms| Duration::from_millis(now_ms().saturating_sub(ms).try_into().unwrap_or(0)));
+    filter
+}
+
+/// An unknown name is not refused: failed connections have names of their own, and brokers may be newer than this program.
+fn doubt_about_error(typed: &str) -> Option<String> {
+    let (name, names) =
+        (typed.to_uppercase(), ErrorCode::ALL.iter().map(|code| code.name()).collect::<Vec<_>>());
+    let advice = misspelled(&name, &names).map_or_else(
+        || "leave out --error to see the names of those that have occurred".to_owned(),
+        |near| format!("did you mean {near}?"),
+    );
+    (!names.contains(&name.as_str()))
+        .then(|| format!("ottla: {typed:?} is none of Kafka's error codes: {advice}"))
+}
+
+fn explain_absence(filter: &ErrorFilter, entries: &[RememberedError]) {
+    if let Some(doubt) = filter.error.as_deref().filter(|_| entries.is_empty()).and_then(doubt_about_error) {
+        remark(&doubt);
+    }
+}
+
 async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
     let listed = refusals::list(&session.admin(), filter).await?;
     listed.gaps.iter().for_each(|gap| remark(&format!("ottla: {gap}")));
+    explain_absence(filter, &listed.entries);
     // The most recent one ends up next to the prompt.
     let rows: Vec<ErrorRow> = listed.entries.iter().rev().map(|one| ErrorRow::of(one, None)).collect();
     let none =
@@ -97,40 +127,55 @@ async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
 }
 
 /// Begins with what is remembered. Once the cluster has answered, it may be away for any time.
-async fn follow(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
+async fn follow(filter: &ErrorFilter, since_ms: Option<i64>, session: &mut Session) -> Result<()> {
     let (admin, mut stop) = (session.admin(), pin!(stopped()));
-    let (mut shown, mut said) = (BTreeMap::new(), BTreeSet::new());
-    let mut answer = Ok(admin.list_errors(filter).await?);
+    let (mut shown, mut said) = (Shown::default(), BTreeSet::new());
+    let first = admin.list_errors(&since(filter, since_ms)).await?;
+    explain_absence(filter, &first.entries);
+    let mut answer = Ok(first);
     loop {
         let gaps = answer.as_ref().map_or_else(|error: &Error| vec![error.to_string()], refusals::gaps);
         gaps.iter().filter(|gap| !said.contains(*gap)).for_each(|gap| remark(&format!("ottla: {gap}")));
         said = gaps.into_iter().collect();
         if let Ok(report) = &answer {
-            let mut before = std::mem::take(&mut shown);
-            for one in report.entries.iter().rev() {
-                let key = (one.broker, refusals::identity(one));
-                // After a restart of the broker, the count begins again.
-                let seen = (one.count, one.first_timestamp_ms);
-                if before.remove(&key) != Some(seen) {
-                    let row = ErrorRow::of(one, None);
-                    session.out.done(&row, &row.line())?;
-                }
-                shown.insert(key, seen);
+            for one in shown.news(&report.entries) {
+                let row = ErrorRow::of(&one, None);
+                session.out.done(&row, &row.line())?;
             }
-            shown
-                .extend(before.into_iter().filter(|((broker, _), _)| report.silent_brokers.contains(broker)));
         }
         session.out.flush()?;
         session.out.check_reader()?;
         let next = async {
             tokio::time::sleep(FOLLOW_EVERY).await;
-            admin.list_errors(filter).await
+            admin.list_errors(&since(filter, since_ms)).await
         };
         // Cancel-safe: the question changes nothing.
         tokio::select! {
             next = next => answer = next,
             () = &mut stop => return Ok(()),
         }
+    }
+}
+
+/// The count and the first time of each error that was printed, by broker. After a restart of the broker, the count begins again.
+#[derive(Default)]
+struct Shown(BTreeMap<i32, BTreeMap<Identity, (u64, i64)>>);
+
+impl Shown {
+    /// What has occurred since the last call, the most recent last. A broker without entries may be away, and keeps those it had.
+    fn news(&mut self, entries: &[RememberedError]) -> Vec<RememberedError> {
+        let seen = |one: &RememberedError| (one.count, one.first_timestamp_ms);
+        let mut news = Vec::new();
+        for broker in entries.iter().map(|one| one.broker).collect::<BTreeSet<_>>() {
+            let own = refusals::merged(entries.iter().filter(|one| one.broker == broker).cloned().collect());
+            let now = own.iter().map(|one| (refusals::identity(one), seen(one))).collect();
+            let before = self.0.insert(broker, now).unwrap_or_default();
+            news.extend(
+                own.into_iter().rev().filter(|one| before.get(&refusals::identity(one)) != Some(&seen(one))),
+            );
+        }
+        news.sort_by_key(|one| one.last_timestamp_ms);
+        news
     }
 }
 
@@ -248,5 +293,29 @@ mod tests {
     fn an_api_is_named_in_any_spelling() {
         assert_eq!(api_name("offset-commit").as_deref(), Ok("OffsetCommit"));
         assert_eq!(api_name("prodcue"), Err("there is no such API: say Produce".to_owned()));
+    }
+
+    #[test]
+    fn an_unknown_error_gets_a_remark() {
+        assert_eq!(doubt_about_error("invalid_record"), None);
+        assert!(doubt_about_error("INVALID_RECORDS").unwrap().ends_with("did you mean INVALID_RECORD?"));
+        assert!(doubt_about_error("timeout").unwrap().contains("leave out --error"));
+    }
+
+    #[test]
+    fn following_repeats_nothing() {
+        let mut shown = Shown::default();
+        let mut news = |counts: &[(i32, u64)]| {
+            let entries = counts.iter().map(|counted| {
+                let mut one = RememberedError::default();
+                (one.broker, one.count) = *counted;
+                one
+            });
+            let news = shown.news(&entries.collect::<Vec<_>>());
+            news.iter().map(|one| (one.broker, one.count)).collect::<Vec<_>>()
+        };
+        assert_eq!(news(&[(1, 1), (1, 2), (2, 5)]), [(1, 3), (2, 5)]);
+        assert_eq!(news(&[(1, 1), (1, 2)]), [], "broker 2 is away");
+        assert_eq!(news(&[(1, 2), (1, 2), (2, 5)]), [(1, 4)]);
     }
 }
