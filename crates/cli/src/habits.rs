@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::{Arg, Command, CommandFactory, Parser};
 
 use crate::options::Options;
-use table::{COMMANDS, ELSEWHERE, OPTIONS};
+use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 
 /// Parses the arguments of the process, which ends here after help, or if they are wrong.
 ///
@@ -82,7 +82,11 @@ fn translate(words: &[String]) -> Result<Option<Vec<String>>> {
     let (mut ours, mut is_habit) = (Vec::new(), line.said.is_some());
     let mut rest = line.rest.iter();
     while let Some(word) = rest.next() {
-        if word == "--" {
+        if (word == "--" || !is_option(word))
+            && let Some((said, naming)) = WITHOUT_ARGUMENTS.iter().find(|(said, _)| Some(*said) == line.said)
+        {
+            bail!("`ottla {said}` takes names only by {naming}: say that, or `ottla {}`", line.path);
+        } else if word == "--" {
             ours.extend(rest.by_ref().cloned().map(Word::Argument));
         } else if !is_option(word) {
             ours.push(Word::Argument(word.clone()));

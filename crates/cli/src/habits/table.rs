@@ -51,6 +51,18 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("cluster txn", "transaction"),
 ];
 
+/// Those of [`COMMANDS`] that change something and, as in Kafka's scripts, take no arguments, with the option that names their subject.
+/// Otherwise `topic --delete retention.ms alter-config orders`, which is rpk's way to unset a setting, would delete the topic.
+pub(super) const WITHOUT_ARGUMENTS: &[(&str, &str)] = &[
+    ("topic --alter", "--topic"),
+    ("topic --delete", "--topic"),
+    ("group --delete", "--group"),
+    ("group --delete-offsets", "--group"),
+    ("group --reset-offsets", "--group"),
+    ("config --alter", "--entity-name"),
+    ("acl --add", "--allow-principal or --deny-principal"),
+];
+
 /// Subcommands that have no equivalent.
 pub(super) const ELSEWHERE: &[(&str, &str)] = &[
     ("-L", "`ottla cluster` shows the brokers, and `ottla topic describe TOPIC` the partitions"),

@@ -26,6 +26,7 @@ fn habits_become_valid_lines_that_mean_the_same() {
         topics --bootstrap-server h:1 --topic list --partitions 3 --create --replication-factor 2 => topic create --bootstrap=h:1 --partitions=3 --replicas=2 list
         --user topic topic create t -Nc a=b --topic-config c=d => topic create --user=topic -Nc=a=b --config=c=d t
         topic delete --topic a --topic=-b -y -- --topic => topic delete --yes -- a -b --topic
+        topics --delete --topic a => topic delete a
         topic add-partitions t -n 2 => topic alter --add-partitions=2 t
         topic alter-config t --set a=b --delete c => topic alter --config=a=b --unset=c t
         topic trim-prefix t -o 5 --no-confirm => topic purge --before=5 --yes t
@@ -63,6 +64,10 @@ fn habits_become_valid_lines_that_mean_the_same() {
 fn what_would_mean_something_else_points_to_ours() {
     let cases = "
         topic produce t -k hush => --key for the key of all records
+        topic --delete retention.ms alter-config orders => only by --topic
+        topics --delete --topic a -- b => only by --topic
+        group --delete a describe b => only by --group
+        acls --add a --allow read --topic t => only by --allow-principal
         topic trim-prefix t => ottla topic purge
         topic add-partitions t --partitions 3 => --num COUNT
         topic alter t --replication-factor 3 => ottla topic move
