@@ -108,6 +108,7 @@ impl Software {
         let (release, features) =
             tokio::join!(briefly(PATIENCE, admin.broker_version(broker.id)), briefly(PATIENCE, features));
         let features = features.unwrap_or_default();
+        let release = release.filter(|release| !release.is_empty());
         let version = release.map(|release| format!("Ottla {release}")).or_else(|| version_by(&features));
         Software { version, features }
     }

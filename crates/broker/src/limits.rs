@@ -382,6 +382,10 @@ pub(crate) const ERROR_PATIENCE_MS: i64 = 15_000;
 pub(crate) const MISSING_TOPIC_PATIENCE_MS: i64 = 2000;
 /// An error that pauses for longer has not kept coming.
 pub(crate) const ERROR_GAP_MS_MAX: i64 = 10_000;
+/// Some errors also count when they have come back after this many such pauses.
+pub(crate) const ERROR_RETURNS: u32 = 2;
+/// After a longer pause, an error has not come back but is new. It outlasts the default of `max.poll.interval.ms` well.
+pub(crate) const ERROR_RETURN_MS_MAX: i64 = 15 * 60_000;
 /// Log lines about errors per pause of their gate.
 pub(crate) const ERROR_LINES_MAX: u32 = 20;
 /// A kind of error is logged again after this time.

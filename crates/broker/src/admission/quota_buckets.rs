@@ -17,6 +17,9 @@ use crate::metrics::Metrics;
 use crate::metrics::budgets::Limit;
 use crate::metrics::refusals::BudgetKind;
 
+pub(crate) const NO_ROOM_FOR_BUCKET: &str = "a client shares its quota with others, for lack of memory to count it apart: use fewer \
+    client ids, or set quotas for users instead";
+
 /// The clients that share a quota. A name that does not tell them apart is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct BucketKey {
@@ -112,9 +115,7 @@ impl QuotaBuckets {
         let (bucket, per_second) = (TokenBucket::new(now), terms.rate.per_second);
         if !self.entries.contains_key(&key) {
             let Some(memory) = self.budget.reserve(client, key.entry_bytes()) else {
-                let what = "a client shares its quota with others, for lack of memory to count it apart: use fewer client ids, or set \
-                            quotas for users instead";
-                self.metrics.refusals.note(BudgetKind::QuotaBuckets, Some(client), what);
+                self.metrics.refusals.note(BudgetKind::QuotaBuckets, Some(client), NO_ROOM_FOR_BUCKET);
                 return (self.overflow.entry(key.kind).or_insert(bucket), None);
             };
             self.entries
@@ -125,6 +126,10 @@ impl QuotaBuckets {
             (entry.bucket, entry.per_second) = (bucket, per_second);
         }
         (&mut entry.bucket, Some(&entry.line))
+    }
+
+    pub(super) fn has(&self, key: &BucketKey) -> bool {
+        self.entries.contains_key(key)
     }
 
     /// Forgives the debt of clients without an entry, since it is not known at which rates they have made it.

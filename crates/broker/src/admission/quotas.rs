@@ -15,6 +15,7 @@ use super::token_bucket::Rate;
 use crate::config::quotas::QuotasConfig;
 use crate::limits::{FETCH_QUOTA_PAUSE_MAX, QUOTA_BUCKETS_BYTES_MAX};
 use crate::metrics::Metrics;
+use crate::metrics::refusals::BudgetKind;
 
 /// The quotas of users and client ids, and their usage at this broker.
 pub(crate) struct Quotas {
@@ -132,6 +133,13 @@ impl Meter {
     /// The connection and the quota, if this request has had it muted.
     pub(crate) fn muted(&self) -> Option<(&ConnectionInfo, QuotaKind)> {
         self.muted_by.get().map(|kind| (&*self.connection, *kind))
+    }
+
+    /// Whether the quota that has muted the connection is shared with strangers, for lack of memory.
+    pub(crate) fn lacks_bucket(&self) -> bool {
+        let bucket = self.muted_by.get().and_then(|kind| self.bucket(&self.quotas.current(), *kind));
+        self.quotas.metrics.refusals.count(BudgetKind::QuotaBuckets) > 0
+            && bucket.is_some_and(|(key, _)| !self.quotas.buckets().has(&key))
     }
 
     pub(crate) fn has_quota(&self, kind: QuotaKind) -> bool {

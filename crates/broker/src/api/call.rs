@@ -4,6 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_partition::PartitionKey;
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::{Message, ResponseError, Subject, Writer};
@@ -11,8 +12,9 @@ use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, ConnectionInfo, Reply, ReplyFrame, Splice};
 
+use crate::admission::quota_buckets::NO_ROOM_FOR_BUCKET;
 use crate::admission::quotas::Meter;
-use crate::api::reasons;
+use crate::api::reasons::{self, LIMIT_REACHED};
 use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
 use crate::limits::RESPONSE_ERRORS_MAX;
@@ -29,8 +31,12 @@ pub(crate) struct Call {
     pub connection: Arc<ConnectionInfo>,
     /// `None` if it is the connection's. It and the next two are copies, since the request's frame must not stay in memory.
     client_id: Option<Box<str>>,
-    group_id: Box<str>,
-    transactional_id: Box<str>,
+    group_id: Name,
+    transactional_id: Name,
+    /// Why partitions have their error codes, if the response has no place for that.
+    pub reasons: Vec<(PartitionKey, ErrorCode, String)>,
+    /// The client expects a refusal, so that none is remembered.
+    pub is_probe: bool,
     /// The broker that answers.
     pub state: Arc<State>,
     /// `None` if no quota applies.
@@ -53,8 +59,10 @@ impl Call {
             received,
             client_id: (!connection.set_client_id(client_id)).then(|| client_id.into()),
             connection,
-            group_id: Box::default(),
-            transactional_id: Box::default(),
+            group_id: Name::new(""),
+            transactional_id: Name::new(""),
+            reasons: Vec::new(),
+            is_probe: false,
             state,
             meter: None,
         }
@@ -63,11 +71,15 @@ impl Call {
     /// Notes the group and the transactional id of the request, which few responses repeat.
     pub(crate) fn set_subject(&mut self, subject: Subject<'_>) {
         (self.group_id, self.transactional_id) =
-            (cut(subject.group_id).into(), cut(subject.transactional_id).into());
+            (Name::new(subject.group_id), Name::new(subject.transactional_id));
     }
 
     pub(crate) fn subject(&self) -> Subject<'_> {
-        Subject { group_id: &self.group_id, transactional_id: &self.transactional_id, ..Subject::default() }
+        Subject {
+            group_id: self.group_id.as_str(),
+            transactional_id: self.transactional_id.as_str(),
+            ..Subject::default()
+        }
     }
 
     pub(crate) fn sender(&self) -> Sender<&str> {
@@ -92,6 +104,9 @@ impl Call {
         let throttle_time_ms = self.meter.as_deref().map(Meter::throttle_time_ms);
         if let Some((connection, kind)) = self.meter.as_deref().and_then(Meter::muted) {
             self.state.observations.throttled(connection.id(), kind, connection.muted_for());
+            if self.meter.as_deref().is_some_and(Meter::lacks_bucket) {
+                self.remember(LIMIT_REACHED, NO_ROOM_FOR_BUCKET);
+            }
         }
         let mut writer = Writer::with_capacity(256).bounded(RESPONSE_BYTES_MAX).throttled(throttle_time_ms);
         let header = ResponseHeader { correlation_id: self.correlation_id, ..Default::default() };
@@ -168,7 +183,10 @@ impl Call {
 
     fn patience_ms(&self, error: &ResponseError<'_>, delivery: Delivery) -> Option<i64> {
         match delivery {
-            Delivery::Sent => reasons::patience_ms(self.key, ErrorCode::from_code(error.code)?),
+            Delivery::Sent if self.is_probe => None,
+            Delivery::Sent => {
+                reasons::patience_ms(self.key, ErrorCode::from_code(error.code)?, &error.subject)
+            }
             Delivery::Dropped => Some(0),
         }
     }
@@ -184,13 +202,58 @@ impl Call {
             Some(topic) => subject.topic = &topic.name,
             None => subject.topic_id = Uuid::ZERO,
         }
+        let message = error.message.or_else(|| {
+            let is_it =
+                |key: &PartitionKey| subject.partition == Some(key.index) && *key.topic == *subject.topic;
+            self.reasons.iter().find(|(key, of, _)| *of == code && is_it(key)).map(|(.., text)| &**text)
+        });
         let (reason, patience_ms) = match reasons::lack_of_room(self, code, &subject) {
-            Some(reason) => (error.message.unwrap_or(reason).into(), 0),
-            None => (reasons::reason(self, code, &ResponseError { subject, ..error }), patience_ms),
+            Some(reason) => (message.unwrap_or(reason).into(), 0),
+            None => (
+                reasons::reason(self, code, &ResponseError { subject, message, ..error }),
+                if reasons::stays_missing(self, code, &subject) { 0 } else { patience_ms },
+            ),
         };
-        let occurrence =
-            Occurrence { api: Some(self.key), name: code.name(), subject, reason: &reason, patience_ms };
+        let counts_returns = reasons::counts_returns(code);
+        let occurrence = Occurrence {
+            api: Some(self.key),
+            name: code.name(),
+            subject,
+            reason: &reason,
+            patience_ms,
+            counts_returns,
+        };
         self.state.errors.note(self.sender(), occurrence);
+    }
+}
+
+/// The longest name that is kept without an allocation.
+const SHORT_NAME_BYTES_MAX: usize = 62;
+
+/// A copy of what is remembered of a name.
+enum Name {
+    Short(u8, [u8; SHORT_NAME_BYTES_MAX]),
+    Long(Box<str>),
+}
+
+impl Name {
+    fn new(name: &str) -> Self {
+        let mut bytes = [0; SHORT_NAME_BYTES_MAX];
+        let (Some(room), Ok(length)) = (bytes.get_mut(..name.len()), name.len().try_into()) else {
+            return Self::Long(cut(name).into());
+        };
+        room.copy_from_slice(name.as_bytes());
+        Self::Short(length, bytes)
+    }
+
+    fn as_str(&self) -> &str {
+        match self {
+            Self::Short(0, _) => "",
+            Self::Short(length, bytes) => {
+                str::from_utf8(&bytes[..usize::from(*length)]).expect("it was text")
+            }
+            Self::Long(name) => name,
+        }
     }
 }
 

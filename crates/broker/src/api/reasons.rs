@@ -12,8 +12,12 @@ use crate::limits::{ERROR_PATIENCE_MS, MISSING_TOPIC_PATIENCE_MS};
 use crate::metrics::refusals::BudgetKind;
 use crate::security::authorization::refusal;
 
+/// What is remembered of a request that is served worse for lack of room, and gets no error code.
+pub(super) const LIMIT_REACHED: &str = "LIMIT_REACHED";
+pub(super) const NO_ROOM_FOR_DELIVERIES: &str = "the share group's records have to wait, for lack of memory for deliveries: raise queued.max.request.bytes";
+
 /// How long an error has to keep coming before it counts; `None` if it is not remembered from responses.
-pub(super) fn patience_ms(api: ApiKey, code: ErrorCode) -> Option<i64> {
+pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -> Option<i64> {
     use ErrorCode as E;
     let is_question = || api.name().contains("Describe") || api.name().starts_with("Explain");
     let is_missing_topic = matches!(code, E::UnknownTopicOrPartition | E::UnknownTopicId);
@@ -29,6 +33,10 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode) -> Option<i64> {
         _ if is_missing_topic && is_question() => return None,
         _ if is_missing_topic && api == ApiKey::DeleteTopics => 0,
         _ if is_missing_topic => MISSING_TOPIC_PATIENCE_MS,
+        // A transaction's producer also gets it as a request to retry, while its coordinator is busy or moves.
+        E::NotEnoughReplicas if api == ApiKey::Produce && !subject.transactional_id.is_empty() => {
+            ERROR_PATIENCE_MS
+        }
         // Clients retry after these, but something is wrong.
         E::CorruptMessage
         | E::RequestTimedOut
@@ -54,10 +62,26 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode) -> Option<i64> {
     })
 }
 
-/// The reason if a coordinator has had no room during the call. It tells clients the same as while it starts, so that they retry.
+/// Whether an error counts that comes only briefly, but again and again. Most that need patience do so in any rolling restart.
+pub(super) fn counts_returns(code: ErrorCode) -> bool {
+    use ErrorCode as E;
+    matches!(code, E::UnknownTopicOrPartition | E::OutOfOrderSequenceNumber | E::IllegalGeneration)
+}
+
+/// Whether a client waits for a topic that its requests will not create.
+pub(super) fn stays_missing(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> bool {
+    code == ErrorCode::UnknownTopicOrPartition
+        && call.key == ApiKey::Metadata
+        && !call.state.config.auto_create_topics_enable
+        && call.state.image().topic_by_name(subject.topic).is_none()
+}
+
+/// The reason if there has been no room during the call. A coordinator then tells clients the same as while it starts, so that they retry.
 pub(super) fn lack_of_room(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<&'static str> {
     let has_refused = |budget| call.state.metrics.refusals.has_refused_since(budget, call.received);
-    if code != ErrorCode::CoordinatorNotAvailable || call.key == ApiKey::FindCoordinator {
+    if (call.key, code) == (ApiKey::ShareFetch, ErrorCode::UnknownServerError) {
+        has_refused(BudgetKind::ShareDeliveries).then_some(NO_ROOM_FOR_DELIVERIES)
+    } else if code != ErrorCode::CoordinatorNotAvailable || call.key == ApiKey::FindCoordinator {
         None
     } else if !subject.transactional_id.is_empty()
         && (has_refused(BudgetKind::TransactionalIds) || has_refused(BudgetKind::OpenTransactions))
@@ -145,4 +169,18 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
         }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn not_enough_replicas_is_of_the_normal_course_only_in_a_transaction() {
+        let patience = ["", "t"].map(|transactional_id| {
+            let subject = Subject { transactional_id, ..Subject::default() };
+            patience_ms(ApiKey::Produce, ErrorCode::NotEnoughReplicas, &subject)
+        });
+        assert_eq!(patience, [Some(0), Some(ERROR_PATIENCE_MS)]);
+    }
 }

@@ -7,6 +7,7 @@ use ottla_cluster::groups::Client;
 use ottla_cluster::image::MetadataImage;
 use ottla_coordinator::{ErrorResponse, LeaderRequest};
 use ottla_process::audit::{Change, ClientIdentity};
+use ottla_protocol::generated::ApiKey;
 use ottla_protocol::wire::{Message, Reader, Str};
 use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
@@ -14,6 +15,7 @@ use crate::admission::quotas::Meter;
 use crate::api::call::Call;
 use crate::api::guard::{Guarded, Verdict};
 use crate::api::state::State;
+use crate::api::topics::create_topics::remember_refused;
 use crate::handler_response::HandlerResponse;
 use crate::membership::controller_client::ControllerClient;
 use crate::security::authorization::Right;
@@ -129,10 +131,13 @@ impl RawRequest<'_> {
         self,
         handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
     ) -> Result<Reply, String> {
-        let (state, version) = (self.state, self.call.version);
+        let (state, connection, api, version) =
+            (self.state, self.connection, self.call.key, self.call.version);
         let client = shards::client(self.client_id, self.connection);
         self.respond_as_of(&state.image(), |request| {
-            with_internal_topic(state, OFFSETS_TOPIC, move |state| handle(state, &client, request, version))
+            with_internal_topic(state, connection, api, OFFSETS_TOPIC, move |state| {
+                handle(state, &client, request, version)
+            })
         })
     }
 
@@ -164,16 +169,19 @@ pub(crate) fn hold_next_requests(reply: Reply) -> Reply {
 /// Runs `handle` when the internal topic exists. The first request that needs it has it created.
 pub(crate) fn with_internal_topic<T: Send + 'static>(
     state: &Arc<State>,
+    connection: &Arc<ConnectionInfo>,
+    api: ApiKey,
     topic: &'static str,
     handle: impl FnOnce(&Arc<State>) -> HandlerResponse<T> + Send + 'static,
 ) -> HandlerResponse<T> {
     if state.image().topic_by_name(topic).is_some() {
         return handle(state);
     }
-    let state = state.clone();
+    let (state, connection) = (state.clone(), connection.clone());
     HandlerResponse::Later(Box::pin(async move {
         // If it cannot be created, the handler does not find it, and responds with COORDINATOR_NOT_AVAILABLE.
-        state.controller.auto_create(vec![topic.into()], &state.config.fixed).await;
+        let results = state.controller.auto_create(vec![topic.into()], &state.config.fixed).await;
+        remember_refused(&state, &connection, api, &results);
         handle(&state).ready().await
     }))
 }

@@ -92,7 +92,6 @@ impl Refusals {
         self.0[budget as usize].1.lock().expect("no code panics while it holds the gate")
     }
 
-    #[cfg(test)]
     pub(crate) fn count(&self, budget: BudgetKind) -> u64 {
         self.0[budget as usize].0.get()
     }

@@ -17,8 +17,8 @@ use ottla_transport::server::LogGate;
 use super::recent::{Entry, Recent, Sender, cut};
 use crate::clock::now_ms;
 use crate::limits::{
-    ERROR_GAP_MS_MAX, ERROR_LINE_PERIOD_MS, ERROR_LINES_MAX, ERROR_REASON_BYTES_MAX, ERRORS_MAX,
-    REMEMBERED_MS_MAX,
+    ERROR_GAP_MS_MAX, ERROR_LINE_PERIOD_MS, ERROR_LINES_MAX, ERROR_REASON_BYTES_MAX, ERROR_RETURN_MS_MAX,
+    ERROR_RETURNS, ERRORS_MAX, REMEMBERED_MS_MAX,
 };
 use crate::metrics::Metrics;
 use crate::metrics::budgets::Limit;
@@ -35,12 +35,14 @@ pub(crate) struct Occurrence<'a> {
     pub reason: &'a str,
     /// It is part of the normal course, and counts only after it has kept coming for this long.
     pub patience_ms: i64,
+    /// It also counts if it comes back again and again, however briefly.
+    pub counts_returns: bool,
 }
 
 impl<'a> Occurrence<'a> {
     /// One that concerns nothing in particular, and counts at once.
     pub(crate) fn new(api: Option<ApiKey>, name: &'static str, reason: &'a str) -> Self {
-        Self { api, name, subject: Subject::default(), reason, patience_ms: 0 }
+        Self { api, name, subject: Subject::default(), reason, patience_ms: 0, counts_returns: false }
     }
 }
 
@@ -62,8 +64,11 @@ pub(crate) struct Remembered {
     pub last_ms: i64,
     /// When the occurrences began that have followed each other closely up to the last one.
     run_since_ms: i64,
-    /// Those of them that do not count yet.
-    run_count: u64,
+    /// How often they have come back after a pause; `None` if that does not make them count.
+    returns: Option<u32>,
+    /// The occurrences that do not count yet, and when they began.
+    pending_count: u64,
+    pending_since_ms: i64,
 }
 
 impl Remembered {
@@ -75,19 +80,29 @@ impl Remembered {
         self.count > 0
     }
 
+    /// After a longer pause, what does not count yet is forgotten.
+    fn pause_ms_max(&self) -> i64 {
+        if self.returns.is_some() { ERROR_RETURN_MS_MAX } else { ERROR_GAP_MS_MAX }
+    }
+
     /// Returns whether the occurrence counts.
     fn add(&mut self, occurrence: &Occurrence<'_>, previous_ms: i64, now_ms: i64) -> bool {
-        if now_ms - previous_ms > ERROR_GAP_MS_MAX {
-            (self.run_since_ms, self.run_count) = (now_ms, 0);
+        let pause_ms = now_ms - previous_ms;
+        if pause_ms > self.pause_ms_max() {
+            (self.run_since_ms, self.pending_since_ms, self.pending_count) = (now_ms, now_ms, 0);
+            self.returns = self.returns.map(|_| 0);
+        } else if pause_ms > ERROR_GAP_MS_MAX {
+            (self.run_since_ms, self.returns) = (now_ms, self.returns.map(|count| count + 1));
         }
-        self.run_count += 1;
-        if occurrence.patience_ms > (now_ms - self.run_since_ms).max(0) {
+        self.pending_count += 1;
+        if occurrence.patience_ms > (now_ms - self.run_since_ms).max(0) && self.returns < Some(ERROR_RETURNS)
+        {
             return false;
         }
         if !self.counts() {
-            self.first_ms = self.run_since_ms;
+            self.first_ms = self.pending_since_ms;
         }
-        self.count += std::mem::take(&mut self.run_count);
+        self.count += std::mem::take(&mut self.pending_count);
         (self.last_ms, self.partition) = (now_ms, occurrence.subject.partition);
         if self.reason != occurrence.reason {
             self.reason = occurrence.reason.to_owned();
@@ -172,7 +187,7 @@ impl Errors {
 
     fn expire(&self, now_ms: i64) {
         self.recent.retain(|Entry { noted_ms, value, .. }| {
-            now_ms - noted_ms <= ERROR_GAP_MS_MAX
+            now_ms - noted_ms <= value.pause_ms_max()
                 || value.counts() && now_ms - value.last_ms <= REMEMBERED_MS_MAX
         });
         self.lines().kinds.retain(|_, logged_ms| now_ms - *logged_ms <= ERROR_LINE_PERIOD_MS);
@@ -195,6 +210,8 @@ impl Errors {
             group_id: group_id.into(),
             transactional_id: transactional_id.into(),
             run_since_ms: now_ms,
+            returns: occurrence.counts_returns.then_some(0),
+            pending_since_ms: now_ms,
             ..Remembered::default()
         };
         self.lose(self.recent.make_room(now_ms, Remembered::counts));

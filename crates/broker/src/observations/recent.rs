@@ -112,8 +112,8 @@ impl<T> Recent<T> {
         Some(changed)
     }
 
-    /// If the table is full, forgets a part of it: of the clients with most entries, within those of the programs with most, and of those
-    /// the oldest, but first what is not `of_worth`. Returns how many of worth that were.
+    /// If the table is full, forgets a part of it: first what is not `of_worth`, then of the clients with most entries, within those of the
+    /// programs with most, and of those the oldest. Returns how many of worth that were.
     pub(super) fn make_room(&self, now_ms: i64, of_worth: impl Fn(&T) -> bool) -> u64 {
         let is_full = || self.count.load(Ordering::Relaxed) >= self.count_max;
         if !is_full() {
@@ -136,7 +136,7 @@ impl<T> Recent<T> {
                 *rank = *places.entry(owners[level]).and_modify(|place| *place += 1).or_default();
             }
         }
-        ranked.sort_unstable();
+        ranked.sort_unstable_by_key(|&(rank, age @ Reverse((is_of_worth, _)), ..)| (!is_of_worth, rank, age));
         let mut lost = 0;
         for (.., key) in ranked.iter().rev().take(self.count_max.div_ceil(FORGOTTEN_SHARE)) {
             if let Some((_, entry)) = self.entries.remove(key) {

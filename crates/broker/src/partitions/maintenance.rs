@@ -2,6 +2,7 @@
 //! broker without data does nothing.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_partition::Partition;
@@ -14,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::now_ms;
 use crate::config::effective::DynamicConfig;
 use crate::limits::PRODUCERS_MAX;
+use crate::metrics::budgets::{Level, Limit};
 use crate::partitions::Partitions;
 use crate::partitions::cleaner;
 use crate::partitions::scrubber;
@@ -32,14 +34,18 @@ const PRODUCER_CHECK: Duration = Duration::from_secs(600);
 
 /// Starts the timers; they end when `stop` is cancelled.
 pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
-    let config = &partitions.config;
+    let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
+    let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
+    partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
     vec![
         every(config.log_retention_check_interval, partitions, stop, retain),
         every(config.log_flush_offset_checkpoint_interval, partitions, stop, checkpoint),
         every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.retire_journals()),
         every(REMOVAL_CHECK, partitions, stop, remove_deleted),
         every(PRODUCER_CHECK, partitions, stop, expire_producers),
-        every(REMOVAL_CHECK, partitions, stop, |partitions| bound_producers(partitions, PRODUCERS_MAX)),
+        every(REMOVAL_CHECK, partitions, stop, move |partitions| {
+            producers.store(bound_producers(partitions, PRODUCERS_MAX) as u64, Ordering::Relaxed);
+        }),
         tokio::spawn(flush_by_time(partitions.clone(), stop.clone())),
         tokio::spawn(flush_noted(partitions.clone(), stop.clone())),
         tokio::spawn(cleaner::run(partitions.clone(), stop.clone())),
@@ -52,7 +58,7 @@ pub(crate) fn every<T: Send + Sync + 'static>(
     period: Duration,
     part: &Arc<T>,
     stop: &CancellationToken,
-    work: fn(&T),
+    work: impl Fn(&T) + Clone + Send + 'static,
 ) -> JoinHandle<()> {
     let (part, stop) = (part.clone(), stop.clone());
     let period = period.max(Duration::from_millis(1));
@@ -65,7 +71,7 @@ pub(crate) fn every<T: Send + Sync + 'static>(
                 _ = ticks.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let part = part.clone();
+            let (part, work) = (part.clone(), work.clone());
             if let Err(error) = tokio::task::spawn_blocking(move || work(&part)).await {
                 tracing::error!(%error, "log maintenance panicked");
             }
@@ -137,25 +143,39 @@ pub(crate) fn expire_producers(partitions: &Partitions) {
 
 /// Forgets producers while all partitions together remember more than `count_max`. Each partition has a limit of its own, but a client with
 /// many partitions could reach it in all of them. So the partitions that remember most forget some, and the others lose none. Recently
-/// active producers are forgotten only beyond twice `count_max`.
-pub(crate) fn bound_producers(partitions: &Partitions, count_max: usize) {
-    if forget_beyond(partitions, count_max, now_ms() - ACTIVE_MS).is_some()
-        && let Some(forgotten) = forget_beyond(partitions, 2 * count_max, i64::MAX)
+/// active producers are forgotten only beyond twice `count_max`. Returns how many there were before.
+pub(crate) fn bound_producers(partitions: &Partitions, count_max: usize) -> usize {
+    let counts = producer_counts(partitions);
+    let sum = counts.iter().sum();
+    if forget_beyond(partitions, counts, count_max, now_ms() - ACTIVE_MS).is_some()
+        && let Some(forgotten) =
+            forget_beyond(partitions, producer_counts(partitions), 2 * count_max, i64::MAX)
     {
         tracing::warn!(
             forgotten,
             "too many idempotent producers: the state of some was discarded, so that records which they send again may be duplicated"
         );
     }
+    sum
+}
+
+fn producer_counts(partitions: &Partitions) -> Vec<usize> {
+    let count = |(_, partition): (i32, &Arc<Partition>)| partition.with_open_log(|log| log.producers().len());
+    partitions.topics.all().iter().flat_map(|topic| topic.partitions()).filter_map(count).collect()
 }
 
 /// Forgets producers beyond `count_max`, except those that have written since `before_ms`. Returns how many; `None` if there were not more.
-fn forget_beyond(partitions: &Partitions, count_max: usize, before_ms: i64) -> Option<usize> {
+fn forget_beyond(
+    partitions: &Partitions,
+    counts: Vec<usize>,
+    count_max: usize,
+    before_ms: i64,
+) -> Option<usize> {
+    let each_max = bound_of_each(counts, count_max)?;
     let topics = partitions.topics.all();
-    let replicas = || topics.iter().flat_map(|topic| topic.partitions());
-    let count = |(_, partition): (i32, &Arc<Partition>)| partition.with_open_log(|log| log.producers().len());
-    let each_max = bound_of_each(replicas().filter_map(count).collect(), count_max)?;
-    let forgotten = replicas()
+    let forgotten = topics
+        .iter()
+        .flat_map(|topic| topic.partitions())
         .filter_map(|(_, partition)| partition.with_open_log(|log| log.bound_producers(each_max, before_ms)));
     Some(forgotten.sum())
 }

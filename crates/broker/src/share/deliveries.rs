@@ -99,6 +99,11 @@ impl Deliveries {
         Arc::new(Self { key, partition, leader_epoch, services, inner: Mutex::new(inner) })
     }
 
+    /// Whether new records have to wait for memory.
+    pub(crate) fn lacks_room(&self) -> bool {
+        !self.lock().may_grow
+    }
+
     /// Locks records for a member.
     ///
     /// # Errors

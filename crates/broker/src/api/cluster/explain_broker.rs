@@ -57,7 +57,7 @@ fn handle(
     version: i16,
 ) -> ExplainBrokerResponse {
     let (memory_ms, own_only) = (state.errors.reach_ms(), view.own_only.is_some());
-    let software_version = env!("CARGO_PKG_VERSION").into();
+    let software_version = Str::from_static(if own_only { "" } else { env!("CARGO_PKG_VERSION") });
     let mut response = ExplainBrokerResponse { memory_ms, own_only, software_version, ..Default::default() };
     let mut budget = ResponseBudget::new(&state.config);
     if let Some(wanted) = &request.errors {

@@ -35,7 +35,9 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
         }
         let heartbeat = Heartbeat { context: context.clone(), rights, client, request };
-        with_internal_topic(state, OFFSETS_TOPIC, |_| heartbeat.handle())
+        with_internal_topic(state, &context.connection, ApiKey::ConsumerGroupHeartbeat, OFFSETS_TOPIC, |_| {
+            heartbeat.handle()
+        })
     })
 }
 

@@ -5,10 +5,10 @@ use std::slice;
 
 use ottla_cluster::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_cluster::image::{MetadataImage, TopicImage};
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::Reply;
 
@@ -70,7 +70,7 @@ pub(crate) fn handle(
         keys.iter().take(OBSERVED_GROUPS_MAX).for_each(|key| state.observations.group(connection.id(), key));
     }
     let connection = connection.clone();
-    with_internal_topic(state, placement.0, move |state| {
+    with_internal_topic(state, &context.connection, ApiKey::FindCoordinator, placement.0, move |state| {
         let image = state.image();
         let endpoints = state.endpoints(&image, connection.listener());
         HandlerResponse::Now(answer(request, version, |key| find(state, &image, &endpoints, placement, key)))

@@ -36,10 +36,16 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
             Ok(heartbeat) => heartbeat,
             Err(refusal) => return HandlerResponse::Now(failed(refusal.code, refusal.message)),
         };
-        let asked = with_internal_topic(&context.state, OFFSETS_TOPIC, move |state| {
-            let request = Request::StreamsHeartbeat(Box::new(heartbeat));
-            state.groups.ask_to_store(&state.image(), &group_id, &client, request)
-        });
+        let asked = with_internal_topic(
+            &context.state,
+            &context.connection,
+            ApiKey::StreamsGroupHeartbeat,
+            OFFSETS_TOPIC,
+            move |state| {
+                let request = Request::StreamsHeartbeat(Box::new(heartbeat));
+                state.groups.ask_to_store(&state.image(), &group_id, &client, request)
+            },
+        );
         let context = context.clone();
         asked.and_then(move |reply| match reply {
             Ok(Reply::StreamsHeartbeat { revealed_topics, .. })

@@ -10,7 +10,7 @@ use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::PendingCommit;
 use ottla_partition::read::{Read, ReadFrom, ReadLimits};
 use ottla_partition::wait::Waiter;
-use ottla_partition::{Partition, PartitionError};
+use ottla_partition::{Partition, PartitionError, PartitionKey};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
@@ -26,6 +26,7 @@ use tokio::time::timeout_at;
 
 use crate::api::call::Call;
 use crate::api::leaders::CurrentLeaders;
+use crate::api::reasons::LIMIT_REACHED;
 use crate::api::records::fetch_sessions::{
     FetchPlan, FetchTarget, NO_ROOM_FOR_SESSION, NO_ROOM_TO_WAIT, Session, SessionRequest, TopicRef,
 };
@@ -33,15 +34,13 @@ use crate::api::records::replica_selector::ReplicaSelector;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
-use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX};
+use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX, RESPONSE_ERRORS_MAX};
 use crate::observations::FetchSample;
 use crate::partitions::reading::{LogReader, ReadPass};
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
 
-/// What is remembered of a fetch that is served worse for lack of room, and gets no error code.
-const LIMIT_REACHED: &str = "LIMIT_REACHED";
 /// First Fetch version whose responses contain the leaders' addresses (KIP-951). The leader's id could be sent since version 12, but Kafka
 /// does not do so either.
 const LEADERS_SINCE: i16 = 16;
@@ -74,6 +73,8 @@ struct Fetch {
     resolved_by: Option<Arc<MetadataImage>>,
     /// How many of `wanted` had a lasting error when they were first read.
     unreadable: Option<usize>,
+    /// Why partitions were refused in the last read.
+    reasons: Vec<(PartitionKey, ErrorCode, String)>,
     limits: Limits,
     /// Whether the request has [`DEBUGGING_REPLICA_ID`].
     is_debugging: bool,
@@ -131,7 +132,7 @@ impl ReadRound {
 /// Handles Fetch. Only brokers may fetch as followers. A consumer's rights are checked when its partitions are looked up, since the request
 /// does not name those that its session remembers.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, call, connection, client_id, reader, rights } = raw;
+    let RawRequest { state, mut call, connection, client_id, reader, rights } = raw;
     let mut request: FetchRequest = decode(reader, call.version)?;
     if request.replica_id >= 0 {
         // In old versions, followers sent their id here, without their broker epoch. Ottla's brokers never do.
@@ -159,11 +160,17 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
     Ok(match handle(state, connection, client_id, &request, call.version, access) {
         Ok(mut fetch) => {
-            if request.session_epoch == 0 && fetch.session.is_none() && !fetch.wanted.is_empty() {
+            let has_sessions = state.config.max_incremental_fetch_session_cache_slots > 0;
+            if has_sessions
+                && request.session_epoch == 0
+                && fetch.session.is_none()
+                && !fetch.wanted.is_empty()
+            {
                 call.remember(LIMIT_REACHED, NO_ROOM_FOR_SESSION);
             }
             Reply::long_poll(async move {
                 let (response, slices) = fetch.run(&call).await;
+                call.reasons = std::mem::take(&mut fetch.reasons);
                 call.spliced(&response, slices)
             })
         }
@@ -209,6 +216,7 @@ fn handle(
         found: Vec::new(),
         resolved_by: None,
         unreadable: None,
+        reasons: Vec::new(),
         limits: Limits {
             min_bytes: as_bytes(request.min_bytes).min(max_bytes),
             max_bytes,
@@ -402,7 +410,7 @@ impl Fetch {
         let candidates = selection.map_or_else(Vec::new, |(selector, image)| {
             selector.candidates(state, image, self.connection.listener())
         });
-        let (mut unreadable, mut aborted_bytes) = (0, 0);
+        let (mut unreadable, mut aborted_bytes, mut reasons) = (0, 0, Vec::new());
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
             let source = match (selection, found) {
                 (Some((_, image)), Ok(partition)) => {
@@ -427,6 +435,9 @@ impl Fetch {
                     tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
                     let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
                     round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
+                    if reasons.len() < RESPONSE_ERRORS_MAX {
+                        reasons.push((partition.key().clone(), error.code(), error.to_string()));
+                    }
                     Self::refusal(call, partition, error.code())
                 }),
                 Err(code) => Err(*code),
@@ -454,6 +465,7 @@ impl Fetch {
             }
             round.parts.push(part);
         }
+        self.reasons = reasons;
         // If these were answered immediately, clients that fetch a deleted topic beside idle ones would retry without a pause.
         let is_news = unreadable > *self.unreadable.get_or_insert(unreadable);
         round.failed |= is_news || unreadable > 0 && unreadable == self.wanted.len();

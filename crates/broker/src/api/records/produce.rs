@@ -501,10 +501,12 @@ fn first_error(response: &ProduceResponse) -> Option<String> {
 
 /// Remembers the client as a writer of the topics to which something was appended.
 fn note_writer(call: &Call, response: &ProduceResponse) {
-    let now_ms = now_ms();
+    let writers = &call.state.writers;
     for topic in &response.responses {
-        if topic.partition_responses.iter().any(|answer| answer.error_code == 0) {
-            call.state.writers.note(call.sender(), topic.topic_id, call.subject().transactional_id, now_ms);
+        if topic.partition_responses.iter().any(|answer| answer.error_code == 0)
+            && writers.is_sample_due(call.connection.id(), topic.topic_id, call.received)
+        {
+            writers.note(call.sender(), topic.topic_id, call.subject().transactional_id, now_ms());
         }
     }
 }

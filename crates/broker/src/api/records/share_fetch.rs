@@ -20,12 +20,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::admission::quotas::Meter;
 use crate::api::leaders::CurrentLeaders;
+use crate::api::reasons::{LIMIT_REACHED, NO_ROOM_FOR_DELIVERIES};
 use crate::api::records::fetch::{is_lasting, synced};
 use crate::api::records::share_acknowledge::{
     Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
 };
 use crate::api::request::{RawRequest, decode};
 use crate::limits::SHARE_READ_BYTES_MAX;
+use crate::metrics::refusals::BudgetKind;
 use crate::partitions::reading::ReadPass;
 use crate::share::deliveries::{Acquired, Deliveries, Wanted};
 use crate::share::sessions::{OPENING_EPOCH, PartitionId, Round, SessionRequest};
@@ -68,6 +70,9 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     Ok(match handle(requester, call.meter.clone(), &request, deadline) {
         Ok((mut fetch, acknowledged)) => Reply::long_poll(async move {
             let parts = fetch.acquire().await;
+            if parts.is_empty() && fetch.lacks_room() {
+                call.remember(LIMIT_REACHED, NO_ROOM_FOR_DELIVERIES);
+            }
             if let Some(meter) = &call.meter {
                 meter.charge_fetched(
                     parts.values().flatten().map(|acquired| acquired.slice.len_bytes()).sum(),
@@ -202,6 +207,15 @@ impl ShareFetch {
             // A long run of aborted records wakes it at once, again and again.
             tokio::task::coop::consume_budget().await;
         }
+    }
+
+    /// Whether one of its partitions delivers no new records, for lack of memory.
+    fn lacks_room(&self) -> bool {
+        let (state, group_id) = (&self.requester.state, &self.session.member.group_id);
+        let find =
+            |id| state.share_partitions.find(group_id, id, &self.requester.partition(id).ok()?).ok()?;
+        state.metrics.refusals.count(BudgetKind::ShareDeliveries) > 0
+            && self.session.partitions.iter().copied().filter_map(find).any(|it| it.lacks_room())
     }
 
     /// Takes over settings and rights that have changed while it waited. Returns false if the client may not read in its group anymore.

@@ -9,8 +9,10 @@ use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
 
-pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let request = decode(raw.reader, raw.call.version)?;
+pub(crate) fn serve(mut raw: RawRequest<'_>) -> Result<Reply, String> {
+    let request: SaslHandshakeRequest = decode(raw.reader, raw.call.version)?;
+    // That is how a client asks which mechanisms there are.
+    raw.call.is_probe = request.mechanism.is_empty();
     Ok(raw.call.reply(&handle(raw.state, &request, raw.call.version, raw.connection)))
 }
 

@@ -4,11 +4,18 @@ use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_protocol::generated::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use ottla_protocol::wire::Str;
+use ottla_protocol::generated::{ApiKey, ErrorCode};
+use ottla_protocol::wire::{Str, Subject};
+use ottla_transport::server::ConnectionInfo;
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
 use crate::api::guard::take_out;
+use crate::api::reasons;
 use crate::api::request::Context;
+use crate::api::state::State;
+use crate::limits::RESPONSE_ERRORS_MAX;
+use crate::observations::errors::Occurrence;
+use crate::observations::recent::Sender;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;
@@ -32,10 +39,40 @@ pub(crate) async fn create_on_the_way(
 /// Like [`create_on_the_way`], for topics with the broker's defaults.
 pub(super) async fn auto_create(context: &Context, mut names: Vec<Str>) {
     let (mut mutations, partitions) = (Mutations::new(context, true, false), default_partitions(context));
-    names.retain(|name| *name == OFFSETS_TOPIC || mutations.admit(name, partitions));
+    let mut results =
+        take_out(&mut names, |name| *name == OFFSETS_TOPIC || mutations.admit(name, partitions), throttled);
     if !names.is_empty() {
-        correct(&mut mutations, &context.controller().auto_create(names, &context.state.config.fixed).await);
+        let decided = context.controller().auto_create(names, &context.state.config.fixed).await;
+        correct(&mut mutations, &decided);
+        results.extend(decided);
     }
+    remember_refused(&context.state, &context.connection, ApiKey::Metadata, &results);
+}
+
+/// Remembers why topics were not created for a request whose response only says that they are missing.
+pub(crate) fn remember_refused(
+    state: &State,
+    connection: &ConnectionInfo,
+    api: ApiKey,
+    results: &[CreatableTopicResult],
+) {
+    let is_missing = |result: &&CreatableTopicResult| {
+        ![0, ErrorCode::TopicAlreadyExists.code()].contains(&result.error_code)
+    };
+    for result in results.iter().filter(is_missing).take(RESPONSE_ERRORS_MAX) {
+        let code = ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let subject = Subject { topic: &result.name, ..Subject::default() };
+        let why = result.error_message.as_deref().unwrap_or(code.description());
+        let reason = format!("the topic does not exist, and could not be created: {why}");
+        let patience_ms = reasons::patience_ms(api, code, &subject).unwrap_or(0);
+        let occurrence =
+            Occurrence { subject, patience_ms, ..Occurrence::new(Some(api), code.name(), &reason) };
+        state.errors.note(Sender::of(connection), occurrence);
+    }
+}
+
+fn throttled(name: Str) -> CreatableTopicResult {
+    CreatableTopicResult { name, error_code: EXCEEDED, error_message: EXCEEDED_TEXT, ..Default::default() }
 }
 
 async fn create(
@@ -50,12 +87,7 @@ async fn create(
         (0, count) => usize::try_from(count).unwrap_or(0),
         (assigned, _) => assigned,
     };
-    let refuse = |topic: CreatableTopic| CreatableTopicResult {
-        name: topic.name,
-        error_code: EXCEEDED,
-        error_message: EXCEEDED_TEXT,
-        ..Default::default()
-    };
+    let refuse = |topic: CreatableTopic| throttled(topic.name);
     let refused =
         take_out(&mut request.topics, |topic| mutations.admit(&topic.name, partitions(topic)), refuse);
     let mut response = context.controller().create_topics(request).await;

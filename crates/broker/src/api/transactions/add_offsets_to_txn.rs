@@ -2,8 +2,8 @@
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, TransactionVersion};
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::ProducerId;
 
 use super::codes::CodesSince;
@@ -21,16 +21,23 @@ pub(crate) fn handle(
 ) -> HandlerResponse<AddOffsetsToTxnResponse> {
     let producer = Producer { id: ProducerId(request.producer_id), epoch: request.producer_epoch };
     let (transactional_id, group_id) = (request.transactional_id.detached(), request.group_id.detached());
-    let added = with_internal_topic(&context.state, OFFSETS_TOPIC, move |state| {
-        let image = state.image();
-        let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else {
-            return HandlerResponse::Now(Reply::Refused(ErrorCode::CoordinatorNotAvailable));
-        };
-        let partitions = Partitions::from([(OFFSETS_TOPIC.into(), [partition_in(topic, &group_id)].into())]);
-        let version = TransactionVersion::V1;
-        let add = Request::AddPartitions { transactional_id, producer, partitions, version };
-        state.transactions.ask(&image, add)
-    });
+    let added = with_internal_topic(
+        &context.state,
+        &context.connection,
+        ApiKey::AddOffsetsToTxn,
+        OFFSETS_TOPIC,
+        move |state| {
+            let image = state.image();
+            let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else {
+                return HandlerResponse::Now(Reply::Refused(ErrorCode::CoordinatorNotAvailable));
+            };
+            let partitions =
+                Partitions::from([(OFFSETS_TOPIC.into(), [partition_in(topic, &group_id)].into())]);
+            let version = TransactionVersion::V1;
+            let add = Request::AddPartitions { transactional_id, producer, partitions, version };
+            state.transactions.ask(&image, add)
+        },
+    );
     let version = context.version;
     added.map(move |reply| {
         let code = match reply {

@@ -69,6 +69,41 @@ fn errors_of_the_normal_course_count_only_while_they_persist() {
 }
 
 #[test]
+fn some_errors_count_when_they_keep_coming_back() {
+    let (errors, start_ms) = (Errors::new(&Arc::default()), now_ms());
+    let at = |minutes: &[i64]| {
+        for minute in minutes {
+            errors.expire(start_ms + minute * 60_000 - 1);
+            for (topic, counts_returns) in [("missing", true), ("moved", false)] {
+                let brief = Occurrence { patience_ms: 2000, counts_returns, ..about(topic) };
+                errors.note_at(sender("User:alice", "cron"), brief, start_ms + minute * 60_000);
+            }
+        }
+        let told = |Entry { value, .. }: Entry<Remembered>| {
+            format!("{} {} times since {}", value.topic, value.count, (value.first_ms - start_ms) / 60_000)
+        };
+        all(&errors).0.into_iter().map(told).collect::<String>()
+    };
+    assert_eq!(at(&[0, 1, 20, 21]), "");
+    assert_eq!(at(&[27]), "missing 3 times since 20");
+    assert_eq!(at(&[28, 60]), "missing 4 times since 20");
+}
+
+#[test]
+fn errors_that_do_not_count_yet_push_out_none_that_do() {
+    let (errors, start_ms) = (Errors::new(&Arc::default()), now_ms());
+    for number in 0..100 {
+        errors.note_at(sender("User:alice", "a"), about(&number.to_string()), start_ms);
+    }
+    for number in 0..ERRORS_MAX {
+        let normal = Occurrence { patience_ms: 15_000, ..about("t") };
+        errors.note_at(sender(&format!("User:{number}"), "b"), normal, start_ms);
+    }
+    let (kept, is_incomplete) = all(&errors);
+    assert_eq!((kept.len(), is_incomplete), (100, false));
+}
+
+#[test]
 fn the_first_of_each_kind_is_logged_in_one_line_and_only_so_many() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());

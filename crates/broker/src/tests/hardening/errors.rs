@@ -6,6 +6,7 @@ use ottla_cluster::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_protocol::generated::explain_broker::{
     ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, WantedErrors,
 };
+use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
@@ -13,6 +14,7 @@ use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic,
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
+use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
@@ -233,6 +235,7 @@ async fn errors_and_writers_of_other_users_need_describe_on_the_cluster() {
             ..Default::default()
         };
         let told: ExplainBrokerResponse = alice.call(&request, 0).await.unwrap();
+        assert_eq!(told.software_version.is_empty(), told.own_only);
         let errors =
             told.errors.iter().map(|it| format!("{} refused {}", it.principal.as_ref().unwrap(), it.topic));
         let mut seen: Vec<_> = errors
@@ -259,5 +262,53 @@ async fn one_response_leaves_only_so_many_errors_and_the_answer_says_so() {
     let _: MetadataResponse = log_in(&broker, "eve").await.call(&request, 12).await.unwrap();
     let told = ask(&broker.client, WantedErrors::default()).await;
     assert_eq!((told.errors.len(), told.incomplete), (RESPONSE_ERRORS_MAX, true));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_not_created_is_remembered_at_once_with_the_cause() {
+    for (setting, name, cause) in [
+        ("auto.create.topics.enable=false", "UNKNOWN_TOPIC_OR_PARTITION", "auto.create.topics.enable"),
+        ("default.replication.factor=3", "INVALID_REPLICATION_FACTOR", "could not be created"),
+        ("ottla.partitions.max=0", "POLICY_VIOLATION", "ottla.partitions.max"),
+    ] {
+        let broker = TestBroker::start_with(&FaultyFiles::new(), &["log.dirs=/data", setting]).await;
+        let topics = Some(vec![MetadataRequestTopic { name: Some("new".into()), ..Default::default() }]);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
+        let _: MetadataResponse = broker.client.call(&request, 12).await.unwrap();
+        let errors = all(&broker.client).await;
+        let is_it = |it: &ExplainedError| it.error == name && it.topic == "new" && it.reason.contains(cause);
+        assert!(errors.iter().any(is_it), "{errors:?}");
+        broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_leaves_the_brokers_reason_and_no_limit_if_sessions_are_off() {
+    let settings = ["log.dirs=/data", "max.incremental.fetch.session.cache.slots=0"];
+    let broker = TestBroker::start_with(&FaultyFiles::new(), &settings).await;
+    broker.create("t", 1, &[]).await;
+    assert_eq!(broker.produce("t", batch(1), -1).await.0, NONE);
+    let partitions = vec![FetchPartition { fetch_offset: 77, ..Default::default() }];
+    let topic = FetchTopic { topic_id: broker.topic_id("t").await, partitions, ..Default::default() };
+    let request = FetchRequest { session_epoch: 0, topics: vec![topic], ..Default::default() };
+    let _: FetchResponse = broker.client.call(&request, 13).await.unwrap();
+    let errors = all(&broker.client).await;
+    let fetches: Vec<_> = errors.iter().filter(|it| it.api == "Fetch").collect();
+    assert!(matches!(fetches[..], [only] if only.reason.contains("offset 77")), "{errors:?}");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_question_for_the_mechanisms_is_no_error() {
+    let broker = started(&[]).await;
+    for address in &broker.broker.addresses()[..2] {
+        for (client_id, mechanism) in [("asks", ""), ("tries", "OTHER")] {
+            let request = SaslHandshakeRequest { mechanism: mechanism.into() };
+            let _: SaslHandshakeResponse = named(*address, client_id).await.call(&request, 1).await.unwrap();
+        }
+    }
+    let errors = all(&broker.client).await;
+    assert!(!errors.is_empty() && errors.iter().all(|it| it.client_id == "tries"), "{errors:?}");
     broker.stop().await;
 }
