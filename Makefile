@@ -25,7 +25,7 @@ test: setup ## every test: unit, crash images, recorded sessions, real clients, 
 	scripts/beside test-programs $(TIMED) "tests" 25 scripts/test-runner default $(ARGS)
 	scripts/beside test-crates $(MAKE) --no-print-directory test-packages
 
-test-fast: setup ## the tests that need no other process, in about five minutes once they are built
+test-fast: setup ## the tests without real clients, simulations and crash images, in about five minutes once they are built
 	scripts/test-runner fast $(ARGS)
 
 # Parts of `make test`. The first two keep the processors busy while tests wait.
