@@ -53,6 +53,8 @@ const TABLE: &[Row] = &[
         words: &[],
     },
     Row { package: "ottla-pattern", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
+    Row { package: "ottla-schema", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
+    Row { package: "ottla-registry", imports: &["ottla-schema"], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-resolver", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-transport", imports: &["ottla-protocol"], never: &[], words: &[] },
     Row {
@@ -100,6 +102,8 @@ const TABLE: &[Row] = &[
             "ottla-transport",
             "ottla-coordinator",
             "ottla-console",
+            "ottla-registry",
+            "ottla-schema",
         ],
         never: &[],
         words: &[],
@@ -128,7 +132,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-admin",
-        imports: &["ottla-client-sdk", "ottla-protocol"],
+        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-schema", "ottla-transport"],
         never: &["anyhow", "clap", "indicatif", "maud", "rustix", "socket2"],
         words: &["std::fs::", "std::io::", "ExitCode"],
     },

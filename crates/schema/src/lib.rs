@@ -1,0 +1,15 @@
+//! Schemas in Avro, Protobuf and JSON Schema, as Confluent's registry understands them. Everything here is pure: no import or `$ref` is ever
+//! fetched, and all work is bounded by [`limits`].
+//!
+//! [`Schema`] is the same for all three formats: its canonical text, what breaks between two of them, and records as JSON. [`wire`] is how
+//! a record names its schema.
+
+mod avro;
+mod json;
+mod json_schema;
+pub mod limits;
+mod protobuf;
+mod schema;
+pub mod wire;
+
+pub use schema::{Error, Import, Incompatibility, Policy, Schema, SchemaType};

@@ -1,0 +1,42 @@
+//! What a schema and the work on it may cost. Beyond that comes [`Error::Limit`].
+
+use crate::Error;
+
+/// The text of one schema, in bytes.
+pub const SCHEMA_BYTES: usize = 1 << 20;
+/// The texts of a schema and of all that it refers to, directly or not, in bytes.
+pub const TOTAL_BYTES: usize = 8 << 20;
+/// The schemas that one refers to, directly or not.
+pub const REFERENCES: usize = 1000;
+/// How deeply the text of a schema, or a record, is nested. All recursion must fit into a thread's 2 MiB, also without optimization.
+pub const DEPTH: usize = 100;
+/// The steps of one request's checks, each of about the cost of comparing two fields.
+pub const STEPS: u64 = 5_000_000;
+
+/// What is left of the work that a check may do. It is counted in steps, not time, so that a busy machine gives the same verdict.
+#[derive(Debug)]
+pub struct Steps(u64);
+
+impl Default for Steps {
+    fn default() -> Self {
+        Self(STEPS)
+    }
+}
+
+impl Steps {
+    pub(crate) fn take(&mut self, steps: usize) -> Result<(), Error> {
+        let left = self.0.checked_sub(steps as u64);
+        self.0 = left.unwrap_or(0);
+        left.map(drop)
+            .ok_or_else(|| Error::Limit(format!("comparing these schemas takes more than {STEPS} steps")))
+    }
+}
+
+/// The depth of what lies within `depth`.
+pub(crate) fn deeper(depth: usize) -> Result<usize, Error> {
+    if depth < DEPTH {
+        Ok(depth + 1)
+    } else {
+        Err(Error::Limit(format!("it is nested more than {DEPTH} levels deep")))
+    }
+}

@@ -1,0 +1,213 @@
+//! One interface for the three formats.
+
+use std::fmt;
+
+use crate::limits::{self, Steps};
+use crate::{avro, json_schema, protobuf};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SchemaType {
+    #[default]
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl SchemaType {
+    pub const ALL: [Self; 3] = [Self::Avro, Self::Json, Self::Protobuf];
+
+    /// As the REST API spells it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Json => "JSON",
+            Self::Protobuf => "PROTOBUF",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+/// In plain words. The caller says which schema or record they are about.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The schema is none, or the record does not fit it.
+    #[error("{0}")]
+    Invalid(String),
+    /// It is beyond one of the [`limits`].
+    #[error("{0}")]
+    Limit(String),
+}
+
+/// A schema that another refers to by `name`: a type's full name in Avro, a file's in Protobuf, a URL in JSON Schema.
+#[derive(Clone, Copy, Debug)]
+pub struct Import<'a> {
+    pub name: &'a str,
+    pub text: &'a str,
+}
+
+/// Why a reader cannot read all that a writer may write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Incompatibility {
+    /// The field, as people would name it: `Order.items.price`. Empty for the whole schema.
+    pub path: String,
+    /// It calls the two "the reader" and "the writer", since either may be the new one.
+    pub reason: String,
+}
+
+impl fmt::Display for Incompatibility {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.path.is_empty() {
+            f.write_str(&self.reason)
+        } else {
+            write!(f, "{}: {}", self.path, self.reason)
+        }
+    }
+}
+
+/// The registry's `compatibilityPolicy`, which matters to JSON Schema alone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Policy {
+    #[default]
+    Strict,
+    /// An open object may gain and lose properties.
+    Lenient,
+}
+
+/// A parsed schema, with all that it refers to.
+#[derive(Debug)]
+pub struct Schema(Format);
+
+#[derive(Debug)]
+enum Format {
+    Avro(Box<avro::Schema>),
+    Json(Box<json_schema::Schema>),
+    Protobuf(Box<protobuf::Schema>),
+}
+
+impl Schema {
+    /// `imports` are all that it refers to, directly or not, each once and after those that it refers to itself.
+    pub fn parse(kind: SchemaType, text: &str, imports: &[Import<'_>]) -> Result<Self, Error> {
+        let total = text.len() + imports.iter().map(|import| import.text.len()).sum::<usize>();
+        for (size, limit, what) in [
+            (text.len(), limits::SCHEMA_BYTES, "bytes"),
+            (total, limits::TOTAL_BYTES, "bytes with its references"),
+            (imports.len(), limits::REFERENCES, "references"),
+        ] {
+            if size > limit {
+                return Err(Error::Limit(format!("it has {size} {what}, and may have {limit}")));
+            }
+        }
+        Ok(Self(match kind {
+            SchemaType::Avro => Format::Avro(avro::Schema::parse(text, imports)?.into()),
+            SchemaType::Json => Format::Json(json_schema::Schema::parse(text, imports)?.into()),
+            SchemaType::Protobuf => Format::Protobuf(protobuf::Schema::parse(text, imports)?.into()),
+        }))
+    }
+
+    pub fn kind(&self) -> SchemaType {
+        match self.0 {
+            Format::Avro(_) => SchemaType::Avro,
+            Format::Json(_) => SchemaType::Json,
+            Format::Protobuf(_) => SchemaType::Protobuf,
+        }
+    }
+
+    /// What a schema must satisfy to be registered, beyond being parsed. One that is stored already need not.
+    pub fn check_new(&self) -> Result<(), Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.check_new(),
+            Format::Json(schema) => schema.check_new(),
+            Format::Protobuf(schema) => schema.check_new(),
+        }
+    }
+
+    /// The text that the registry stores.
+    pub fn canonical_text(&self) -> String {
+        match &self.0 {
+            Format::Avro(schema) => schema.canonical_text(),
+            Format::Json(schema) => schema.canonical_text(),
+            Format::Protobuf(schema) => schema.canonical_text(),
+        }
+    }
+
+    /// The text that the registry stores with `normalize`.
+    pub fn normalized_text(&self) -> String {
+        match &self.0 {
+            Format::Avro(schema) => schema.normalized_text(),
+            Format::Json(schema) => schema.normalized_text(),
+            Format::Protobuf(schema) => schema.normalized_text(),
+        }
+    }
+
+    /// The text for the REST API's `format`, if that means something for this type of schema.
+    pub fn formatted_text(&self, format: &str) -> Result<Option<String>, Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.formatted_text(format),
+            Format::Json(_) => Ok(None),
+            Format::Protobuf(schema) => schema.formatted_text(format),
+        }
+    }
+
+    /// What keeps a reader with this schema from reading records of `writer`. A new schema is backward compatible if it is such a reader
+    /// for the old one, and forward compatible if it is such a writer.
+    pub fn incompatibilities(
+        &self,
+        writer: &Self,
+        policy: Policy,
+        steps: &mut Steps,
+    ) -> Result<Vec<Incompatibility>, Error> {
+        match (&self.0, &writer.0) {
+            (Format::Avro(reader), Format::Avro(writer)) => reader.incompatibilities(writer, steps),
+            (Format::Json(reader), Format::Json(writer)) => reader.incompatibilities(writer, policy, steps),
+            (Format::Protobuf(reader), Format::Protobuf(writer)) => reader.incompatibilities(writer, steps),
+            _ => {
+                let reason =
+                    format!("the reader is {} and the writer {}", self.kind().name(), writer.kind().name());
+                Ok(vec![Incompatibility { path: String::new(), reason }])
+            }
+        }
+    }
+
+    /// The full name by which the record name strategies know the record with this `body`: what follows the schema's id, so in Protobuf the
+    /// message indexes first.
+    pub fn record_name(&self, body: &[u8]) -> Result<Option<String>, Error> {
+        match &self.0 {
+            Format::Avro(schema) => Ok(schema.record_name()),
+            Format::Json(schema) => Ok(schema.record_name()),
+            Format::Protobuf(schema) => schema.record_name(body).map(Some),
+        }
+    }
+
+    /// Whether all of `body` is one record of this schema.
+    pub fn validate(&self, body: &[u8]) -> Result<(), Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.validate(body),
+            Format::Json(schema) => schema.validate(body),
+            Format::Protobuf(schema) => schema.validate(body),
+        }
+    }
+
+    /// The record as compact JSON, which [`Self::encode`] takes back. Records of JSON Schema need only be JSON.
+    pub fn decode(&self, body: &[u8]) -> Result<String, Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.decode(body),
+            Format::Json(_) => json_schema::decode(body),
+            Format::Protobuf(schema) => schema.decode(body),
+        }
+    }
+
+    /// The body of a record, from JSON. `message` names one of a Protobuf file's messages; without it, that is the first.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        match &self.0 {
+            Format::Protobuf(schema) => schema.encode(json, message),
+            _ if message.is_some() => {
+                Err(Error::Invalid("only Protobuf has messages to choose from".to_owned()))
+            }
+            Format::Avro(schema) => schema.encode(json),
+            Format::Json(schema) => schema.encode(json),
+        }
+    }
+}
