@@ -11,7 +11,7 @@ export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test test-fast test-programs test-crates test-packages check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test test-fast test-programs last-release test-crates test-packages check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -29,12 +29,14 @@ test-fast: setup ## the tests without real clients, simulations and crash images
 	scripts/test-runner fast $(ARGS)
 
 # Parts of `make test`. The first two keep the processors busy while tests wait.
-test-programs:
-	$(TIMED) "last release" 10 scripts/released build
+test-programs: last-release
 	$(TIMED) "static programs" 10 scripts/static
 	$(TIMED) "build of the simulation" 5 cargo build $(SIMULATION)
 	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
 	$(TIMED) "planted bugs" 2 $(MAKE) --no-print-directory sim-bugs
+
+last-release:
+	$(TIMED) "last release" 10 scripts/released build
 
 test-crates:
 	$(TIMED) "doc tests" 2 cargo test --workspace --doc --quiet
