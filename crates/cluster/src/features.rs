@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 8;
+pub const OTTLA_FEATURE_LEVEL: i16 = 9;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -37,6 +37,9 @@ pub const QUOTAS_LEVEL: i16 = 7;
 pub const DIRECTORY_MOVES_LEVEL: i16 = 7;
 /// From this level on other logs can be copied into topics. A node that does not know the records of copies cannot apply the log.
 pub const COPIES_LEVEL: i16 = 8;
+/// From this level on topics can be protected from deletion, and validate records against schemas. A node that does not know these settings
+/// would delete the topic, or append anything.
+pub const SCHEMAS_LEVEL: i16 = 9;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

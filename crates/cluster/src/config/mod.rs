@@ -6,6 +6,7 @@ mod group;
 mod key;
 mod keys;
 mod resolve;
+mod schema_validation;
 mod throttled_replicas;
 mod topic;
 mod value;
@@ -16,9 +17,19 @@ pub mod docs;
 pub use crate::replica::Durability;
 pub use key::{Key, Scope, Source, Status, Synonym, Type};
 pub use resolve::{ConfigEntry, ConfigMap, ConfigSynonym, DescribeOptions, EMPTY_CONFIG, Layers};
+pub use schema_validation::{NameStrategy, SchemaValidation};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{CleanupPolicy, CompressionType, TopicConfig};
 pub use value::{Check, ConfigError, parse_host_counts};
+
+/// The topic key that keeps a topic from being deleted or purged.
+pub const DELETION_PROTECTION: &str = "ottla.deletion.protection";
+
+/// Whether the values that are set on a topic protect it from deletion. No broker key provides a default.
+#[must_use]
+pub fn is_protected(set: &ConfigMap) -> bool {
+    set.get(DELETION_PROTECTION).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
 
 /// The topic key of that name.
 #[must_use]

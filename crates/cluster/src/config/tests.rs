@@ -28,7 +28,7 @@ fn tables_are_sorted_and_their_defaults_valid() {
 
 #[test]
 fn every_key_of_kafka_is_there_once() {
-    assert_eq!(topic_keys().count(), 36, "35 of Kafka and ottla.durability");
+    assert_eq!(topic_keys().count(), 43, "35 of Kafka, five of Confluent and three of Ottla");
     assert_eq!(group_keys().count(), 27);
     let names: std::collections::BTreeSet<_> = broker_keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker_keys().len());
@@ -253,4 +253,26 @@ fn the_brokers_value_is_the_topics_default() {
         }
     }
     assert!(shown > 20, "{shown}");
+}
+
+#[test]
+fn decoding_validates_values_and_a_context_has_several_spellings() {
+    let resolve = |set: &[(&str, &str)]| {
+        TopicConfig::resolve(&Layers { resource: &map(set), ..Layers::default() }).schema_validation
+    };
+    let strategy =
+        ("confluent.key.subject.name.strategy", "io.confluent.kafka.serializers.subject.RecordNameStrategy");
+    let (keys, records) =
+        (("confluent.key.schema.validation", "TRUE"), ("ottla.schema.validation", "records"));
+    let parts = |set: &[(&str, &str)]| resolve(set).map(|it| (it.key, it.value, it.decodes));
+    assert_eq!(parts(&[strategy]), None);
+    assert_eq!(parts(&[strategy, keys]), Some((Some(NameStrategy::Record), None, false)));
+    assert_eq!(parts(&[strategy, records]), Some((None, Some(NameStrategy::Topic), true)));
+    let refused = TopicConfig::validate(&map(&[records, ("errors.deadletterqueue.group.enable", "true")]));
+    assert!(refused.unwrap_err().0.contains("cannot validate schemas"));
+    for (name, prefix) in [("default", ""), (".", ""), ("eu", ":.eu:"), (".eu", ":.eu:"), (":.eu:", ":.eu:")]
+    {
+        let resolved = resolve(&[keys, ("confluent.schema.validation.context.name", name)]);
+        assert_eq!(resolved.unwrap().context_prefix, prefix);
+    }
 }

@@ -2,9 +2,13 @@
 
 use super::key::Key;
 use super::resolve::{ConfigMap, Layers};
-use super::topic_key;
+use super::schema_validation::SchemaValidation;
 use super::value::{ConfigError, parse_list};
+use super::{topic_key, topic_keys};
+use crate::features::OTTLA_FEATURE;
 use crate::replica::Durability;
+
+const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -83,6 +87,8 @@ pub struct TopicConfig {
     pub unclean_leader_election: bool,
     /// `ottla.durability`
     pub durability: Durability,
+    /// `ottla.schema.validation` and the keys that begin with `confluent.`
+    pub schema_validation: Option<SchemaValidation>,
 }
 
 impl TopicConfig {
@@ -117,7 +123,24 @@ impl TopicConfig {
                 .text("unclean.leader.election.enable")
                 .eq_ignore_ascii_case("true"),
             durability: values.durability(),
+            schema_validation: SchemaValidation::resolve(|name| values.text(name)),
         }
+    }
+
+    /// The valid values to store in a cluster at this `level` of `ottla.version`. Keys that some node may not know are refused. Their
+    /// defaults, which tools send back with every change, are left out: an older controller would refuse to alter a topic that has them.
+    pub(crate) fn storable(mut set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
+        Self::validate(&set)?;
+        for key in topic_keys().filter(|key| key.level > level) {
+            let is_default = |value: &str| key.default.is_some_and(|it| it.eq_ignore_ascii_case(value));
+            if set.remove(key.name).is_some_and(|value| !is_default(&value)) {
+                return Err(ConfigError(format!(
+                    "{} needs {OTTLA_FEATURE} {}: upgrade all nodes, then run `ottla cluster upgrade`.",
+                    key.name, key.level
+                )));
+            }
+        }
+        Ok(set)
     }
 
     /// Checks the values that a client wants to set on a topic, first each key, then their combination.
@@ -133,6 +156,13 @@ impl TopicConfig {
         if least > most {
             return Err(ConfigError(format!(
                 "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
+            )));
+        }
+        if values.text(DEAD_LETTERS).eq_ignore_ascii_case("true")
+            && SchemaValidation::resolve(|name| values.text(name)).is_some()
+        {
+            return Err(ConfigError(format!(
+                "A topic with {DEAD_LETTERS}=true cannot validate schemas: the dead letters that it refused would be lost."
             )));
         }
         Ok(())

@@ -12,12 +12,14 @@ use ottla_protocol::generated::records::ConfigRecord;
 use ottla_protocol::settings::protections;
 use ottla_protocol::wire::Str;
 
+use super::delete_topics::protection_text;
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::config::{
     ConfigMap, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key, concerns_listeners,
-    group_key, listener_key, topic_key,
+    group_key, is_protected, listener_key, topic_key,
 };
+use crate::features::OTTLA_FEATURE;
 use crate::image::{HAD_USERS, MetadataRecord, Resource};
 use crate::limits::CONFIG_VALUE_BYTES_MAX;
 
@@ -147,7 +149,9 @@ impl Controller<'_> {
         }
         let more = settings_growth(name, before, &after)?;
         if let Resource::Topic(topic) = &resource {
-            TopicConfig::validate(&after).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+            after = TopicConfig::storable(after, self.image.feature(OTTLA_FEATURE))
+                .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+            self.check_protection(topic, before, &after)?;
             let owner = self.image.topic_by_name(topic).and_then(|topic| topic.owner.as_deref());
             self.check_settings_quota(topic, owner, more)?;
         }
@@ -157,6 +161,16 @@ impl Controller<'_> {
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
         }
         Ok(difference(&resource, before, &after))
+    }
+
+    /// A protected topic keeps its records from retention, if it has done so: a week is the default, which would purge it at once.
+    fn check_protection(&self, topic: &str, before: &ConfigMap, after: &ConfigMap) -> Result<(), Refusal> {
+        let deletes = |set| TopicConfig::resolve(&self.topic_layers(set)).cleanup_policy.delete;
+        if is_protected(before) && is_protected(after) && !deletes(before) && deletes(after) {
+            let text = protection_text(topic, "cleanup.policy cannot gain delete");
+            return Err((ErrorCode::PolicyViolation, text));
+        }
+        Ok(())
     }
 
     /// Whether a value is one that DescribeConfigs has returned for listeners, where secrets are null, or for all brokers. Tools that

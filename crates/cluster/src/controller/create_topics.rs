@@ -93,7 +93,7 @@ impl Controller<'_> {
         context: &mut Context<'_>,
     ) -> Result<PlannedTopic, Refusal> {
         self.check_name(&topic.name)?;
-        let configs = topic_configs(topic)?;
+        let configs = topic_configs(topic, self.image.feature(OTTLA_FEATURE))?;
         let replicas = if topic.assignments.is_empty() {
             self.automatic(topic, partitions_left, context)?
         } else {
@@ -225,7 +225,7 @@ impl Controller<'_> {
     }
 }
 
-fn topic_configs(topic: &CreatableTopic) -> Result<ConfigMap, Refusal> {
+fn topic_configs(topic: &CreatableTopic, level: i16) -> Result<ConfigMap, Refusal> {
     let mut configs = ConfigMap::new();
     for config in &topic.configs {
         let invalid = |text: String| (ErrorCode::InvalidConfig, text);
@@ -237,8 +237,7 @@ fn topic_configs(topic: &CreatableTopic) -> Result<ConfigMap, Refusal> {
         }
         configs.insert(config.name.as_str().to_owned(), value.to_owned());
     }
-    TopicConfig::validate(&configs).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
-    Ok(configs)
+    TopicConfig::storable(configs, level).map_err(|error| (ErrorCode::InvalidConfig, error.0))
 }
 
 fn too_many() -> Refusal {

@@ -13,10 +13,19 @@ use ottla_protocol::wire::Str;
 
 use super::internal_topics::refuse_internal;
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
+use crate::config::DELETION_PROTECTION;
 use crate::image::TopicImage;
 
 /// Error message for an id that no topic has.
 pub const UNKNOWN_TOPIC_ID: &str = "This server does not host this topic ID.";
+
+/// Error message for what the protection of a topic refuses.
+#[must_use]
+pub fn protection_text(topic: &str, what: &str) -> String {
+    format!(
+        "The topic {topic} is protected: {what}. To lift that, run `ottla config set topic {topic} {DELETION_PROTECTION}=false`."
+    )
+}
 
 impl Controller<'_> {
     /// Deletes each topic independently. A topic that is named twice, perhaps once by its id, is not deleted. Versions up to 5 name
@@ -38,6 +47,10 @@ impl Controller<'_> {
                 Some(_) => Err((ErrorCode::InvalidRequest, "Duplicate topic name or id.".to_owned())),
                 None => self.find(state).and_then(|topic| {
                     refuse_internal(&topic.name, "it cannot be deleted")?;
+                    if self.image.is_protected(&topic.name) {
+                        let text = protection_text(&topic.name, "it cannot be deleted");
+                        return Err((ErrorCode::TopicDeletionDisabled, text));
+                    }
                     Ok(topic)
                 }),
             };

@@ -31,6 +31,14 @@ impl Controller<'_> {
         ]
     }
 
+    /// The schema registry's topic, which gets as many replicas as that of the offsets. One without protection is another registry's.
+    pub(super) fn schemas_topic(&self) -> Option<(&'static str, InternalTopicSettings)> {
+        const NAME: &str = "_schemas";
+        let config = self.image.config(&crate::image::Resource::Topic(NAME.into()));
+        let is_ours = config.get("ottla.deletion.protection").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        is_ours.then_some((NAME, self.settings.offsets_topic))
+    }
+
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as
     /// there are live brokers.
     pub(super) fn internal_topic(

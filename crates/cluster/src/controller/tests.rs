@@ -594,6 +594,7 @@ mod first_epochs;
 mod internal_topics;
 mod listener_configs;
 mod owners;
+mod protection;
 mod quota;
 mod sequences;
 mod settings;

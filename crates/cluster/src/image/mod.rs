@@ -317,6 +317,12 @@ impl MetadataImage {
         self.configs.get(resource).unwrap_or(&crate::config::EMPTY_CONFIG)
     }
 
+    /// Whether a topic is kept from being deleted or purged.
+    #[must_use]
+    pub fn is_protected(&self, topic: &str) -> bool {
+        crate::config::is_protected(self.config(&Resource::Topic(topic.to_owned())))
+    }
+
     /// All resources that have values set, with the values.
     pub fn configs(&self) -> impl Iterator<Item = (&Resource, &ConfigMap)> {
         self.configs.iter()

@@ -149,13 +149,13 @@ async fn features_are_shown_and_finalized() {
     let shown: ApiVersionsResponse = broker.client.call(&versions_for("tests", "1"), 3).await.unwrap();
     let supported: Vec<_> =
         shown.supported_features.iter().map(|f| (f.name.as_str(), f.min_version, f.max_version)).collect();
-    assert_eq!(supported, [("ottla.version", 1, 8)]);
+    assert_eq!(supported, [("ottla.version", 1, 9)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
     assert_eq!(
         finalized,
         [
-            ("ottla.version", 8),
+            ("ottla.version", 9),
             ("group.version", 1),
             ("share.version", 2),
             ("streams.version", 1),
@@ -164,7 +164,7 @@ async fn features_are_shown_and_finalized() {
     );
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
-        for (level, expected) in [(8, NONE), (9, code(InvalidUpdateVersion))] {
+        for (level, expected) in [(9, NONE), (10, code(InvalidUpdateVersion))] {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
                 max_version_level: level,

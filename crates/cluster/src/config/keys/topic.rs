@@ -6,7 +6,9 @@ use super::super::Status::{Fixed, Honoured, NotUsed};
 use super::super::Type::{Boolean, Double, Int, List, Long, Text};
 use super::reasons::{NO_PREALLOCATION, TIERED};
 use super::{CODECS, hours, minutes, same};
-use crate::config::Key;
+use crate::config::schema_validation::{NAME_STRATEGIES, TOPIC_NAME_STRATEGY};
+use crate::config::{DELETION_PROTECTION, Key};
+use crate::features::SCHEMAS_LEVEL;
 
 /// The keys, sorted by name.
 pub(super) const TOPIC: &[Key] = &[
@@ -55,6 +57,51 @@ pub(super) const TOPIC: &[Key] = &[
         Honoured("Compression level when the broker recompresses batches with zstd (compression.type)."),
     )
     .synonyms(&[same("compression.zstd.level")]),
+    Key::new(
+        "confluent.key.schema.validation",
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Whether the key of each record must name a schema that is registered under its subject. Other records are refused, unless the key is null."),
+    )
+    .since(SCHEMAS_LEVEL),
+    Key::new(
+        "confluent.key.subject.name.strategy",
+        Text,
+        Some(TOPIC_NAME_STRATEGY),
+        Topic,
+        OneOf(NAME_STRATEGIES),
+        Honoured("The subject under which the schemas of keys must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-key. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
+    )
+    .since(SCHEMAS_LEVEL),
+    Key::new(
+        "confluent.schema.validation.context.name",
+        Text,
+        Some("default"),
+        Topic,
+        Any,
+        Honoured("The context of the schema registry in which the subjects of validated keys and values are."),
+    )
+    .since(SCHEMAS_LEVEL),
+    Key::new(
+        "confluent.value.schema.validation",
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Whether the value of each record must name a schema that is registered under its subject. Other records are refused, unless the value is null."),
+    )
+    .since(SCHEMAS_LEVEL),
+    Key::new(
+        "confluent.value.subject.name.strategy",
+        Text,
+        Some(TOPIC_NAME_STRATEGY),
+        Topic,
+        OneOf(NAME_STRATEGIES),
+        Honoured("The subject under which the schemas of values must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-value. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
+    )
+    .since(SCHEMAS_LEVEL),
     Key::new(
         "delete.retention.ms",
         Long,
@@ -210,6 +257,15 @@ pub(super) const TOPIC: &[Key] = &[
     )
     .synonyms(&[same("min.insync.replicas")]),
     Key::new(
+        DELETION_PROTECTION,
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Whether the topic is kept from being deleted or purged: DeleteTopics and DeleteRecords are refused, and so is adding delete to cleanup.policy. Retention and compaction go on."),
+    )
+    .since(SCHEMAS_LEVEL),
+    Key::new(
         "ottla.durability",
         Text,
         Some("durable"),
@@ -218,6 +274,15 @@ pub(super) const TOPIC: &[Key] = &[
         Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. Then set min.insync.replicas to 2 or more, so that a power failure of one broker loses nothing."),
     )
     .synonyms(&[same("ottla.durability")]),
+    Key::new(
+        "ottla.schema.validation",
+        Text,
+        Some("none"),
+        Topic,
+        OneOf(&["none", "records"]),
+        Honoured("records: values are validated as with confluent.value.schema.validation, and must also be decodable with their schemas; so must keys, with confluent.key.schema.validation. none: nothing is decoded."),
+    )
+    .since(SCHEMAS_LEVEL),
     Key::new("preallocate", Boolean, Some("false"), Topic, Any, NO_PREALLOCATION)
         .synonyms(&[same("log.preallocate")]),
     Key::new("remote.log.copy.disable", Boolean, Some("false"), Topic, Any, TIERED),

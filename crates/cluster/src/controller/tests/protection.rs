@@ -1,0 +1,58 @@
+//! Topics that are protected from deletion, and the level that such settings need.
+
+use super::*;
+use crate::config::DELETION_PROTECTION;
+use crate::features::SCHEMAS_LEVEL;
+
+fn at_level(feature_level: i16) -> Script {
+    let mut script = Script::with_brokers(1, &[]);
+    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
+    script.commit(vec![level.into()]);
+    script
+}
+
+#[test]
+fn a_protected_topic_is_deleted_only_after_that_is_lifted() {
+    let mut s = at_level(SCHEMAS_LEVEL);
+    let compacted = with(topic("a", 1, 1), "cleanup.policy", Some("compact"));
+    s.create(vec![with(compacted, DELETION_PROTECTION, Some(" True")), topic("b", 1, 1)], false);
+    s.delete(&["a", "b"]);
+    let topic_id = s.image().topic_by_name("a").unwrap().id;
+    let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
+    s.delete_as(&DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() });
+    s.alter(2, "a", &[("cleanup.policy", 1, None)]);
+    s.alter(2, "a", &[("segment.ms", 0, Some("5"))]);
+    s.alter(2, "a", &[(DELETION_PROTECTION, 0, Some("false"))]);
+    s.delete(&["a"]);
+    let lift = "To lift that, run `ottla config set topic a ottla.deletion.protection=false`.";
+    s.check(&format!(
+        "a NONE
+        b NONE
+        a TOPIC_DELETION_DISABLED: The topic a is protected: it cannot be deleted. {lift}
+        b NONE
+        (by id) TOPIC_DELETION_DISABLED: The topic a is protected: it cannot be deleted. {lift}
+        2 'a' POLICY_VIOLATION: The topic a is protected: cleanup.policy cannot gain delete. {lift}
+        2 'a' NONE
+        2 'a' NONE
+        a NONE"
+    ));
+}
+
+#[test]
+fn while_a_node_may_not_know_a_key_it_is_refused_and_its_default_not_stored() {
+    let mut s = at_level(SCHEMAS_LEVEL - 1);
+    let protected = |name, value| with(topic(name, 1, 1), DELETION_PROTECTION, Some(value));
+    s.create(vec![protected("a", "true"), protected("b", "false")], false);
+    s.alter(2, "b", &[("confluent.value.schema.validation", 0, Some("true"))]);
+    s.replace("b", &[("ottla.schema.validation", "none"), ("segment.ms", "5")]);
+    s.show();
+    let needs = "needs ottla.version 9: upgrade all nodes, then run `ottla cluster upgrade`.";
+    s.check(&format!(
+        r#"a INVALID_CONFIG: ottla.deletion.protection {needs}
+        b NONE
+        2 'b' INVALID_CONFIG: confluent.value.schema.validation {needs}
+        b NONE
+        b [0: 1 of 1 isr 1 epoch 0]
+        Topic("b") {{"segment.ms": "5"}}"#
+    ));
+}
