@@ -117,6 +117,23 @@ impl<'a> Batch<'a> {
             }
         }
     }
+
+    /// [`Self::walk`] over all records, with their contents.
+    pub(super) fn walk_contents(
+        &self,
+        limit: DecompressLimit,
+        mut visit: impl FnMut(u32, &Record<'_>),
+    ) -> Result<Framing, BatchError> {
+        let (mut records, mut index) = (self.records(limit)?, 0);
+        while let Some(record) = records.next_record()? {
+            visit(index, &record);
+            index += 1;
+        }
+        Ok(match records.source {
+            AnySource::Slice(_) => Framing::Usual,
+            AnySource::Stream(source) => source.framing(),
+        })
+    }
 }
 
 fn walk_source<S: Source>(
@@ -174,6 +191,7 @@ impl Records<'_> {
     ///
     /// # Errors
     /// `Record` if a record cannot be parsed; `TrailingBytes` after the last; `Decompress`, `DecompressLimit`.
+    #[inline]
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, BatchError> {
         let records = u32::try_from(self.count).unwrap_or(0);
         if self.failed || self.index > records {
@@ -204,6 +222,7 @@ impl AnySource<'_> {
         }
     }
 
+    #[inline]
     fn next_record(&mut self) -> Result<Record<'_>, Fault> {
         let body = match self {
             Self::Slice(source) => {

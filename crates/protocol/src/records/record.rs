@@ -43,6 +43,7 @@ impl<'a> Record<'a> {
     }
 
     /// Parses a record from exactly its bytes, without its length.
+    #[inline]
     pub(super) fn parse(body: &'a [u8]) -> Result<Self, Fault> {
         let mut source = SliceSource::new(body);
         let end = source.position() + body.len() as u64;
@@ -224,6 +225,7 @@ fn expect_end<S: Source>(source: &S, end: u64) -> Result<(), Fault> {
     if source.position() == end { Ok(()) } else { Err(Fault::Reason("contents differ from the length")) }
 }
 
+#[inline]
 fn nullable<'a>(source: &mut SliceSource<'a>, end: u64) -> Result<Option<&'a [u8]>, Fault> {
     match length_within(source, end, -1)? {
         None => Ok(None),

@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::batch::Batch;
 use super::compression::{Compression, DecompressLimit, Framing};
 use super::header::{BatchError, BatchHeader, CompressionType, HEADER_BYTES, NO_TIMESTAMP, TimestampType};
-use super::record::Sketch;
+use super::record::{Record, Sketch};
 use super::rewrite::{self, RewriteError};
 use crate::ids::{Offset, ProducerId};
 
@@ -134,6 +134,9 @@ pub fn validate(bytes: &Bytes, options: &ValidateOptions) -> Result<Validated, V
     SentBatch::read(bytes, options)?.validate(options)
 }
 
+/// Says what is wrong with the contents of a record, if anything.
+pub type Inspect<'a> = dyn FnMut(&Record<'_>) -> Result<(), String> + 'a;
+
 /// The first half of [`validate`]: a batch with a valid header. Shows how much work the other half is.
 #[derive(Clone, Debug)]
 pub struct SentBatch {
@@ -168,11 +171,27 @@ impl SentBatch {
     /// # Errors
     /// As [`validate`].
     pub fn validate(self, options: &ValidateOptions) -> Result<Validated, ValidateError> {
+        self.validate_with(options, None)
+    }
+
+    /// [`Self::validate`], in whose one pass `inspect` sees each record. What it objects to makes the record invalid.
+    ///
+    /// # Errors
+    /// As [`validate`].
+    pub fn validate_with(
+        self,
+        options: &ValidateOptions,
+        inspect: Option<&mut Inspect<'_>>,
+    ) -> Result<Validated, ValidateError> {
         let Self { header, payload, codec } = self;
         header.verify_crc(&payload)?;
         let other_codec = options.compression.filter(|target| target.codec() != codec);
-        let checked =
-            check_records(&Batch::from_parts(header.clone(), &payload), other_codec.is_some(), options)?;
+        let checked = check_records(
+            &Batch::from_parts(header.clone(), &payload),
+            other_codec.is_some(),
+            options,
+            inspect,
+        )?;
         let target = match checked.framing {
             Framing::Usual => other_codec,
             Framing::Unusual => Some(options.compression.unwrap_or(codec.into())),
@@ -271,33 +290,69 @@ fn check_records(
     batch: &Batch<'_>,
     changes_codec: bool,
     options: &ValidateOptions,
+    inspect: Option<&mut Inspect<'_>>,
 ) -> Result<CheckedRecords, ValidateError> {
-    let (mut highest, mut are_misnumbered) = (NO_TIMESTAMP, false);
+    let mut walk = RecordWalk {
+        changes_codec,
+        key_required: options.key_required,
+        accepted: accepted_timestamps(options),
+        base: batch.header().base_timestamp,
+        highest: NO_TIMESTAMP,
+        are_misnumbered: false,
+    };
     let mut faults = RecordFaults::default();
-    let accepted = accepted_timestamps(options);
-    let base = batch.header().base_timestamp;
-    let framing = batch.walk(options.decompress_limit, |index, sketch| {
+    let framing = match inspect {
+        None => batch.walk(options.decompress_limit, |index, sketch| {
+            walk.check(index as i32, sketch, &mut faults);
+            true
+        }),
+        Some(inspect) => batch.walk_contents(options.decompress_limit, |index, record| {
+            let Record { timestamp_delta, offset_delta, key, .. } = *record;
+            walk.check(
+                index as i32,
+                Sketch { timestamp_delta, offset_delta, has_key: key.is_some() },
+                &mut faults,
+            );
+            if let Err(text) = inspect(record) {
+                faults.add(index as i32, || text);
+            }
+        }),
+    }?;
+    faults.into_result()?;
+    Ok(CheckedRecords { highest: walk.highest, are_misnumbered: walk.are_misnumbered, framing })
+}
+
+/// The rules for each record, and what has been found so far.
+struct RecordWalk {
+    changes_codec: bool,
+    key_required: bool,
+    accepted: RangeInclusive<i64>,
+    base: i64,
+    highest: i64,
+    are_misnumbered: bool,
+}
+
+impl RecordWalk {
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "called for each record, from two loops")]
+    fn check(&mut self, index: i32, sketch: Sketch, faults: &mut RecordFaults) {
         let Sketch { timestamp_delta, offset_delta, has_key } = sketch;
-        let index = index as i32;
         if offset_delta != index {
-            are_misnumbered = true;
-            if !changes_codec {
+            self.are_misnumbered = true;
+            if !self.changes_codec {
                 faults.add(index, || format!("offset delta is {offset_delta}, it must be {index}"));
             }
         }
-        if options.key_required && !has_key {
+        if self.key_required && !has_key {
             faults.add(index, || "a compacted topic takes no record without a key".to_owned());
         }
-        let timestamp = base.wrapping_add(timestamp_delta);
-        if !accepted.contains(&timestamp) && timestamp != NO_TIMESTAMP {
+        let timestamp = self.base.wrapping_add(timestamp_delta);
+        if !self.accepted.contains(&timestamp) && timestamp != NO_TIMESTAMP {
             faults.timestamps = true;
-            faults.add(index, || out_of_range(timestamp, &accepted));
+            faults.add(index, || out_of_range(timestamp, &self.accepted));
         }
-        highest = highest.max(timestamp);
-        true
-    })?;
-    faults.into_result()?;
-    Ok(CheckedRecords { highest, are_misnumbered, framing })
+        self.highest = self.highest.max(timestamp);
+    }
 }
 
 /// Records without a timestamp (-1) are always accepted. With LogAppendTime, clients' timestamps do not matter.
