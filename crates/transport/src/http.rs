@@ -1,4 +1,4 @@
-//! Small documents of an identity provider, which are named by a URL: its keys, and tokens.
+//! Small documents of an identity provider, which are named by a URL: its keys, and tokens. Also calls to a schema registry.
 //!
 //! Each request has a thread of its own, which nobody joins: a runtime waits for its blocking threads when it shuts down, and a provider
 //! that hangs must not delay the end of a program.
@@ -45,6 +45,21 @@ pub struct Form {
     pub authorization: Secret,
     /// Names and values, not encoded yet.
     pub fields: Vec<(&'static str, String)>,
+}
+
+/// A request to a REST API.
+#[derive(Debug)]
+pub struct Call {
+    /// Such as `GET`.
+    pub method: &'static str,
+    /// What follows the endpoint's path: from its slash, with the query, encoded.
+    pub path: String,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<Secret>,
+    /// The body.
+    pub json: Option<String>,
+    /// A longer answer is an error.
+    pub answer_bytes_max: usize,
 }
 
 /// Why there is no document.
@@ -113,18 +128,49 @@ impl Endpoint {
     /// # Errors
     /// There is no answer in time, it has another status than 200, or it is too long.
     pub async fn fetch(&self, form: Option<Form>) -> Result<Vec<u8>, FetchError> {
-        let (endpoint, (sender, receiver)) = (self.clone(), oneshot::channel());
-        let request = move || {
-            let fetched = match &endpoint.place {
-                Place::File(path) => read_file(path),
-                Place::Server(uri) => endpoint.request(uri, form, Proxies::from_env()),
+        self.in_thread(move |endpoint| match &endpoint.place {
+            Place::File(path) => read_file(path),
+            Place::Server(uri) => endpoint.request(uri, form, Proxies::from_env()),
+        })
+        .await
+    }
+
+    /// Calls a REST API below this URL, and returns the status and body of any answer. No redirect is followed, and the URL's own user
+    /// and query are not sent.
+    ///
+    /// # Errors
+    /// There is no answer in time, or it is too long.
+    pub async fn call(&self, call: Call) -> Result<(u16, Vec<u8>), FetchError> {
+        self.in_thread(move |endpoint| {
+            let Place::Server(uri) = &endpoint.place else { return Err(FetchError::lasting("it is a file")) };
+            let url = format!("{}{}", endpoint.to_string().trim_end_matches('/'), call.path);
+            let mut request = ureq::http::Request::builder().method(call.method).uri(url);
+            if let Some(authorization) = call.authorization {
+                request = request.header("Authorization", authorization.0);
+            }
+            let agent = endpoint.agent(uri, 0, Proxies::from_env());
+            let response = match call.json {
+                Some(json) => {
+                    request.header("Content-Type", "application/json").body(json).map(|it| agent.run(it))
+                }
+                None => request.body(()).map(|it| agent.run(it)),
             };
-            // The caller may have given up.
-            sender.send(fetched).ok();
-        };
+            let mut response = response.map_err(FetchError::lasting)?.map_err(unanswered)?;
+            let body = read_up_to(&mut response.body_mut().as_reader(), call.answer_bytes_max)?;
+            Ok((response.status().as_u16(), body))
+        })
+        .await
+    }
+
+    async fn in_thread<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&Endpoint) -> Result<T, FetchError> + Send + 'static,
+    ) -> Result<T, FetchError> {
+        let (endpoint, (sender, receiver)) = (self.clone(), oneshot::channel());
         std::thread::Builder::new()
             .name("ottla-http".to_owned())
-            .spawn(request)
+            // The caller may have given up.
+            .spawn(move || drop(sender.send(request(&endpoint))))
             .map_err(FetchError::passing)?;
         // The library has the same limit, but reading a file has none.
         let limit = self.connect_max + self.read_max;
@@ -134,34 +180,31 @@ impl Endpoint {
         }
     }
 
-    fn request(&self, uri: &Uri, form: Option<Form>, proxies: Proxies) -> Result<Vec<u8>, FetchError> {
+    fn agent(&self, uri: &Uri, redirects_max: u32, proxies: Proxies) -> Agent {
         // A proxy would see the secrets of an unencrypted request.
         let proxy = (is_encrypted(uri) && !is_local(uri)).then(|| choose_proxy(&proxies)).flatten();
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .https_only(is_encrypted(uri))
-            .max_redirects(if form.is_some() { 0 } else { REDIRECTS_MAX })
+            .max_redirects(redirects_max)
             .proxy(proxy)
             .timeout_connect(Some(self.connect_max))
             .timeout_global(Some(self.connect_max + self.read_max))
             .user_agent("ottla")
             .accept("application/json");
         let connector = connectors::chain(self.trust.clone(), proxies);
-        let agent = Agent::with_parts(config.build(), connector, DefaultResolver::default());
+        Agent::with_parts(config.build(), connector, DefaultResolver::default())
+    }
+
+    fn request(&self, uri: &Uri, form: Option<Form>, proxies: Proxies) -> Result<Vec<u8>, FetchError> {
+        let agent = self.agent(uri, if form.is_some() { 0 } else { REDIRECTS_MAX }, proxies);
         let response = match form {
             None => agent.get(uri).call(),
             Some(form) => {
                 agent.post(uri).header("Authorization", form.authorization.0).send_form(form.fields)
             }
         };
-        let mut response = response.map_err(|error| match error {
-            // The certificate is refused, or the server does not speak TLS.
-            ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                FetchError::lasting(explain(&error))
-            }
-            ureq::Error::Io(error) => FetchError::passing(error),
-            error => FetchError::passing(error),
-        })?;
+        let mut response = response.map_err(unanswered)?;
         let (status, body) = (response.status(), read(&mut response.body_mut().as_reader()));
         let reason = || format!("it answers {status}{}", error_code(body.as_deref().unwrap_or_default()));
         match status.as_u16() {
@@ -190,6 +233,17 @@ impl fmt::Debug for Endpoint {
     }
 }
 
+fn unanswered(error: ureq::Error) -> FetchError {
+    match error {
+        // The certificate is refused, or the server does not speak TLS.
+        ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            FetchError::lasting(explain(&error))
+        }
+        ureq::Error::Io(error) => FetchError::passing(error),
+        error => FetchError::passing(error),
+    }
+}
+
 /// The first usable one. Unlike in curl, that for `http:` stands in for that for `https:`.
 fn choose_proxy(proxies: &Proxies) -> Option<Proxy> {
     let is_supported = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
@@ -199,7 +253,7 @@ fn choose_proxy(proxies: &Proxies) -> Option<Proxy> {
         if proxy.is_none() {
             // The URL may contain a password.
             tracing::warn!(
-                "a proxy in HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is not like http://HOST:PORT, and is not used for the identity provider"
+                "a proxy in HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is not like http://HOST:PORT, and is not used"
             );
         }
         proxy
@@ -224,11 +278,15 @@ fn read_file(path: &Path) -> Result<Vec<u8>, FetchError> {
 }
 
 fn read(source: &mut dyn std::io::Read) -> Result<Vec<u8>, FetchError> {
+    read_up_to(source, DOCUMENT_BYTES_MAX)
+}
+
+fn read_up_to(source: &mut dyn std::io::Read, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
     let mut bytes = Vec::new();
-    source.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(FetchError::passing)?;
-    match bytes.len() <= DOCUMENT_BYTES_MAX {
+    source.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(FetchError::passing)?;
+    match bytes.len() <= bytes_max {
         true => Ok(bytes),
-        false => Err(FetchError::lasting(format!("it has more than {DOCUMENT_BYTES_MAX} bytes"))),
+        false => Err(FetchError::lasting(format!("it has more than {bytes_max} bytes"))),
     }
 }
 
