@@ -21,6 +21,7 @@ pub mod reach;
 pub mod record_json;
 pub mod refusals;
 pub mod reset;
+pub mod schemas;
 pub mod times;
 pub mod units;
 pub mod why;

@@ -3,8 +3,13 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ottla_client_sdk::ConsumerRecord;
+use serde::de::IgnoredAny;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::schemas::{Decoded, Part, SchemaId};
 
 /// Bytes: text if they are valid UTF-8, otherwise `{"base64": "..."}`.
 struct JsonBytes<'a>(&'a [u8]);
@@ -29,6 +34,14 @@ struct JsonHeader<'a> {
     value: Option<JsonBytes<'a>>,
 }
 
+/// A key or a value.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum JsonPart<'a> {
+    Bytes(JsonBytes<'a>),
+    Decoded(&'a RawValue),
+}
+
 /// A record that was read.
 #[derive(Serialize)]
 pub struct JsonRecord<'a> {
@@ -36,11 +49,23 @@ pub struct JsonRecord<'a> {
     partition: i32,
     offset: i64,
     timestamp_ms: i64,
-    key: Option<JsonBytes<'a>>,
-    value: Option<JsonBytes<'a>>,
+    key: Option<JsonPart<'a>>,
+    value: Option<JsonPart<'a>>,
     headers: Vec<JsonHeader<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     transaction: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_decoded: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_decoded: Option<&'a RawValue>,
 }
 
 impl<'a> JsonRecord<'a> {
@@ -48,6 +73,43 @@ impl<'a> JsonRecord<'a> {
     pub fn with_transaction(self, transaction: Option<&'a str>) -> JsonRecord<'a> {
         JsonRecord { transaction, ..self }
     }
+
+    /// Has the JSON in place of the bytes, and the schema's id; or the bytes, and why they are not decoded.
+    pub fn with_decoded(mut self, part: Part, decoded: &'a Decoded) -> JsonRecord<'a> {
+        let (content, schema_id, error) = match part {
+            Part::Key => (&mut self.key, &mut self.key_schema_id, &mut self.key_error),
+            Part::Value => (&mut self.value, &mut self.value_schema_id, &mut self.value_error),
+        };
+        *error = decoded.problem();
+        if let Some((id, json)) = raw_json(decoded) {
+            *content = Some(JsonPart::Decoded(json));
+            *schema_id = Some(match id {
+                SchemaId::Id(id) => id.into(),
+                SchemaId::Guid(guid) => guid.to_string().into(),
+            });
+        }
+        self
+    }
+
+    /// Keeps the bytes, so that the line can be sent again without a registry, and adds the JSON.
+    pub fn beside_decoded(mut self, part: Part, decoded: &'a Decoded) -> JsonRecord<'a> {
+        let json = raw_json(decoded).map(|(_, json)| json);
+        match part {
+            Part::Key => self.key_decoded = json,
+            Part::Value => self.value_decoded = json,
+        }
+        self
+    }
+}
+
+fn raw_json(decoded: &Decoded) -> Option<(SchemaId, &RawValue)> {
+    let Decoded::Json { id, json, .. } = decoded else { return None };
+    Some((*id, serde_json::from_str(json).ok()?))
+}
+
+/// Bytes as one line of JSON.
+pub fn bytes_text(bytes: &[u8]) -> String {
+    format!("{{\"base64\":\"{}\"}}", BASE64.encode(bytes))
 }
 
 impl<'a> From<&'a ConsumerRecord> for JsonRecord<'a> {
@@ -60,10 +122,16 @@ impl<'a> From<&'a ConsumerRecord> for JsonRecord<'a> {
             partition: record.partition(),
             offset: record.offset(),
             timestamp_ms: record.timestamp_ms(),
-            key: record.key().map(JsonBytes),
-            value: record.value().map(JsonBytes),
+            key: record.key().map(JsonBytes).map(JsonPart::Bytes),
+            value: record.value().map(JsonBytes).map(JsonPart::Bytes),
             headers: headers.collect(),
             transaction: None,
+            key_schema_id: None,
+            value_schema_id: None,
+            key_error: None,
+            value_error: None,
+            key_decoded: None,
+            value_decoded: None,
         }
     }
 }
@@ -113,9 +181,16 @@ struct GivenRecord {
     #[serde(default)]
     timestamp_ms: Option<i64>,
     #[serde(default)]
-    key: Option<GivenBytes>,
-    #[serde(default)]
-    value: Option<GivenBytes>,
+    key: Option<Box<RawValue>>,
+    value: Option<Box<RawValue>>,
+    key_decoded: Option<Box<RawValue>>,
+    value_decoded: Option<Box<RawValue>>,
+    key_schema_id: Option<IgnoredAny>,
+    value_schema_id: Option<IgnoredAny>,
+    #[serde(default, rename = "key_error")]
+    _key_error: Option<String>,
+    #[serde(default, rename = "value_error")]
+    _value_error: Option<String>,
     #[serde(default)]
     headers: Vec<GivenHeader>,
     #[serde(default, rename = "topic")]
@@ -150,16 +225,40 @@ const NO_RECORD: &str = "not a record: say for example {\"key\": \"k\", \"value\
 /// # Errors
 /// A text that says what is wrong.
 pub fn parse(line: &[u8]) -> Result<ParsedRecord, String> {
+    parse_with(line, &[])
+}
+
+/// Parses a line whose `decoded` parts are any JSON. Their text is returned, for an encoder.
+///
+/// # Errors
+/// A text that says what is wrong.
+pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<ParsedRecord, String> {
     // Serde would accept a list of the fields in order.
     if line.trim_ascii_start().starts_with(b"[") {
         return Err(NO_RECORD.to_owned());
     }
     let given: GivenRecord = serde_json::from_slice(line).map_err(|error| format!("{NO_RECORD}: {error}"))?;
+    let bytes = |part: Part, content: Option<Box<RawValue>>, beside: Option<Box<RawValue>>, has_id: bool| {
+        if decoded.contains(&part) {
+            // With an id, null is a record of the schema, and no tombstone.
+            let json = beside.or(content).map(|json| json.get().into());
+            return Ok(json.or_else(|| has_id.then(|| b"null".to_vec())));
+        }
+        if has_id {
+            let option = if part == Part::Key { "--key-schema" } else { "--schema" };
+            return Err(format!(
+                "its {} is decoded: say {option} SUBJECT, or consume without --decode",
+                part.name()
+            ));
+        }
+        let bytes = content.map(|json| serde_json::from_str::<GivenBytes>(json.get())).transpose();
+        Ok(bytes.map_err(|error| format!("{NO_RECORD}: {}: {error}", part.name()))?.map(|bytes| bytes.0))
+    };
     Ok(ParsedRecord {
         partition: given.partition,
         timestamp_ms: given.timestamp_ms.filter(|ms| *ms >= 0),
-        key: given.key.map(|key| key.0),
-        value: given.value.map(|value| value.0),
+        key: bytes(Part::Key, given.key, given.key_decoded, given.key_schema_id.is_some())?,
+        value: bytes(Part::Value, given.value, given.value_decoded, given.value_schema_id.is_some())?,
         headers: given.headers.into_iter().map(GivenHeader::into_header).collect(),
     })
 }
@@ -211,6 +310,23 @@ mod tests {
             let error = parse(line).unwrap_err();
             assert!(error.contains(what), "{error}");
         }
+    }
+
+    #[test]
+    fn a_decoded_part_is_any_json_and_is_never_taken_for_bytes() {
+        let value = |line: &str| {
+            parse_with(line.as_bytes(), &[Part::Value])
+                .unwrap()
+                .value
+                .map(|it| String::from_utf8(it).unwrap())
+        };
+        assert_eq!(value(r#"{"key":"k","value":{"n":1.50}}"#).unwrap(), r#"{"n":1.50}"#);
+        assert_eq!(value(r#"{"value":"bytes","value_decoded":[1]}"#).unwrap(), "[1]");
+        assert_eq!(
+            (value(r#"{"value":null}"#), value(r#"{"value":null,"value_schema_id":1}"#)),
+            (None, Some("null".to_owned()))
+        );
+        assert!(parse(br#"{"value":"text","value_schema_id":1}"#).unwrap_err().contains("--schema"));
     }
 
     #[test]

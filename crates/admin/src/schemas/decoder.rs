@@ -1,0 +1,318 @@
+//! Reads keys and values that name a schema as JSON, and remembers what the registry has said.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ottla_client_sdk::ConsumerRecord;
+use ottla_schema::{Schema, wire};
+
+use super::{Registry, RegistryError, SchemaId, SchemaType, references};
+
+/// Of schemas, and again of misses.
+const ENTRIES_MAX: usize = 4096;
+/// Of the schemas' texts.
+const BYTES_MAX: usize = 16 << 20;
+const MISS_AGE_MAX: Duration = Duration::from_secs(30);
+/// How long a registry that has failed is left alone.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
+/// One in 128 random values seems to name a schema, each time another one. After so many misses in a topic's keys or values, only numbers
+/// up to [`LIKELY_ID_MAX`] are asked for, until the misses are forgotten.
+const UNLIKELY_MISSES_MAX: usize = 20;
+const LIKELY_ID_MAX: i32 = 1 << 24;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub fn name(self) -> &'static str {
+        match self {
+            Part::Key => "key",
+            Part::Value => "value",
+        }
+    }
+
+    /// The header that may name its schema.
+    pub fn header(self) -> &'static str {
+        match self {
+            Part::Key => wire::KEY_HEADER,
+            Part::Value => wire::VALUE_HEADER,
+        }
+    }
+
+    /// The subject that serializers use by default.
+    pub fn subject(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
+    pub fn of(self, record: &ConsumerRecord) -> Option<&[u8]> {
+        match self {
+            Part::Key => record.key(),
+            Part::Value => record.value(),
+        }
+    }
+
+    /// Whether it looks as if a serializer had written it. No registry is asked.
+    pub fn seems_encoded(self, record: &ConsumerRecord) -> bool {
+        let header = self.header_of(record);
+        let named = self.of(record).and_then(|payload| named(header, payload));
+        named.is_some_and(|(id, _)| header.is_some() || is_likely(id))
+    }
+
+    pub fn header_of(self, record: &ConsumerRecord) -> Option<&[u8]> {
+        record.headers().filter(|(name, _)| *name == self.header().as_bytes()).last()?.1
+    }
+}
+
+#[derive(Clone, Debug)]
+pub enum Decoded {
+    /// It names no schema.
+    Plain,
+    Json {
+        id: SchemaId,
+        kind: SchemaType,
+        json: String,
+    },
+    /// The schema cannot be had. If it is not found, the bytes may only happen to begin like an id.
+    Unknown {
+        id: SchemaId,
+        error: RegistryError,
+    },
+    Unfit {
+        id: SchemaId,
+        reason: String,
+    },
+}
+
+impl Decoded {
+    /// Why it is not decoded, although it names a schema.
+    pub fn problem(&self) -> Option<String> {
+        match self {
+            Decoded::Plain | Decoded::Json { .. } => None,
+            Decoded::Unknown { id, error } => Some(format!("schema {id}: {error}")),
+            Decoded::Unfit { id, reason } => Some(format!("it does not fit schema {id}: {reason}")),
+        }
+    }
+}
+
+/// It keeps what its registry's user may read, so users must not share one.
+pub struct Decoder {
+    registry: Registry,
+    cache: Mutex<Cache>,
+}
+
+/// An id, and the subject that tells its context.
+type Key = (SchemaId, String);
+
+#[derive(Default)]
+struct Cache {
+    /// With the size of their texts.
+    schemas: HashMap<Key, (Arc<Schema>, usize)>,
+    bytes: usize,
+    misses: HashMap<Key, RegistryError>,
+    /// By subject.
+    unlikely_misses: HashMap<String, usize>,
+    /// When the first of the misses was noted. They are forgotten together.
+    misses_since: Option<Instant>,
+    failure: Option<(Instant, RegistryError)>,
+}
+
+impl Decoder {
+    pub fn new(registry: Registry) -> Decoder {
+        Decoder { registry, cache: Mutex::default() }
+    }
+
+    /// A part that is null is [`Decoded::Plain`].
+    pub async fn decode_part(&self, record: &ConsumerRecord, part: Part) -> Decoded {
+        match part.of(record) {
+            Some(payload) => self.decode(record.topic(), part, part.header_of(record), payload).await,
+            None => Decoded::Plain,
+        }
+    }
+
+    /// `header` is the value of the record's last one that is named [`Part::header`].
+    pub async fn decode(&self, topic: &str, part: Part, header: Option<&[u8]>, payload: &[u8]) -> Decoded {
+        let Some((id, body)) = named(header, payload) else { return Decoded::Plain };
+        match self.schema((id, part.subject(topic)), header.is_some() || is_likely(id)).await {
+            Ok(schema) => match schema.decode(&body) {
+                Ok(json) => Decoded::Json { id, kind: schema.kind(), json },
+                Err(error) => Decoded::Unfit { id, reason: error.to_string() },
+            },
+            Err(error) => Decoded::Unknown { id, error },
+        }
+    }
+
+    /// A payload with `json` in place of this one: of the same schema and Protobuf message, and for the same `header`.
+    ///
+    /// # Errors
+    /// A text that says what does not fit, or why the schema cannot be had.
+    pub async fn encode_like(
+        &self,
+        topic: &str,
+        part: Part,
+        header: Option<&[u8]>,
+        payload: &[u8],
+        json: &str,
+    ) -> Result<Vec<u8>, String> {
+        let (id, old) = named(header, payload).ok_or("it names no schema")?;
+        let schema = self.schema((id, part.subject(topic)), true).await.map_err(|error| error.to_string())?;
+        let message = match schema.kind() {
+            SchemaType::Protobuf => schema.record_name(&old),
+            SchemaType::Avro | SchemaType::Json => Ok(None),
+        };
+        let body = message
+            .and_then(|message| schema.encode(json, message.as_deref()))
+            .map_err(|error| error.to_string())?;
+        Ok(match header {
+            None => id.frame(&body),
+            Some(_) if old.len() > payload.len() => without_indexes(&body).to_vec(),
+            Some(_) => body,
+        })
+    }
+
+    async fn schema(&self, key: Key, is_likely: bool) -> Result<Arc<Schema>, RegistryError> {
+        let known = self.cache().get(&key, is_likely, Instant::now());
+        if let Some(known) = known {
+            return known;
+        }
+        let fetched = self.fetch(&key).await;
+        self.cache().put(key, is_likely, &fetched, Instant::now());
+        fetched.map(|(schema, _)| schema)
+    }
+
+    async fn fetch(&self, (id, subject): &Key) -> Result<(Arc<Schema>, usize), RegistryError> {
+        let source = self.registry.source(*id, Some(subject)).await?;
+        let context = match source.references.is_empty() {
+            true => String::new(),
+            false => self.registry.context_of(*id, subject).await?,
+        };
+        let (schema, bytes) = references::parse_sized(&self.registry, &source, &context).await?;
+        Ok((Arc::new(schema), bytes))
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Cache {
+    /// `None` if the registry has to be asked.
+    fn get(
+        &mut self,
+        key: &Key,
+        is_likely: bool,
+        now: Instant,
+    ) -> Option<Result<Arc<Schema>, RegistryError>> {
+        if let Some((schema, _)) = self.schemas.get(key) {
+            return Some(Ok(schema.clone()));
+        }
+        if self.misses_since.is_some_and(|since| now >= since + MISS_AGE_MAX)
+            || self.misses.len() >= ENTRIES_MAX
+        {
+            (self.misses, self.unlikely_misses, self.misses_since) = Default::default();
+        }
+        let failure = self.failure.as_ref().filter(|(at, _)| now < *at + FAILURE_AGE_MAX);
+        if let Some(error) = self.misses.get(key).or(failure.map(|(_, error)| error)) {
+            return Some(Err(error.clone()));
+        }
+        let is_vain =
+            !is_likely && self.unlikely_misses.get(&key.1).is_some_and(|count| *count >= UNLIKELY_MISSES_MAX);
+        is_vain.then(|| {
+            let message = "not looked up, since the registry had none of the ids like it".to_owned();
+            Err(RegistryError::Refused { status: 404, code: 40403, message })
+        })
+    }
+
+    fn put(
+        &mut self,
+        key: Key,
+        is_likely: bool,
+        fetched: &Result<(Arc<Schema>, usize), RegistryError>,
+        now: Instant,
+    ) {
+        match fetched {
+            Ok((schema, bytes)) => {
+                // The order of a hash map is as good as random.
+                while (self.schemas.len() >= ENTRIES_MAX || self.bytes + bytes > BYTES_MAX)
+                    && let Some(other) = self.schemas.keys().next().cloned()
+                {
+                    self.bytes -= self.schemas.remove(&other).map_or(0, |(_, bytes)| bytes);
+                }
+                self.bytes += bytes;
+                self.bytes -=
+                    self.schemas.insert(key, (schema.clone(), *bytes)).map_or(0, |(_, bytes)| bytes);
+            }
+            Err(error) if error.is_general() => self.failure = Some((now, error.clone())),
+            Err(error) => {
+                self.misses_since.get_or_insert(now);
+                *self.unlikely_misses.entry(key.1.clone()).or_default() += usize::from(!is_likely);
+                self.misses.insert(key, error.clone());
+            }
+        }
+    }
+}
+
+/// Ids count from 1. Small numbers in eight bytes, which are common keys, would name schema 0.
+fn named<'a>(header: Option<&[u8]>, payload: &'a [u8]) -> Option<(SchemaId, std::borrow::Cow<'a, [u8]>)> {
+    wire::split(header, payload).filter(|(id, _)| !matches!(id, SchemaId::Id(..=0)))
+}
+
+/// A Protobuf body that we have written, without the varints that count and list its message indexes.
+fn without_indexes(body: &[u8]) -> &[u8] {
+    let mut ends = body.iter().enumerate().filter(|(_, byte)| **byte < 0x80).map(|(at, _)| at + 1).peekable();
+    let count = &body[..ends.peek().copied().unwrap_or(0)];
+    let count = count.iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)) / 2;
+    ends.nth(count).map_or(&[], |end| &body[end..])
+}
+
+fn is_likely(id: SchemaId) -> bool {
+    matches!(id, SchemaId::Id(..=LIKELY_ID_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(id: i32) -> Key {
+        (SchemaId::Id(id), "t-value".to_owned())
+    }
+
+    #[test]
+    fn misses_and_failures_are_remembered_for_a_while() {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        let miss = Err(RegistryError::Refused { status: 404, code: 40403, message: String::new() });
+        for id in 0..UNLIKELY_MISSES_MAX as i32 {
+            assert!(cache.get(&key(id), false, now).is_none());
+            cache.put(key(id), false, &miss, now);
+        }
+        assert!(cache.get(&key(0), true, now).is_some() && cache.get(&key(99), false, now).is_some());
+        assert!(cache.get(&key(99), true, now).is_none(), "a likely id is still asked for");
+        let later = now + MISS_AGE_MAX;
+        assert!(cache.get(&key(0), false, later).is_none());
+
+        cache.put(key(1), true, &Err(RegistryError::Unreachable(String::new())), later);
+        assert!(cache.get(&key(2), true, later).is_some());
+        assert!(cache.get(&key(1), true, later + FAILURE_AGE_MAX).is_none());
+    }
+
+    #[test]
+    fn message_indexes_are_cut_off() {
+        for body in [&b"\0rest"[..], b"\x02\x02rest", b"\x04\x80\x01\0rest"] {
+            assert_eq!(without_indexes(body), b"rest");
+        }
+    }
+
+    #[test]
+    fn schemas_stay_within_their_bytes() {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        let large = Ok((Arc::new(Schema::parse(SchemaType::Avro, "\"int\"", &[]).unwrap()), BYTES_MAX / 3));
+        for id in [1, 1, 2, 3, 4, 5] {
+            cache.put(key(id), true, &large, now);
+            assert!(cache.get(&key(id), true, now).unwrap().is_ok());
+        }
+        assert_eq!((cache.schemas.len(), cache.bytes), (3, BYTES_MAX / 3 * 3));
+    }
+}

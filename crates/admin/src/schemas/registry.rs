@@ -1,0 +1,345 @@
+//! The requests of Confluent's REST API. Where Karapace, Redpanda or Apicurio lack one, others stand in.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, stream};
+use ottla_client_sdk::Client;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+
+use super::way::Way;
+use super::{RegistryError, Remote, SchemaId, SchemaType, references};
+
+pub const LEVELS: [&str; 7] =
+    ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+const REQUESTS_AT_ONCE: usize = 8;
+
+type Result<T> = std::result::Result<T, RegistryError>;
+
+/// A schema as it is registered.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Source {
+    #[serde(rename = "schemaType", default, deserialize_with = "schema_type")]
+    pub kind: SchemaType,
+    #[serde(rename = "schema")]
+    pub text: String,
+    #[serde(default, deserialize_with = "or_default")]
+    pub references: Vec<Reference>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reference {
+    pub name: String,
+    pub subject: String,
+    /// -1 registers a reference to the latest one.
+    pub version: i32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Version {
+    pub subject: String,
+    pub version: i32,
+    pub id: i32,
+    pub guid: Option<String>,
+    #[serde(flatten)]
+    pub source: Source,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compatibility {
+    pub level: String,
+    /// The subject has no level of its own.
+    pub is_inherited: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Registered {
+    pub id: i32,
+    pub version: i32,
+    /// The subject did not have this schema before.
+    pub is_new: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// There is nothing to compare with.
+    NewSubject,
+    Compatible,
+    Incompatible(Vec<String>),
+}
+
+#[derive(Clone)]
+pub struct Registry(Way);
+
+impl Registry {
+    /// Without `remote` it is the cluster's own, which the client's user asks.
+    pub fn new(client: &Client, remote: Option<&Remote>) -> Registry {
+        remote.map_or_else(|| Registry(Way::Cluster(client.clone())), Registry::remote)
+    }
+
+    pub fn remote(remote: &Remote) -> Registry {
+        Registry(Way::Http(remote.clone().into()))
+    }
+
+    /// Fails if there is no registry, or it does not accept the login.
+    pub async fn reach(&self) -> Result<()> {
+        match self.get::<IgnoredAny>("/schemas/types").await {
+            Err(error) if error.is_not_found() => self.get::<IgnoredAny>("/subjects?limit=1").await.map(drop),
+            Err(error) if !error.is_general() => Ok(()),
+            reached => reached.map(drop),
+        }
+    }
+
+    /// Sorted, of all contexts.
+    pub async fn subjects(&self, deleted: bool) -> Result<Vec<String>> {
+        self.get(&format!("/subjects?deleted={deleted}")).await.map(sorted)
+    }
+
+    /// The newest live version of each subject, sorted by subject.
+    pub async fn latest_versions(&self) -> Result<Vec<Version>> {
+        let subjects = self.subjects(false).await?;
+        // Some registries lack this list, and others cut it short.
+        let listed = self.get::<Vec<Version>>("/schemas?latestOnly=true&subjectPrefix=%3A*%3A").await;
+        let mut listed = listed.unwrap_or_default();
+        listed.sort_by_key(|version| version.version);
+        let mut listed: BTreeMap<_, _> = listed.into_iter().map(|it| (it.subject.clone(), it)).collect();
+        let wanted: Vec<_> = subjects.into_iter().map(|subject| (listed.remove(&subject), subject)).collect();
+        let lookups = stream::iter(wanted).map(|(listed, subject)| async move {
+            match listed {
+                Some(version) => Ok(Some(version)),
+                None => found(self.version(&subject, None, false).await),
+            }
+        });
+        let (mut lookups, mut versions) = (lookups.buffered(REQUESTS_AT_ONCE), Vec::new());
+        while let Some(version) = lookups.next().await {
+            versions.extend(version?);
+        }
+        Ok(versions)
+    }
+
+    /// Ascending.
+    pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
+        self.get(&format!("/subjects/{}/versions?deleted={deleted}", segment(subject)?)).await.map(sorted)
+    }
+
+    /// The latest one without `version`.
+    pub async fn version(&self, subject: &str, version: Option<i32>, deleted: bool) -> Result<Version> {
+        let version = version.map_or("latest".to_owned(), |number| number.to_string());
+        self.get(&format!("/subjects/{}/versions/{version}?deleted={deleted}", segment(subject)?)).await
+    }
+
+    /// `subject` tells in which context a number is meant.
+    pub async fn source(&self, id: SchemaId, subject: Option<&str>) -> Result<Source> {
+        let path = match id {
+            SchemaId::Id(id) => format!("/schemas/ids/{id}"),
+            SchemaId::Guid(guid) => return self.get(&format!("/schemas/guids/{guid}")).await,
+        };
+        let Some(subject) = subject else { return self.get(&path).await };
+        match self.get(&format!("{path}?subject={}", segment(subject)?)).await {
+            // Some registries insist that the subject has it, which the record name strategies do not give.
+            Err(error) if error.is_not_found() && references::context(subject).is_empty() => {
+                self.get(&path).await
+            }
+            answer => answer,
+        }
+    }
+
+    /// The context in which [`Registry::source`] has found this schema, as it precedes a subject. A registry that cannot tell has none.
+    pub(super) async fn context_of(&self, id: SchemaId, subject: &str) -> Result<String> {
+        let path = match id {
+            SchemaId::Id(id) => {
+                format!("/schemas/ids/{id}/subjects?deleted=true&subject={}", segment(subject)?)
+            }
+            SchemaId::Guid(guid) => format!("/schemas/guids/{guid}/ids"),
+        };
+        let places: Value = match self.get(&path).await {
+            Err(error) if error.is_general() => return Err(error),
+            places => places.unwrap_or_default(),
+        };
+        let subject = places[0]["context"].as_str().map(|name| format!(":{name}:"));
+        Ok(references::context(subject.as_deref().or(places[0].as_str()).unwrap_or_default()).to_owned())
+    }
+
+    /// The subjects and versions that have this id.
+    pub async fn uses(&self, id: i32) -> Result<Vec<(String, i32)>> {
+        #[derive(Deserialize)]
+        struct Use {
+            subject: String,
+            version: i32,
+        }
+        let uses: Vec<Use> = self.get(&format!("/schemas/ids/{id}/versions")).await?;
+        Ok(sorted(uses.into_iter().map(|it| (it.subject, it.version)).collect()))
+    }
+
+    /// The ids of the schemas that refer to this version.
+    pub async fn referenced_by(&self, subject: &str, version: i32) -> Result<Vec<i32>> {
+        self.get(&format!("/subjects/{}/versions/{version}/referencedby", segment(subject)?))
+            .await
+            .map(sorted)
+    }
+
+    /// That of the whole registry without `subject`.
+    pub async fn compatibility(&self, subject: Option<&str>) -> Result<Compatibility> {
+        let own = config_path(subject)?;
+        let paths = [own.clone(), format!("{own}?defaultToGlobal=true"), config_path(None)?];
+        for (index, path) in paths.iter().enumerate() {
+            let config: Value = found(self.get(path).await)?.unwrap_or_default();
+            if let Some(level) = config["compatibilityLevel"].as_str() {
+                return Ok(Compatibility {
+                    level: level.to_owned(),
+                    is_inherited: index > 0 && subject.is_some(),
+                });
+            }
+        }
+        Err(RegistryError::Unusable("the registry names no compatibility level".to_owned()))
+    }
+
+    /// The one that is in effect: READWRITE, READONLY or IMPORT.
+    pub async fn mode(&self, subject: Option<&str>) -> Result<String> {
+        #[derive(Deserialize)]
+        struct Answer {
+            mode: String,
+        }
+        let own = subject.map(segment).transpose()?.map(|subject| format!("/{subject}?defaultToGlobal=true"));
+        Ok(self.get::<Answer>(&format!("/mode{}", own.unwrap_or_default())).await?.mode)
+    }
+
+    pub async fn set_compatibility(&self, subject: Option<&str>, level: &str) -> Result<()> {
+        let body = json!({"compatibility": level});
+        self.0.ask::<IgnoredAny>("PUT", &config_path(subject)?, Some(&body)).await.map(drop)
+    }
+
+    /// Removes all settings of the subject, which then inherits them.
+    pub async fn clear_compatibility(&self, subject: &str) -> Result<()> {
+        found(self.0.ask::<IgnoredAny>("DELETE", &config_path(Some(subject))?, None).await).map(drop)
+    }
+
+    pub async fn register(&self, subject: &str, source: &Source, normalize: bool) -> Result<Registered> {
+        #[derive(Deserialize)]
+        struct Answer {
+            id: i32,
+            version: Option<i32>,
+        }
+        let (subject, body) = (segment(subject)?, source.body());
+        let lookup = format!("/subjects/{subject}?normalize={normalize}");
+        let before = match self.0.ask::<Version>("POST", &lookup, Some(&body)).await {
+            Err(error) if error.is_general() => return Err(error),
+            // Registering says better what is wrong.
+            before => before.ok(),
+        };
+        let path = format!("/subjects/{subject}/versions?normalize={normalize}");
+        let Answer { id, version } = self.0.ask("POST", &path, Some(&body)).await?;
+        let before = before.filter(|before| before.id == id).map(|before| before.version);
+        let version = match version.or(before) {
+            Some(version) => version,
+            None => {
+                let after = self.0.ask::<Version>("POST", &lookup, Some(&body)).await;
+                after
+                    .map_err(|error| {
+                        error.about(&format!("it is registered with id {id}, but its version is unknown"))
+                    })?
+                    .version
+            }
+        };
+        Ok(Registered { id, version, is_new: before != Some(version) })
+    }
+
+    /// Compares with `version`, or else with those that the subject's level asks for. A schema that is invalid is an error.
+    pub async fn check(
+        &self,
+        subject: &str,
+        source: &Source,
+        version: Option<i32>,
+        normalize: bool,
+    ) -> Result<Verdict> {
+        #[derive(Deserialize)]
+        struct Answer {
+            is_compatible: bool,
+            #[serde(default, deserialize_with = "or_default")]
+            messages: Vec<String>,
+        }
+        // A wrong URL is "not found" as well, but without a registry's code.
+        let is_new =
+            matches!(self.versions(subject, false).await, Err(RegistryError::Refused { code: 40401, .. }));
+        if is_new && version.is_none() {
+            let schema = references::parse(self, source, references::context(subject)).await?;
+            schema.check_new().map_err(references::invalid)?;
+            return Ok(Verdict::NewSubject);
+        }
+        let (mut path, body) =
+            (format!("/compatibility/subjects/{}/versions", segment(subject)?), source.body());
+        path.extend(version.map(|version| format!("/{version}")));
+        // With `verbose`, an invalid schema would pass for an incompatible one.
+        let mut answer =
+            self.0.ask::<Answer>("POST", &format!("{path}?normalize={normalize}"), Some(&body)).await;
+        if version.is_none() && matches!(answer, Err(RegistryError::Refused { code: 404 | 405, .. })) {
+            path.push_str("/latest");
+            answer = self.0.ask("POST", &format!("{path}?normalize={normalize}"), Some(&body)).await;
+        }
+        if answer?.is_compatible {
+            return Ok(Verdict::Compatible);
+        }
+        let path = format!("{path}?normalize={normalize}&verbose=true");
+        Ok(Verdict::Incompatible(self.0.ask::<Answer>("POST", &path, Some(&body)).await?.messages))
+    }
+
+    /// Deletes a version or the whole subject, and returns the versions. `permanent` includes the soft deletion that has to come first.
+    pub async fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>> {
+        let mut path = format!("/subjects/{}", segment(subject)?);
+        path.extend(version.map(|version| format!("/versions/{version}")));
+        if permanent {
+            found(self.0.ask::<IgnoredAny>("DELETE", &path, None).await)?;
+            path.push_str("?permanent=true");
+        }
+        match version {
+            Some(_) => self.0.ask("DELETE", &path, None).await.map(|version| vec![version]),
+            None => self.0.ask("DELETE", &path, None).await.map(sorted),
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        self.0.ask("GET", path, None).await
+    }
+}
+
+impl Source {
+    fn body(&self) -> Value {
+        json!({"schemaType": self.kind.name(), "schema": self.text, "references": self.references})
+    }
+}
+
+/// A subject as a part of a path. Without one, or with dots that a proxy resolves, the request would be about the whole registry.
+fn segment(subject: &str) -> Result<String> {
+    if ["", ".", ".."].contains(&subject) {
+        return Err(RegistryError::Unusable(format!("{subject:?} cannot be the name of a subject")));
+    }
+    Ok(utf8_percent_encode(subject, RESERVED).to_string())
+}
+
+fn config_path(subject: Option<&str>) -> Result<String> {
+    subject.map_or(Ok("/config".to_owned()), |subject| Ok(format!("/config/{}", segment(subject)?)))
+}
+
+fn found<T>(answer: Result<T>) -> Result<Option<T>> {
+    answer.map(Some).or_else(|error| if error.is_not_found() { Ok(None) } else { Err(error) })
+}
+
+fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
+    items.sort();
+    items
+}
+
+fn schema_type<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<SchemaType, D::Error> {
+    let Some(name) = Option::<String>::deserialize(deserializer)? else { return Ok(SchemaType::default()) };
+    SchemaType::from_name(&name).ok_or_else(|| D::Error::custom(format!("the type {name} is unknown")))
+}
+
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> std::result::Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}

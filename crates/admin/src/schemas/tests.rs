@@ -1,0 +1,117 @@
+//! The client against a registry over HTTP that gives prepared answers, as other registries than ours do.
+
+use std::sync::{Arc, Mutex};
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// The heads of the requests so far.
+type Asked = Arc<Mutex<Vec<String>>>;
+
+/// An answer is for the requests that begin with its text. All others get 404.
+async fn serve(answers: Vec<(&'static str, u16, Value)>) -> (Registry, Asked) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, asked) = (listener.local_addr().unwrap(), Asked::default());
+    let heads = asked.clone();
+    // It ends with the test's runtime.
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            let length = head
+                .lines()
+                .find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+            stream.read_exact(&mut vec![0; length.unwrap_or(0)]).await.unwrap();
+            let head = head.replacen(" /prefix/", " /", 1);
+            let answer = answers.iter().find(|(request, ..)| head.starts_with(request));
+            let (status, body) =
+                answer.map_or((404, "<html>".to_owned()), |(_, status, body)| (*status, body.to_string()));
+            heads.lock().unwrap().push(head);
+            let length = body.len();
+            let head = format!(
+                "HTTP/1.1 {status} X\r\nLocation: http://{address}/moved\r\nContent-Length: {length}"
+            );
+            stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        }
+    });
+    (Registry::remote(&Remote::parse(&format!("http://me:hush@{address}/prefix/")).unwrap()), asked)
+}
+
+fn record(name: &str, field: &str) -> String {
+    json!({"type": "record", "name": name, "fields": [{"name": "f", "type": field}]}).to_string()
+}
+
+fn version(subject: &str, schema: String, references: Value) -> Value {
+    json!({"subject": subject, "version": 1, "id": 7, "schema": schema, "references": references})
+}
+
+#[tokio::test]
+async fn the_login_goes_to_the_url_and_no_further() {
+    let (registry, asked) =
+        serve(vec![("GET /subjects?", 307, json!([])), ("GET /config", 401, json!("hush"))]).await;
+    let errors =
+        [registry.subjects(false).await.unwrap_err(), registry.compatibility(None).await.unwrap_err()];
+    assert!(errors[0].to_string().contains("redirect") && errors[1].is_denied());
+    assert!(!format!("{errors:?}").contains("hush"));
+    assert!(registry.delete("..", None, false).await.is_err());
+    let asked = asked.lock().unwrap();
+    assert!(asked.len() == 2 && asked[0].contains("Basic bWU6aHVzaA=="), "{asked:?}");
+}
+
+#[tokio::test]
+async fn references_are_followed_in_their_context_and_asked_for_once() {
+    let refers = |name: &str| json!([{"name": name, "subject": name, "version": 1}]);
+    let (registry, asked) = serve(vec![
+        (
+            "GET /schemas/ids/7?subject=t-value",
+            200,
+            json!({"schema": record("A", "B"), "references": refers("B")}),
+        ),
+        ("GET /schemas/ids/7/subjects", 200, json!([":.eu:t-value"])),
+        ("GET /subjects/%3A.eu%3AB/versions/1", 200, version("B", record("B", "C"), refers("C"))),
+        ("GET /subjects/%3A.eu%3AC/versions/1", 200, version("C", record("C", "int"), refers("B"))),
+    ])
+    .await;
+    let (decoder, id) = (Decoder::new(registry), SchemaId::Id(7));
+    for (header, payload) in [(None, id.frame(&[2])), (Some(id.frame(b"")), vec![2])] {
+        let decoded = decoder.decode("t", Part::Value, header.as_deref(), &payload).await;
+        assert!(
+            matches!(&decoded, Decoded::Json { json, .. } if json == r#"{"f":{"f":{"f":1}}}"#),
+            "{decoded:?}"
+        );
+        let other = decoder
+            .encode_like("t", Part::Value, header.as_deref(), &payload, r#"{"f":{"f":{"f":2}}}"#)
+            .await;
+        assert_eq!(other.unwrap(), [&payload[..payload.len() - 1], &[4]].concat());
+    }
+    assert!(matches!(decoder.decode("t", Part::Value, None, &id.frame(b"")).await, Decoded::Unfit { .. }));
+    assert!(matches!(decoder.decode("t", Part::Key, None, &7_i64.to_be_bytes()).await, Decoded::Plain));
+    assert_eq!(asked.lock().unwrap().len(), 4);
+}
+
+#[tokio::test]
+async fn other_requests_stand_in_for_those_that_a_registry_lacks() {
+    let (registry, _) = serve(vec![
+        ("GET /subjects?", 200, json!(["s", "gone"])),
+        ("GET /subjects/s/versions/latest", 200, version("s", record("A", "int"), Value::Null)),
+        ("GET /subjects/s/versions?", 200, json!([1])),
+        (
+            "POST /compatibility/subjects/s/versions/latest",
+            200,
+            json!({"is_compatible": false, "messages": ["why"]}),
+        ),
+        ("GET /config ", 200, json!({"compatibilityLevel": "FULL"})),
+    ])
+    .await;
+    let [only] = &registry.latest_versions().await.unwrap()[..] else { panic!("one subject has a version") };
+    let verdict = registry.check("s", &only.source, None, false).await.unwrap();
+    assert_eq!(verdict, Verdict::Incompatible(vec!["why".to_owned()]));
+    assert_eq!(
+        registry.compatibility(Some("s")).await.unwrap(),
+        Compatibility { level: "FULL".to_owned(), is_inherited: true }
+    );
+    assert!(registry.check("other", &only.source, None, false).await.is_err(), "a wrong URL passes no check");
+}
