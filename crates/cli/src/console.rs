@@ -18,6 +18,7 @@ const DEFAULT_PORT: u16 = 8080;
 #[command(after_help = "Examples:
   ottla console
   ottla --profile production console --read-only
+  ottla -b kafka:9092 console --registry http://registry:8081
 
 Whoever has the printed address works with your login until the command ends.")]
 pub struct ConsoleArgs {

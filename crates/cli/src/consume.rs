@@ -1,5 +1,6 @@
 //! `ottla consume`: reads records.
 
+mod decoding;
 mod format;
 mod member;
 mod share;
@@ -15,6 +16,7 @@ use clap::{Args, ValueEnum};
 use ottla_admin::lookups::{End, ends};
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::record_json::JsonRecord;
+use ottla_admin::schemas::Part;
 use ottla_admin::times;
 use ottla_admin::units;
 use ottla_client_sdk::{
@@ -24,11 +26,12 @@ use ottla_client_sdk::{
 use tokio::time::Instant;
 
 use crate::arguments::{self, Partitions};
-use crate::failure::NotFound;
+use crate::failure::{NotFound, UNHEALTHY};
 use crate::output::{OutputWriter, remark};
 use crate::patterns;
 use crate::progress::Progress;
 use crate::session::{Session, interrupted, stopped};
+use decoding::{Decoding, PartArg};
 use format::Format;
 
 /// How often to check what causes no event: ends that were reached without a record, idleness, and buffered output.
@@ -45,6 +48,7 @@ const TOPIC_CHECK_EVERY: Duration = Duration::from_secs(2);
   ottla consume orders --from -3 --partitions 0       # the last three records of partition 0
   ottla consume orders --group readers                # as a member of a group
   ottla consume jobs --share workers                  # as a member of a share group
+  ottla consume orders --decode                       # Avro, Protobuf or JSON Schema as JSON
   ottla consume orders --format '{partition} {offset} {key}={value}'
   ottla consume --regex 'orders-.*' --kcat-format '%t %k %s\\n'")]
 pub struct ConsumeArgs {
@@ -95,6 +99,12 @@ pub struct ConsumeArgs {
     /// Prints key and value with this text in between; \t is a tab
     #[arg(short, long, value_name = "TEXT", conflicts_with = "format")]
     key_separator: Option<String>,
+    /// Shows keys and values that name a schema as JSON. One that cannot be decoded is shown as {"base64": ...}, and makes the exit code 1
+    #[arg(long)]
+    decode: bool,
+    /// Like --decode, for keys or values alone
+    #[arg(long, value_name = "PART")]
+    decode_only: Option<PartArg>,
     /// Includes records of open and aborted transactions; by default only committed records are read
     #[arg(long)]
     uncommitted: bool,
@@ -117,6 +127,7 @@ enum Protocol {
 struct RecordPrinter<'a> {
     out: &'a mut OutputWriter,
     format: Format,
+    decoding: &'a mut Decoding,
     remaining: Option<u64>,
     idle_exit: Option<Duration>,
     /// Waits for more records, even after errors.
@@ -150,10 +161,11 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
         options = options.rack(rack);
     }
     args.topics = patterns::topics(&session.admin(), args.topics, args.regex).await?;
+    let mut decoding = Decoding::start(&args, &format, session).await?;
     let is_interrupted = if let Some(group) = &args.share {
-        share::run(&args, group, options, format, session).await?
+        share::run(&args, group, options, format, &mut decoding, session).await?
     } else if args.group.is_some() {
-        member::run(&args, options, format, session).await?
+        member::run(&args, options, format, &mut decoding, session).await?
     } else {
         let mut topics = Vec::new();
         for name in &args.topics {
@@ -162,13 +174,16 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
         let ranges = ranges(&args, &topics, session, isolation).await?;
         let consumer = options.start_at(StartAt::Nowhere).start()?;
         let admin = session.admin();
-        let printer = RecordPrinter::new(&args, format, &mut session.out);
+        let printer = RecordPrinter::new(&args, format, &mut decoding, &mut session.out);
         consume_partitions(&args, &admin, topics, ranges_to_read(&args, ranges), consumer, printer).await?
     };
+    // The count of failures comes behind the records.
+    session.out.flush()?;
+    let has_failures = decoding.end();
     if is_interrupted && !args.is_endless() {
         return Ok(interrupted("the requested range was not read to its end"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(if has_failures { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
 }
 
 impl ConsumeArgs {
@@ -181,18 +196,28 @@ impl ConsumeArgs {
 }
 
 impl<'a> RecordPrinter<'a> {
-    fn new(args: &ConsumeArgs, format: Format, out: &'a mut OutputWriter) -> RecordPrinter<'a> {
+    fn new(
+        args: &ConsumeArgs,
+        format: Format,
+        decoding: &'a mut Decoding,
+        out: &'a mut OutputWriter,
+    ) -> RecordPrinter<'a> {
         let (remaining, idle_exit, follows) = (args.count, args.idle_exit, args.follow);
-        RecordPrinter { out, format, remaining, idle_exit, follows, last: Instant::now() }
+        RecordPrinter { out, format, decoding, remaining, idle_exit, follows, last: Instant::now() }
     }
 
     /// Prints a record; returns true if it was the last one that is wanted.
-    fn print(&mut self, record: &ConsumerRecord) -> Result<bool> {
+    async fn print(&mut self, record: &ConsumerRecord) -> Result<bool> {
+        let key = self.decoding.decode(record, Part::Key).await;
+        let value = self.decoding.decode(record, Part::Value).await;
         self.last = Instant::now();
         if self.out.is_json() {
-            self.out.json(&JsonRecord::from(record))?;
+            self.out.json(
+                &JsonRecord::from(record).with_decoded(Part::Key, &key).with_decoded(Part::Value, &value),
+            )?;
         } else {
-            self.format.write(record, self.out)?;
+            let (key, value) = (decoding::shown(record.key(), &key), decoding::shown(record.value(), &value));
+            self.format.write(record, key.as_deref(), value.as_deref(), self.out)?;
         }
         if let Some(remaining) = &mut self.remaining {
             *remaining -= 1;
@@ -444,7 +469,7 @@ fn offsets_to_read(args: &ConsumeArgs, open: &BTreeMap<TopicPartition, OffsetRan
 }
 
 /// Prints a record if it is wanted; returns true if it was the last one.
-fn show(
+async fn show(
     record: &ConsumerRecord,
     open: &mut BTreeMap<TopicPartition, OffsetRange>,
     consumer: &Consumer,
@@ -464,7 +489,7 @@ fn show(
     progress.add(range.advance(record.offset()));
     let has_begun = range.has_begun(record.offset(), record.timestamp_ms());
     let to = range.to;
-    if has_begun && record.offset() < to && printer.print(record)? {
+    if has_begun && record.offset() < to && printer.print(record).await? {
         return Ok(true);
     }
     if record.offset() + 1 >= to {
@@ -503,7 +528,7 @@ async fn consume_partitions(
             }
             record = consumer.recv() => match record {
                 Ok(record) => {
-                    if show(&record, &mut open, &consumer, &mut progress, &mut printer)? {
+                    if show(&record, &mut open, &consumer, &mut progress, &mut printer).await? {
                         break;
                     }
                 }

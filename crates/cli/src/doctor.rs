@@ -5,6 +5,7 @@ mod check;
 mod clock;
 mod closed;
 mod connection;
+mod registry;
 mod rights;
 
 use std::process::ExitCode;
@@ -75,9 +76,13 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
             checks.push(rights::of_group(&options, first, group, is_routed).await);
         }
         checks.push(clock::check(first).await);
+        checks.extend(registry::of_broker(first, limit).await);
     } else {
         let asked = [args.topic.map(|_| Step::Topic), args.group.map(|_| Step::Group), Some(Step::Clock)];
         checks.extend(asked.into_iter().flatten().map(|step| step.unreached(&addresses[0])));
+    }
+    if let Some(remote) = &settings.registry {
+        checks.push(registry::of_remote(remote, limit).await);
     }
     report.section("the cluster", checks)?;
     report.end()

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 
 use ottla_admin::error::{PlanError, is_unreachable};
+use ottla_admin::schemas::RegistryError;
 use ottla_client_sdk::{ClientError, Error, ErrorCode};
 
 use crate::output::remark;
@@ -84,13 +85,30 @@ pub fn exit_code(error: &anyhow::Error) -> u8 {
     if error.is::<Denied>() {
         return REFUSED;
     }
+    if let Some(error) = error.downcast_ref() {
+        return of_registry(error);
+    }
     error.chain().find_map(of_client).map_or(MISUSED, of_cluster)
+}
+
+fn of_registry(error: &RegistryError) -> u8 {
+    match error {
+        // An invalid schema, version, level or subject.
+        RegistryError::Unusable(_) | RegistryError::Refused { code: 42201..=42203 | 42208, .. } => MISUSED,
+        RegistryError::Refused { status: 404, .. } => NOT_FOUND,
+        RegistryError::Unreachable(_)
+        | RegistryError::Refused { status: 502.., .. }
+        | RegistryError::Refused { code: 50002..=50004, .. } => UNREACHABLE,
+        RegistryError::Absent(_) | RegistryError::Refused { .. } => REFUSED,
+        RegistryError::Client(error) => of_cluster(error),
+    }
 }
 
 /// The client's error, if this cause is one.
 fn of_client<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a Error> {
-    match cause.downcast_ref() {
-        Some(PlanError::Client(error)) => Some(error),
+    match (cause.downcast_ref(), cause.downcast_ref()) {
+        (Some(PlanError::Client(error)), _) => Some(error),
+        (_, Some(RegistryError::Client(error))) => Some(error),
         _ => cause.downcast_ref(),
     }
 }
@@ -165,6 +183,8 @@ impl Failures {
             tell(&before);
         }
         let is_vain = self.0.as_ref().and_then(|error| error.downcast_ref()).is_some_and(is_unreachable);
+        let is_vain = is_vain
+            || self.0.as_ref().and_then(|it| it.downcast_ref()).is_some_and(RegistryError::is_general);
         if is_vain { std::mem::take(self).end() } else { Ok(()) }
     }
 
@@ -184,7 +204,25 @@ pub fn unreadable(name: impl fmt::Display) -> String {
 
 /// A command or option that helps, if there is one.
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
-    of_error(error.chain().find_map(of_client)?)
+    match error.downcast_ref() {
+        Some(RegistryError::Refused { status: 401, .. }) => Some(
+            "say --registry-user NAME or --registry-token-file FILE: the cluster's login is not sent to a registry's URL",
+        ),
+        Some(RegistryError::Refused { code: 40401, .. }) => {
+            Some("`ottla schema list` shows the subjects there are")
+        }
+        Some(RegistryError::Refused { code: 40402, .. }) => {
+            Some("`ottla schema list SUBJECT` shows the versions there are")
+        }
+        Some(RegistryError::Refused { code: 40404 | 40406, .. }) => Some("--permanent deletes it for good"),
+        Some(RegistryError::Refused { status: 409, .. }) => {
+            Some("`ottla schema compatibility SUBJECT` shows and sets the level")
+        }
+        Some(RegistryError::Unreachable(why)) if why.contains("certificate") => {
+            Some("--registry-ca FILE names the trusted authorities")
+        }
+        _ => of_error(error.chain().find_map(of_client)?),
+    }
 }
 
 /// A hint for connections that fail because of the listener's security protocol.

@@ -27,6 +27,8 @@ mod produce;
 mod profile;
 mod progress;
 mod quota;
+mod registry;
+mod schema;
 mod security;
 mod session;
 mod settings;
@@ -96,6 +98,7 @@ fn run(options: Options) -> Result<ExitCode> {
             Command::Migrate(args) => {
                 return copy::migrate::run(args, &options.global, &environment, &settings, &mut out).await;
             }
+            Command::Schema(args) => return schema::run(args.command, &settings, &mut out).await,
             Command::Backup(args) => return copy::backup::run(args, &settings, &mut out).await,
             Command::Restore(args) => return copy::restore::run(args, &settings, &mut out).await,
             _ => {}
@@ -127,7 +130,11 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Bench(args) => bench::run(args.command, session).await,
         Command::Console(args) => console::run(args, session).await,
         Command::Health => cluster::in_one_line(session).await,
-        Command::Doctor(_) | Command::Migrate(_) | Command::Backup(_) | Command::Restore(_) => {
+        Command::Doctor(_)
+        | Command::Migrate(_)
+        | Command::Schema(_)
+        | Command::Backup(_)
+        | Command::Restore(_) => {
             unreachable!("done without a session")
         }
         Command::Dump(_) | Command::Profile { .. } | Command::Completions { .. } | Command::Man { .. } => {

@@ -23,6 +23,8 @@ use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
 use crate::profile::ProfileCommand;
 use crate::quota::QuotaArgs;
+use crate::registry::RegistryArgs;
+use crate::schema::SchemaArgs;
 use crate::security::CheckArgs;
 use crate::topic::TopicArgs;
 use crate::transaction::TransactionArgs;
@@ -30,13 +32,14 @@ use crate::user::UserArgs;
 
 const EXIT_CODES: &str = "Exit codes:
   0  done
-  1  done, but a problem was found (health, doctor, security check, dump, transaction hanging),
+  1  done, but a problem was found (health, doctor, security check, dump, transaction hanging,
+     schema check), or records could not be decoded,
      or records were refused, or it is unknown whether they were written,
      or a move was cancelled while the command waited for it,
      or a backup is damaged, or a copy differs from its source
   2  the command or its input is wrong
   3  something that was named does not exist
-  4  no broker was reached, or not in time, or the place of a backup cannot be used
+  4  no broker or registry was reached, or not in time, or the place of a backup cannot be used
   5  the cluster refused the request, or does not accept this user, or a copy was refused
   130  interrupted before everything was read or acknowledged
 
@@ -44,7 +47,8 @@ Environment: OTTLA_BOOTSTRAP, OTTLA_USER, OTTLA_PASSWORD, OTTLA_KEY_PASSWORD,
   OTTLA_CA_PASSWORD, OTTLA_PROFILE, OTTLA_CONFIG (the file with profiles),
   OTTLA_OAUTH_ENDPOINT, OTTLA_OAUTH_CLIENT_ID, OTTLA_OAUTH_SECRET,
   OTTLA_OAUTH_SCOPE, OTTLA_OAUTH_TOKEN,
-  OTTLA_NEW_PASSWORD (for `ottla user`), NO_COLOR, RUST_LOG";
+  OTTLA_REGISTRY_URL, OTTLA_REGISTRY_USER, OTTLA_REGISTRY_PASSWORD,
+  OTTLA_REGISTRY_TOKEN, OTTLA_NEW_PASSWORD (for `ottla user`), NO_COLOR, RUST_LOG";
 
 /// The command line of `ottla`.
 #[derive(Debug, Parser)]
@@ -80,6 +84,8 @@ pub struct GlobalArgs {
     /// How to reach a cluster that requires TLS or a login.
     #[command(flatten)]
     pub security: SecurityArgs,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
 }
 
 /// Output formats.
@@ -119,6 +125,8 @@ pub enum Command {
     Group(GroupArgs),
     /// Lists, describes and aborts transactions, and finds those that hang
     Transaction(TransactionArgs),
+    /// Lists, shows, registers, checks and deletes schemas
+    Schema(SchemaArgs),
     /// Lists the errors that brokers have answered: to which client, how often, and why
     Errors(ErrorsArgs),
     /// Shows and changes settings of topics and brokers

@@ -132,6 +132,10 @@ impl OutputWriter {
         self.format == OutputFormat::Json
     }
 
+    pub fn is_terminal(&self) -> bool {
+        self.is_terminal
+    }
+
     /// Writes one JSON object per row, or a table of the columns. If there are no rows, `empty` replaces the table.
     ///
     /// # Errors

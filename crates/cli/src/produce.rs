@@ -1,5 +1,6 @@
 //! `ottla produce`: sends records.
 
+mod encoding;
 mod input;
 mod lines;
 mod transaction;
@@ -26,6 +27,7 @@ use crate::failure::{Denied, UNHEALTHY};
 use crate::output::remark;
 use crate::progress::Progress;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
+use encoding::{Encoding, EncodingArgs};
 use input::Input;
 
 /// Minimum size of the producer's buffer.
@@ -44,6 +46,7 @@ const REASONS_TOLD_MAX: usize = 10;
 #[command(after_help = "Examples:
   echo hello | ottla produce greetings
   ottla produce orders --key-separator : < orders.txt
+  ottla produce orders --schema orders-value < orders.jsonl
   ottla produce pictures --whole cat.jpg dog.jpg
   ottla topic create copy --partitions 3     # as many as orders has
   ottla consume orders --output json | ottla produce copy --json
@@ -69,6 +72,10 @@ pub struct ProduceArgs {
     /// The key of all records
     #[arg(long, conflicts_with = "key_separator")]
     key: Option<String>,
+    #[command(flatten)]
+    schemas: EncodingArgs,
+    #[arg(skip)]
+    encoding: Encoding,
     /// A header of all records
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
@@ -181,13 +188,17 @@ impl<F: AsyncFn(Record<'_>) -> Result<Delivery, Error>> SendRecord for F {}
 ///
 /// # Errors
 /// Input that does not match the arguments; a topic that does not exist and cannot be created.
-pub async fn run(args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
+pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCode> {
     if args.whole && args.files.is_empty() {
         bail!("--whole requires files: name them after the topic");
     }
     if args.transaction && !matches!(args.acks, AcksArg::All) {
         bail!("a transaction waits for all replicas: leave --acks or --transaction out");
     }
+    if args.schemas.has_key_schema() && !args.json && args.key.is_none() && args.key_separator.is_none() {
+        bail!("--key-schema needs keys: say --key-separator, --key or --json");
+    }
+    args.encoding = args.schemas.start(session).await?;
     let mut options = session.producer(args.acks.into()).compression(args.compression.into());
     if args.whole {
         // The largest file has to fit, with some overhead.
@@ -292,7 +303,8 @@ async fn send_all(
                 break;
             }
             progress.add(lines.take_read_bytes());
-            if args.json && !args.exact && lines.line().trim_ascii().is_empty() {
+            let is_json = args.json || (!args.encoding.is_empty() && !args.tombstones);
+            if is_json && !args.exact && lines.line().trim_ascii().is_empty() {
                 continue;
             }
             let where_from = || format!("{}, line {}", lines.name(), lines.number());
@@ -345,7 +357,7 @@ impl RateLimiter {
 
 fn parse(args: &ProduceArgs, line: &[u8]) -> Result<ParsedRecord> {
     if args.json {
-        return record_json::parse(line).map_err(anyhow::Error::msg);
+        return record_json::parse_with(line, &args.encoding.parts()).map_err(anyhow::Error::msg);
     }
     let Some(separator) = &args.key_separator else {
         return Ok(ParsedRecord { value: Some(line.to_vec()), ..ParsedRecord::default() });
@@ -379,6 +391,8 @@ async fn send(
     if args.tombstones && parsed.value.as_ref().is_some_and(Vec::is_empty) {
         parsed.value = None;
     }
+    parsed.key = args.key.clone().map(String::into_bytes).or(parsed.key);
+    args.encoding.encode(&mut parsed)?;
     let mut record = Record::to(&args.topic);
     if let Some(partition) = args.partition.or(parsed.partition) {
         record = record.partition(partition);
@@ -386,8 +400,7 @@ async fn send(
     if let Some(timestamp_ms) = args.timestamp.or(parsed.timestamp_ms) {
         record = record.timestamp_ms(timestamp_ms);
     }
-    let key = args.key.as_ref().map(String::as_bytes).or(parsed.key.as_deref());
-    if let Some(key) = key {
+    if let Some(key) = &parsed.key {
         record = record.key(key);
     }
     if let Some(value) = &parsed.value {

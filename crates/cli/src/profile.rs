@@ -19,12 +19,13 @@ use crate::failure::NotFound;
 use crate::options::GlobalArgs;
 use crate::output::{OutputWriter, remark};
 use crate::platform;
+use crate::registry::parse_url;
 use crate::settings::{self, Environment};
 
 /// What to do with profiles.
 #[derive(Debug, Subcommand)]
 pub enum ProfileCommand {
-    /// Saves the options of this command line as a profile: --bootstrap, --timeout, and those for security
+    /// Saves the options of this command line as a profile: --bootstrap, --timeout, and those for security and a registry
     #[command(after_help = "Examples:
   ottla profile create local --bootstrap 127.0.0.1:9092 --use
   ottla profile create shop --bootstrap db1:9094 --tls --user alice --password-file ~/alice.txt")]
@@ -76,6 +77,12 @@ pub fn run(command: ProfileCommand, global: &GlobalArgs, environment: &Environme
 /// The options that a profile keeps, as lines of TOML.
 fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
     let (security, oauth) = (&global.security, &global.security.oauth);
+    let registry = &global.registry;
+    if registry.registry.as_deref().map(parse_url).transpose()?.is_some_and(|remote| remote.has_login()) {
+        bail!(
+            "leave the password out of --registry: say --registry-user NAME and --registry-password-file FILE"
+        );
+    }
     if global.profile.is_some() {
         bail!("leave --profile out: a new profile has only the options of this command line");
     }
@@ -83,7 +90,9 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         Some(addresses) if Client::options(addresses).addresses().is_err() => {
             bail!("--bootstrap {addresses:?}: give host:port, or several with commas")
         }
-        None if security.command_config.is_none() => bail!("name the cluster with --bootstrap HOST:PORT"),
+        None if security.command_config.is_none() && registry.registry.is_none() => {
+            bail!("name the cluster with --bootstrap HOST:PORT")
+        }
         _ => {}
     }
     let mechanism = security.mechanism.and_then(|mechanism| mechanism.to_possible_value());
@@ -95,6 +104,8 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         ("oauth-endpoint", oauth.oauth_endpoint.clone()),
         ("oauth-client-id", oauth.oauth_client_id.clone()),
         ("oauth-scope", oauth.oauth_scope.clone()),
+        ("registry", registry.registry.clone()),
+        ("registry-user", registry.registry_user.clone()),
     ];
     let paths = [
         ("password-file", &security.password_file),
@@ -107,6 +118,9 @@ fn entries(global: &GlobalArgs) -> Result<Vec<String>> {
         ("oauth-secret-file", &oauth.oauth_secret_file),
         ("oauth-ca", &oauth.oauth_ca),
         ("oauth-token-file", &oauth.oauth_token_file),
+        ("registry-password-file", &registry.registry_password_file),
+        ("registry-token-file", &registry.registry_token_file),
+        ("registry-ca", &registry.registry_ca),
     ];
     let line = |key: &str, text: &str| format!("{key} = {}", quoted(text));
     let mut lines: Vec<String> =
@@ -246,12 +260,18 @@ mod tests {
 
     #[test]
     fn every_option_is_saved_under_a_key_that_profiles_have() -> Result<()> {
-        let files = "password-file command-config ca ca-password-file certificate key-file key-password-file oauth-secret-file oauth-ca";
+        let files = "password-file command-config ca ca-password-file certificate key-file key-password-file oauth-secret-file oauth-ca \
+            registry-password-file registry-ca";
         let files: Vec<String> = files.split(' ').map(|name| format!("--{name}=Cargo.toml")).collect();
         let ways: [&[&str]; 3] = [
             &["--user=a\"\\\n\u{7f}", "--mechanism=scram-sha-256"],
-            &["--oauth-endpoint=https://idp", "--oauth-client-id=app"],
-            &["--oauth-token-file=Cargo.toml"],
+            &[
+                "--oauth-endpoint=https://idp",
+                "--oauth-client-id=app",
+                "--registry=https://r",
+                "--registry-user=u",
+            ],
+            &["--oauth-token-file=Cargo.toml", "--registry-token-file=Cargo.toml"],
         ];
         for way in ways {
             let mut options = [way, &["-bx:1", "--timeout=3s", "--tls", "--oauth-scope=s"]].concat();
@@ -261,7 +281,13 @@ mod tests {
             assert!(entries.iter().all(|line| !line.contains("\"Cargo.toml")), "paths are absolute");
             settings::check(Path::new("file"), &with_profile("", "p", &entries)?)?;
         }
-        for wrong in [&[][..], &["-b", "host"], &["-b", "SSL://x"], &["-b", "x:1", "--ca", "/nowhere"]] {
+        for wrong in [
+            &[][..],
+            &["-b", "host"],
+            &["-b", "SSL://x"],
+            &["--registry", "http://me:hush@r"],
+            &["-b", "x:1", "--ca", "/nowhere"],
+        ] {
             assert!(entries_of(wrong).is_err(), "{wrong:?}");
         }
         Ok(())

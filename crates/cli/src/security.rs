@@ -1,12 +1,12 @@
 //! `ottla security`: finds what a cluster leaves open.
 
-mod findings;
+pub mod findings;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_client_sdk::{AclFilter, Error, ErrorCode, Resource};
+use ottla_client_sdk::{AclFilter, Admin, Error, ErrorCode, Resource};
 
 use crate::failure::UNHEALTHY;
 use crate::output::{Column, Highlight};
@@ -37,10 +37,7 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     let admin = session.admin();
     let mut found: Vec<Finding> = Vec::new();
     for broker in admin.describe_cluster().await?.brokers {
-        let entries = admin.describe_configs(&Resource::Broker(broker.id)).await?;
-        let values = entries.into_iter().filter_map(|entry| Some((entry.key, entry.value?)));
-        let settings: findings::Settings = values.collect();
-        found.extend(findings::of_broker(broker.id, &settings));
+        found.extend(findings::of_broker(broker.id, &settings_of(broker.id, &admin).await?));
     }
     match admin.list_acls(&AclFilter::all()).await {
         Ok(acls) => found.extend(findings::of_acls(&acls)),
@@ -65,4 +62,13 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
     session.out.rows(&columns, &found, "nothing is open that can be seen from here")?;
     let is_closed = found.iter().all(|finding| finding.severity == Severity::Note);
     Ok(if is_closed { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+}
+
+/// The settings of a broker that are not secret.
+///
+/// # Errors
+/// Errors that the broker returns.
+pub async fn settings_of(broker: i32, admin: &Admin) -> Result<findings::Settings, Error> {
+    let entries = admin.describe_configs(&Resource::Broker(broker)).await?;
+    Ok(entries.into_iter().filter_map(|entry| Some((entry.key, entry.value?))).collect())
 }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_admin::schemas::{Registry, Remote};
 use ottla_client_sdk::{Acks, Admin, Client, ClientOptions, ErrorCode, Producer, ProducerOptions};
 use ottla_protocol::text::printable;
 use serde_json::json;
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 use crate::failure::{Denied, Failures, grant};
 use crate::output::{OutputWriter, remark};
 use crate::platform;
+use crate::registry::RegistrySettings;
 use crate::settings::Settings;
 
 /// One run against a cluster.
@@ -28,6 +30,7 @@ pub struct Session {
     pub out: OutputWriter,
     /// How long the cluster may take, if that was set.
     timeout: Option<Duration>,
+    registry: Option<RegistrySettings>,
 }
 
 impl Session {
@@ -38,12 +41,35 @@ impl Session {
     pub async fn start(settings: &Settings, out: OutputWriter) -> Result<Session> {
         let options = settings.client()?;
         let client = connect(options.clone()).await?;
-        Ok(Session { client, options, profile: settings.profile.clone(), out, timeout: settings.own_timeout })
+        Ok(Session {
+            client,
+            options,
+            profile: settings.profile.clone(),
+            out,
+            timeout: settings.own_timeout,
+            registry: settings.registry.clone(),
+        })
     }
 
     /// Administration of the cluster.
     pub fn admin(&self) -> Admin {
         self.client.admin()
+    }
+
+    /// The schema registry that was named, if any.
+    ///
+    /// # Errors
+    /// Its settings cannot be used.
+    pub fn remote(&self) -> Result<Option<Remote>> {
+        self.registry.as_ref().map(RegistrySettings::complete).transpose()
+    }
+
+    /// That registry, or else the cluster's own.
+    ///
+    /// # Errors
+    /// Its settings cannot be used.
+    pub fn registry(&self) -> Result<Registry> {
+        Ok(Registry::new(&self.client, self.remote()?.as_ref()))
     }
 
     /// Options of a producer: idempotent with `Acks::All`, and with the time limit that was set, or else that of the
@@ -79,18 +105,7 @@ impl Session {
     /// # Errors
     /// When the answer is not yes.
     pub fn confirm(&mut self, what: &str, is_agreed: bool) -> Result<()> {
-        if is_agreed || !can_ask() {
-            return Ok(());
-        }
-        let mut stderr = std::io::stderr();
-        write!(stderr, "{} [y/N] ", what.split('\n').map(printable).collect::<Vec<_>>().join("\n"))?;
-        stderr.flush()?;
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer)?;
-        match answer.trim() {
-            "y" | "Y" | "yes" => Ok(()),
-            _ => bail!("nothing was done: answer y, or say --yes"),
-        }
+        confirm(what, is_agreed)
     }
 
     /// Deletes resources of one kind and reports each. If one cannot be deleted, the others still are.
@@ -128,6 +143,25 @@ pub async fn connect(options: ClientOptions) -> Result<Client> {
     }
     remark("no broker responds yet; retrying");
     Ok(connecting.await?)
+}
+
+/// [`Session::confirm`] without a cluster.
+///
+/// # Errors
+/// When the answer is not yes.
+pub fn confirm(what: &str, is_agreed: bool) -> Result<()> {
+    if is_agreed || !can_ask() {
+        return Ok(());
+    }
+    let mut stderr = std::io::stderr();
+    write!(stderr, "{} [y/N] ", what.split('\n').map(printable).collect::<Vec<_>>().join("\n"))?;
+    stderr.flush()?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    match answer.trim() {
+        "y" | "Y" | "yes" => Ok(()),
+        _ => bail!("nothing was done: answer y, or say --yes"),
+    }
 }
 
 /// Whether somebody at a terminal can answer a question.

@@ -18,6 +18,7 @@ use crate::oauth::{ClientCredentials, TokenSource};
 use crate::options::{Color, GlobalArgs, OutputFormat};
 use crate::output::{Column, OutputWriter, remark};
 use crate::platform;
+use crate::registry::{RegistryArgs, RegistryLogin, RegistrySettings, Secret};
 
 const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -66,10 +67,16 @@ struct Profile {
     oauth_scope: Option<String>,
     oauth_ca: Option<PathBuf>,
     oauth_token_file: Option<PathBuf>,
+    registry: Option<String>,
+    registry_user: Option<String>,
+    registry_password: Option<String>,
+    registry_password_file: Option<PathBuf>,
+    registry_token_file: Option<PathBuf>,
+    registry_ca: Option<PathBuf>,
 }
 
 /// The variables of this command.
-const VARIABLES: [&str; 13] = [
+const VARIABLES: [&str; 17] = [
     "OTTLA_BOOTSTRAP",
     "OTTLA_PROFILE",
     "OTTLA_CONFIG",
@@ -83,6 +90,10 @@ const VARIABLES: [&str; 13] = [
     "OTTLA_OAUTH_SECRET",
     "OTTLA_OAUTH_SCOPE",
     "OTTLA_OAUTH_TOKEN",
+    "OTTLA_REGISTRY_URL",
+    "OTTLA_REGISTRY_USER",
+    "OTTLA_REGISTRY_PASSWORD",
+    "OTTLA_REGISTRY_TOKEN",
 ];
 
 /// A variable, without the carriage return of a script from Windows. An empty one counts as unset.
@@ -129,6 +140,10 @@ pub struct Environment {
     oauth_secret: Option<String>,
     oauth_scope: Option<String>,
     oauth_token: Option<String>,
+    registry: Option<String>,
+    registry_user: Option<String>,
+    registry_password: Option<String>,
+    registry_token: Option<String>,
 }
 
 impl Environment {
@@ -150,6 +165,10 @@ impl Environment {
             oauth_secret: variable("OTTLA_OAUTH_SECRET"),
             oauth_scope: plain("OTTLA_OAUTH_SCOPE"),
             oauth_token: variable("OTTLA_OAUTH_TOKEN"),
+            registry: plain("OTTLA_REGISTRY_URL"),
+            registry_user: plain("OTTLA_REGISTRY_USER"),
+            registry_password: variable("OTTLA_REGISTRY_PASSWORD"),
+            registry_token: variable("OTTLA_REGISTRY_TOKEN"),
         }
     }
 
@@ -277,6 +296,41 @@ impl Sources<'_> {
         })
     }
 
+    /// A profile's registry counts only with its cluster: `ottla -b OTHER schema delete` must not delete in it.
+    fn registry(
+        &self,
+        said: &RegistryArgs,
+        is_cluster_of_profile: bool,
+        timeout: Duration,
+    ) -> Option<RegistrySettings> {
+        let Sources { profile, environment, .. } = self;
+        let of_profile = profile.registry.clone().filter(|_| is_cluster_of_profile || self.is_near);
+        let url = self.nearest(&said.registry, &of_profile, &environment.registry)?;
+        // The profile's secrets must not be sent to another registry.
+        let nothing = Profile::default();
+        let profile = if profile.registry.as_ref() == Some(&url) { profile } else { &nothing };
+        let file = |path: &Option<PathBuf>| path.clone().map(Secret::File);
+        let text = |text: &Option<String>| text.clone().map(Secret::Text);
+        let login = |token: Option<Secret>, user: &Option<String>| {
+            token.map(RegistryLogin::Token).or(user.clone().map(RegistryLogin::User))
+        };
+        Some(RegistrySettings {
+            url: typed::plain(&url).to_owned(),
+            login: self.nearest(
+                &login(file(&said.registry_token_file), &said.registry_user),
+                &login(file(&profile.registry_token_file), &profile.registry_user),
+                &login(text(&environment.registry_token), &environment.registry_user),
+            ),
+            password: self.nearest(
+                &file(&said.registry_password_file),
+                &text(&profile.registry_password).or(file(&profile.registry_password_file)),
+                &text(&environment.registry_password),
+            ),
+            ca: said.registry_ca.as_ref().or(profile.registry_ca.as_ref()).map(typed::path),
+            timeout,
+        })
+    }
+
     fn encryption(&self) -> Result<Option<Encryption>> {
         let Sources { security, profile, environment, .. } = self;
         let ca = security.ca.as_ref().or(profile.ca.as_ref());
@@ -321,6 +375,8 @@ pub struct Settings {
     tokens: Option<TokenSource>,
     /// TLS settings, each of which takes precedence over its like in `properties`.
     encryption: Option<Encryption>,
+    /// Another schema registry than the cluster's own.
+    pub registry: Option<RegistrySettings>,
     /// Kafka's own settings, with the name of their file.
     properties: Option<(PathBuf, String)>,
     /// Addresses and time limit from the command line, which take precedence over `properties`.
@@ -355,7 +411,9 @@ impl Settings {
         let nothing =
             Environment { bootstrap: profile.is_none().then(String::new), ..Environment::default() };
         let security = SecurityArgs { command_config, ..SecurityArgs::default() };
-        let global = GlobalArgs { bootstrap, profile, output: None, timeout, color: Color::Auto, security };
+        let registry = RegistryArgs::default();
+        let global =
+            GlobalArgs { bootstrap, profile, output: None, timeout, color: Color::Auto, security, registry };
         Settings::with_file(&global, &nothing, path.as_deref(), &file)
     }
 
@@ -400,6 +458,7 @@ impl Settings {
             login: if tokens.is_none() { sources.login(mechanism)? } else { None },
             tokens,
             encryption: sources.encryption()?,
+            registry: sources.registry(&global.registry, is_of_profile, own_timeout.unwrap_or(TIMEOUT)),
             properties,
             said: (global.bootstrap.clone(), global.timeout),
         })
@@ -591,6 +650,9 @@ default-profile = "local"
 [profiles.local]
 bootstrap = "local:1"
 timeout = "3s"
+registry = "http://local:2"
+registry-user = "me"
+registry-password = "of local"
 [profiles.far]
 bootstrap = "far:1,far:2"
 output = "json"
@@ -636,6 +698,18 @@ oauth-secret = "of app"
         assert_eq!(resolve(&["--timeout", "1s"], &[])?.timeout, Duration::from_secs(1));
         assert_eq!(resolve(&[], &[])?.own_timeout, Some(Duration::from_secs(3)));
         assert_eq!(resolve(&["--profile", "far"], &[])?.own_timeout, None);
+        Ok(())
+    }
+
+    #[test]
+    fn a_profile_has_its_registry_for_its_cluster_and_its_login_for_its_registry() -> Result<()> {
+        let registry = |arguments| -> Result<_> {
+            let registry = resolve(arguments, &[])?.registry;
+            Ok(registry.map(|it| (it.url, it.login.is_some() || it.password.is_some())))
+        };
+        assert_eq!(registry(&[])?, Some(("http://local:2".to_owned(), true)));
+        assert_eq!(registry(&["--registry", "http://other"])?, Some(("http://other".to_owned(), false)));
+        assert_eq!(registry(&["-b", "other:1"])?, None);
         Ok(())
     }
 

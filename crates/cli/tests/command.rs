@@ -201,6 +201,7 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
         "dump",
         "profile",
         "transaction",
+        "schema",
         "migrate",
         "backup",
         "restore",

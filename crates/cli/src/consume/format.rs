@@ -3,6 +3,7 @@
 use std::io;
 
 use anyhow::{Context, Result, bail};
+use ottla_admin::schemas::Part;
 use ottla_client_sdk::ConsumerRecord;
 
 use crate::output::{OutputWriter, remark};
@@ -114,11 +115,27 @@ impl Format {
         Ok(Format(parts))
     }
 
-    /// Writes a record.
+    /// Whether it has this part, or its length.
+    pub fn shows(&self, part: Part) -> bool {
+        self.0.iter().any(|it| match part {
+            Part::Key => matches!(it, FormatPart::Key | FormatPart::KeyLength),
+            Part::Value => {
+                matches!(it, FormatPart::Value | FormatPart::ValueLength | FormatPart::BinaryValueLength)
+            }
+        })
+    }
+
+    /// Writes a record, with this key and value.
     ///
     /// # Errors
     /// When standard output cannot be written.
-    pub fn write(&self, record: &ConsumerRecord, out: &mut OutputWriter) -> io::Result<()> {
+    pub fn write(
+        &self,
+        record: &ConsumerRecord,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        out: &mut OutputWriter,
+    ) -> io::Result<()> {
         for part in &self.0 {
             match part {
                 FormatPart::Text(text) => out.raw(text)?,
@@ -126,12 +143,12 @@ impl Format {
                 FormatPart::Partition => out.raw(record.partition().to_string().as_bytes())?,
                 FormatPart::Offset => out.raw(record.offset().to_string().as_bytes())?,
                 FormatPart::Timestamp => out.raw(record.timestamp_ms().to_string().as_bytes())?,
-                FormatPart::Key => out.data(record.key().unwrap_or_default())?,
-                FormatPart::Value => out.data(record.value().unwrap_or_default())?,
+                FormatPart::Key => out.data(key.unwrap_or_default())?,
+                FormatPart::Value => out.data(value.unwrap_or_default())?,
                 FormatPart::Headers(null) => headers(record, null, out)?,
-                FormatPart::KeyLength => out.raw(length(record.key()).to_string().as_bytes())?,
-                FormatPart::ValueLength => out.raw(length(record.value()).to_string().as_bytes())?,
-                FormatPart::BinaryValueLength => out.data(&length(record.value()).to_be_bytes())?,
+                FormatPart::KeyLength => out.raw(length(key).to_string().as_bytes())?,
+                FormatPart::ValueLength => out.raw(length(value).to_string().as_bytes())?,
+                FormatPart::BinaryValueLength => out.data(&length(value).to_be_bytes())?,
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ use ottla_client_sdk::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{ConsumeArgs, Format, LOOK_EVERY, Protocol, RecordPrinter};
+use super::{ConsumeArgs, Decoding, Format, LOOK_EVERY, Protocol, RecordPrinter};
 use crate::output::remark;
 use crate::session::{Session, stopped};
 
@@ -26,6 +26,7 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     options: ConsumerOptions,
     format: Format,
+    decoding: &mut Decoding,
     session: &mut Session,
 ) -> Result<bool> {
     let start = match args.from {
@@ -50,7 +51,7 @@ pub(super) async fn run(
     };
     let mut member: GroupConsumer =
         options.protocol(protocol).commit_every(None).listener(listener).start()?;
-    let printer = RecordPrinter::new(args, format, &mut session.out);
+    let printer = RecordPrinter::new(args, format, decoding, &mut session.out);
     let done = read_as_member(&mut member, printer, commit_requests, &is_assigned).await;
     member.close().await?;
     done
@@ -131,7 +132,7 @@ async fn read_as_member(
             }
             record = member.recv() => match record {
                 Ok(record) => {
-                    printer.print(&record)?;
+                    printer.print(&record).await?;
                 }
                 Err(error) if error.is_retriable() => remark(&format!("ottla: {error}; retrying")),
                 Err(error) => return Err(error.into()),

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use ottla_client_sdk::{ConsumerOptions, ShareConsumer, ShareRecord};
 
-use super::{ConsumeArgs, Format, LOOK_EVERY, RecordPrinter};
+use super::{ConsumeArgs, Decoding, Format, LOOK_EVERY, RecordPrinter};
 use crate::output::remark;
 use crate::session::{Session, stopped};
 
@@ -22,6 +22,7 @@ pub(super) async fn run(
     group: &str,
     options: ConsumerOptions,
     format: Format,
+    decoding: &mut Decoding,
     session: &mut Session,
 ) -> Result<bool> {
     for topic in &args.topics {
@@ -31,7 +32,7 @@ pub(super) async fn run(
     // `recv_many` fetches no more than it is asked for.
     let options = options.share_group(group).fetch_records(UNACCEPTED_MAX);
     let mut member = options.subscribe(&args.topics).start()?;
-    let done = read(&mut member, RecordPrinter::new(args, format, &mut session.out)).await;
+    let done = read(&mut member, RecordPrinter::new(args, format, decoding, &mut session.out)).await;
     let closed = member.close().await;
     let is_interrupted = done?;
     closed.context("the last records are not accepted, and may be delivered again")?;
@@ -67,7 +68,7 @@ async fn read(member: &mut ShareConsumer, mut printer: RecordPrinter<'_>) -> Res
         if records.is_empty() {
             continue;
         }
-        if write(records, &mut printer, stop.as_mut())? {
+        if write(records, &mut printer, stop.as_mut()).await? {
             return Ok(true);
         }
         // Closing commits the last ones.
@@ -84,14 +85,14 @@ async fn read(member: &mut ShareConsumer, mut printer: RecordPrinter<'_>) -> Res
 ///
 /// Only accepts records that have left this process, since the reader of the output may be gone (`| head`). After an
 /// error the others are dropped, which releases them.
-fn write(
+async fn write(
     records: Vec<ShareRecord>,
     printer: &mut RecordPrinter<'_>,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<bool> {
     let (mut rest, mut printed, mut since) = (records.into_iter(), Vec::new(), Instant::now());
     while let Some(record) = rest.next() {
-        printer.print(&record)?;
+        printer.print(&record).await?;
         printed.push(record);
         let is_interrupted = stop.as_mut().now_or_never().is_some();
         if is_interrupted || rest.as_slice().is_empty() || since.elapsed() >= ACCEPT_EVERY {

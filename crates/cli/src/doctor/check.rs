@@ -14,6 +14,7 @@ pub enum Step {
     Topic,
     Group,
     Clock,
+    Registry,
 }
 
 impl Step {
@@ -29,6 +30,7 @@ impl Step {
             Step::Topic => "topic",
             Step::Group => "group",
             Step::Clock => "clock",
+            Step::Registry => "registry",
         }
     }
 

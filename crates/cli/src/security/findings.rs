@@ -50,6 +50,7 @@ struct Listener<'a> {
 pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
     let listeners = listeners(id, settings).into_iter().chain(coordinators(settings));
     let mut found: Vec<Finding> = listeners.flat_map(|listener| of_listener(&listener, settings)).collect();
+    found.extend(of_registry(id, settings));
     let mut say = |severity, place: String, what: &str, advice: &str| {
         found.push(Finding { severity, place, what: what.to_owned(), advice: advice.to_owned() });
     };
@@ -85,6 +86,47 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
             "everyone who can connect to it can read the metrics",
             advice,
         );
+    }
+    found
+}
+
+/// What a broker's schema registry leaves open to other machines. It has the TLS and the logins of a listener for clients.
+pub fn of_registry(id: i32, settings: &Settings) -> Vec<Finding> {
+    let address = value(settings, "ottla.registry.listener");
+    let names = items(settings, "listeners").filter_map(|text| Some(text.split_once("://")?.0));
+    let listeners = names.filter(|name| !is_for_nodes(settings, name)).map(|name| Listener {
+        place: format!("broker {id}, schema registry {address}"),
+        name,
+        protocol: protocol_of(settings, name),
+        is_for_nodes: false,
+    });
+    let has_login = |it: &Listener<'_>| {
+        it.protocol.starts_with("SASL") || (it.protocol == "SSL" && wants_certificates(it, settings))
+    };
+    let is_named = |it: &Listener<'_>, key| it.name.eq_ignore_ascii_case(value(settings, key));
+    let model = listeners.min_by_key(|it| {
+        let is_among_brokers = has_login(it) && is_named(it, "inter.broker.listener.name");
+        (!is_named(it, "ottla.registry.security.listener"), !has_login(it), is_among_brokers)
+    });
+    let Some(model) = model.filter(|_| !address.is_empty() && !is_local(address)) else { return Vec::new() };
+    let finding = |severity, what: &str| Finding {
+        severity,
+        place: model.place.clone(),
+        what: what.to_owned(),
+        advice:
+            "name a listener with SASL_SSL in ottla.registry.security.listener, or listen on 127.0.0.1 only"
+                .to_owned(),
+    };
+    let mut found = Vec::new();
+    if !has_login(&model) && value(settings, "authorizer.class.name").is_empty() {
+        found.push(finding(Severity::Open, "no login is required to read, register and delete schemas"));
+    }
+    match model.protocol {
+        "SASL_PLAINTEXT" => {
+            found.push(finding(Severity::Open, "passwords and tokens cross the network unencrypted (HTTP)"))
+        }
+        "PLAINTEXT" => found.push(finding(Severity::Weak, "the traffic can be read on the network")),
+        _ => {}
     }
     found
 }
@@ -307,6 +349,21 @@ mod tests {
         ];
         assert_eq!(found(&[&CLOSED[..], &classes].concat()), expected);
         assert_eq!(found(&[&CLOSED[..1], &classes].concat()), [""; 0]);
+    }
+
+    #[test]
+    fn the_registry_is_judged_by_the_listener_whose_logins_it_has() {
+        let of = |address, listeners, more: &[(&str, &str)]| {
+            let settings = [&[("ottla.registry.listener", address), ("listeners", listeners)], more].concat();
+            let found = found(&settings).into_iter().filter(|one| one.contains("schema registry"));
+            found.map(|one| one[..4].to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(of(":8081", "PLAINTEXT://:1", &[]), ["Open", "Weak"]);
+        assert_eq!(of(":8081", "PLAINTEXT://:1", &CLOSED), ["Weak"]);
+        assert_eq!(of("127.0.0.1:8081", "PLAINTEXT://:1", &[]), [""; 0]);
+        let both = "PLAINTEXT://:1,SASL_SSL://:2,SASL_PLAINTEXT://:3";
+        assert_eq!(of(":8081", both, &[]), [""; 0]);
+        assert_eq!(of(":8081", both, &[("ottla.registry.security.listener", "sasl_plaintext")]), ["Open"]);
     }
 
     #[test]

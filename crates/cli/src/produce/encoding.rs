@@ -1,0 +1,101 @@
+//! `produce --schema`: turns keys and values that are JSON into records of a schema.
+
+use std::borrow::Cow;
+
+use anyhow::{Context, Result, anyhow};
+use clap::{Args, value_parser};
+use ottla_admin::record_json::ParsedRecord;
+use ottla_admin::schemas::{Encoder, Part};
+
+use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct EncodingArgs {
+    /// Takes values as JSON, and writes them with the latest schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    schema: Option<String>,
+    /// Another version of --schema
+    #[arg(long, value_name = "NUMBER", requires = "schema", value_parser = value_parser!(i32).range(1..))]
+    schema_version: Option<i32>,
+    /// The Protobuf message of --schema; by default the first one
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+    /// Like --schema, for keys
+    #[arg(long, value_name = "SUBJECT")]
+    key_schema: Option<String>,
+    /// Another version of --key-schema
+    #[arg(long, value_name = "NUMBER", requires = "key_schema", value_parser = value_parser!(i32).range(1..))]
+    key_schema_version: Option<i32>,
+    /// The Protobuf message of --key-schema
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    key_message: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct Encoding(Vec<(Part, Encoder)>);
+
+impl EncodingArgs {
+    pub fn has_key_schema(&self) -> bool {
+        self.key_schema.is_some()
+    }
+
+    /// Fetches the schemas.
+    ///
+    /// # Errors
+    /// There is no registry, or no such subject or version.
+    pub async fn start(&self, session: &Session) -> Result<Encoding> {
+        if self.schema.is_none() && self.key_schema.is_none() {
+            return Ok(Encoding::default());
+        }
+        let (registry, mut encoders) = (session.registry()?, Vec::new());
+        for (part, subject, version, message) in [
+            (Part::Key, &self.key_schema, self.key_schema_version, &self.key_message),
+            (Part::Value, &self.schema, self.schema_version, &self.message),
+        ] {
+            let Some(subject) = subject else { continue };
+            encoders.push((part, Encoder::new(&registry, subject, version, message.as_deref()).await?));
+        }
+        Ok(Encoding(encoders))
+    }
+}
+
+impl Encoding {
+    pub fn parts(&self) -> Vec<Part> {
+        self.0.iter().map(|(part, _)| *part).collect()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// What is null stays so.
+    ///
+    /// # Errors
+    /// A key or value that does not fit its schema.
+    pub fn encode(&self, record: &mut ParsedRecord) -> Result<()> {
+        for (part, encoder) in &self.0 {
+            // Readers would prefer it to the id in the bytes.
+            record.headers.retain(|(name, _)| name != part.header().as_bytes());
+            let content = match part {
+                Part::Key => &mut record.key,
+                Part::Value => &mut record.value,
+            };
+            let Some(bytes) = content else { continue };
+            let Encoder { subject, version, .. } = encoder;
+            let unfit = || format!("the {} does not fit version {version} of {subject}", part.name());
+            *bytes = encoder
+                .encode(&text(bytes).with_context(unfit)?)
+                .map_err(|why| anyhow!(why))
+                .with_context(unfit)?;
+        }
+        Ok(())
+    }
+}
+
+/// A whole file still has its byte order mark, and may be UTF-16.
+fn text(bytes: &[u8]) -> Result<Cow<'_, str>> {
+    Ok(match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains('\0') => text.trim_start_matches('\u{feff}').into(),
+        _ => ottla_protocol::text::decode(bytes)?.into(),
+    })
+}

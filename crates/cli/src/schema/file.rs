@@ -1,0 +1,188 @@
+//! A schema in a user's file, and its type.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use clap::{Args, ValueEnum};
+use ottla_admin::schemas::{Reference, Registry, SchemaType, Source, context};
+use ottla_protocol::settings::typed;
+use serde_json::Value;
+
+use crate::failure::unreadable;
+
+/// Far more than a registry takes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Debug, Args)]
+pub struct FileArgs {
+    /// The subject; serializers use TOPIC-value and TOPIC-key
+    pub subject: String,
+    /// The file with the schema; - is standard input
+    file: PathBuf,
+    /// By default the file's ending (.avsc, .proto) or its content tells
+    #[arg(long = "type", value_name = "TYPE", value_enum, ignore_case = true)]
+    kind: Option<TypeArg>,
+    /// A schema that it refers to: the name of the type, import or $ref, and where that is registered; by default the latest version
+    #[arg(long, value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
+    reference: Vec<Reference>,
+    /// Lets the registry normalize it, so that other spellings of it are the same schema
+    #[arg(long)]
+    pub normalize: bool,
+}
+
+/// [`SchemaType`] on the command line.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum TypeArg {
+    Avro,
+    #[value(alias = "proto")]
+    Protobuf,
+    #[value(alias = "json-schema")]
+    Json,
+}
+
+const LATEST: i32 = -1;
+
+fn reference(text: &str) -> Result<Reference, &'static str> {
+    let named = text.rsplit_once('=').filter(|(name, place)| !name.is_empty() && !place.is_empty());
+    let (name, place) = named.ok_or("say NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+    // A subject in a context has colons of its own.
+    let (subject, version) = match place.rsplit_once(':') {
+        Some((subject, "latest")) => (subject, LATEST),
+        Some((subject, number)) if number.parse::<i64>().is_ok() => (subject, super::version(number)?),
+        _ => (place, LATEST),
+    };
+    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+}
+
+impl FileArgs {
+    /// # Errors
+    /// The file cannot be read, its type is unclear, or a subject that it refers to does not exist.
+    pub async fn source(&self, registry: &Registry) -> Result<Source> {
+        let name = || {
+            if self.file == Path::new("-") {
+                "standard input".to_owned()
+            } else {
+                self.file.display().to_string()
+            }
+        };
+        let bytes = read(&self.file).with_context(|| unreadable(name()))?;
+        let text = text(&bytes).with_context(name)?;
+        let kind = match self.kind {
+            Some(TypeArg::Avro) => SchemaType::Avro,
+            Some(TypeArg::Protobuf) => SchemaType::Protobuf,
+            Some(TypeArg::Json) => SchemaType::Json,
+            None => type_of(&self.file, &text).with_context(name)?,
+        };
+        let mut references = self.reference.clone();
+        // Not every registry takes -1.
+        for reference in references.iter_mut().filter(|reference| reference.version == LATEST) {
+            let context = if reference.subject.starts_with(":.") { "" } else { context(&self.subject) };
+            let latest = registry.version(&format!("{context}{}", reference.subject), None, false).await;
+            reference.version = latest.with_context(|| format!("--reference {}", reference.name))?.version;
+        }
+        Ok(Source { kind, text, references })
+    }
+}
+
+fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+    let file: Box<dyn std::io::Read> = match path == Path::new("-") {
+        true => Box::new(std::io::stdin()),
+        false => Box::new(std::fs::File::open(typed::path(path))?),
+    };
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The same however it was saved: some registries tell schemas apart by their bytes.
+fn text(bytes: &[u8]) -> Result<String> {
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        bail!("it has more than {FILE_BYTES_MAX} bytes, too many for a schema");
+    }
+    let text = ottla_protocol::text::decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    if text.trim().is_empty() {
+        bail!("it is empty: write the schema into it");
+    }
+    Ok(text.trim_end().to_owned())
+}
+
+fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
+    match path.extension().map(|ending| ending.to_string_lossy().to_lowercase()).as_deref() {
+        Some("avsc") => return Ok(SchemaType::Avro),
+        Some("proto") => return Ok(SchemaType::Protobuf),
+        _ => {}
+    }
+    let kind = match serde_json::from_str(text) {
+        Ok(json) => type_of_json(&json),
+        Err(error) if text.trim_start().starts_with(['{', '[', '"']) => bail!("it is not JSON: {error}"),
+        Err(_) => text.contains([';', '{']).then_some(SchemaType::Protobuf),
+    };
+    kind.context("its type is not clear: say --type avro, protobuf or json")
+}
+
+/// `None` for what both have, such as `{"type": "string"}`.
+fn type_of_json(schema: &Value) -> Option<SchemaType> {
+    let Value::Object(members) = schema else {
+        return Some(if schema.is_boolean() { SchemaType::Json } else { SchemaType::Avro });
+    };
+    let of_json =
+        ["properties", "definitions", "oneOf", "anyOf", "allOf", "enum", "const", "required", "title"];
+    match schema["type"].as_str() {
+        Some("record" | "enum" | "fixed" | "map" | "int" | "long" | "float" | "double" | "bytes") => {
+            Some(SchemaType::Avro)
+        }
+        Some("object" | "integer" | "number") => Some(SchemaType::Json),
+        _ if members.keys().any(|key| key.starts_with('$') || of_json.contains(&key.as_str())) => {
+            Some(SchemaType::Json)
+        }
+        _ if members.contains_key("logicalType") => Some(SchemaType::Avro),
+        _ => members.get("items").filter(|items| !items.is_array()).and_then(type_of_json),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_is_told_by_the_ending_or_the_content_and_never_guessed() {
+        for (path, text, kind) in [
+            ("a.AVSC", r#"{"type":"string"}"#, Some("AVRO")),
+            ("a.json", r#"{"type":"string"}"#, None),
+            ("a.json", r#"{"type":"record","name":"A","fields":[]}"#, Some("AVRO")),
+            ("-", r#"["null","int"]"#, Some("AVRO")),
+            ("-", r#"{"type":"array","items":{"type":"object"}}"#, Some("JSON")),
+            ("-", r#"{"$schema":"x","type":"string"}"#, Some("JSON")),
+            ("-", "// Ours.\nmessage A {}", Some("PROTOBUF")),
+            ("-", r#"{"type":"record""#, None),
+            ("-", "hello", None),
+        ] {
+            assert_eq!(type_of(Path::new(path), text).ok().map(SchemaType::name), kind, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_the_same_however_it_is_saved() {
+        let saved = "\u{feff}// ä\r\nmessage A {}\r\n\r\n";
+        for bytes in [saved.into(), saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()] {
+            assert_eq!(text(&bytes).unwrap(), "// ä\nmessage A {}");
+        }
+    }
+
+    #[test]
+    fn a_reference_may_have_a_context_and_a_version() {
+        for (text, subject, version) in [
+            ("a=s", "s", -1),
+            ("a=s:latest", "s", -1),
+            ("a=:.eu:s", ":.eu:s", -1),
+            ("a=:.eu:s:2", ":.eu:s", 2),
+        ] {
+            assert_eq!(
+                reference(text),
+                Ok(Reference { name: "a".to_owned(), subject: subject.to_owned(), version })
+            );
+        }
+        assert!(["a", "=s", "a=", "a=s:0"].into_iter().all(|text| reference(text).is_err()));
+    }
+}
