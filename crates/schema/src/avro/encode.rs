@@ -1,0 +1,241 @@
+//! From JSON to Avro's binary encoding: Avro's own JSON, or the plain one that people write.
+
+use std::collections::{HashMap, HashSet};
+
+use super::fault::{Fault, Short, listed, shown};
+use super::model::{Described, Field, Id, Kind, Node};
+use super::unions::{Shapes, named_branch};
+use super::{Schema, java_json, steps_for};
+use crate::Error;
+use crate::json::Json;
+use crate::limits::{STEPS, deeper};
+
+/// Defaults can make a record much longer than its JSON.
+const RECORD_BYTES_MAX: usize = 64 << 20;
+/// Trying the branches of nested unions can take much longer than reading the JSON. This is allowed beyond [`STEPS`], for each of its bytes.
+const STEPS_PER_BYTE: usize = 20;
+/// The cost of a branch that was tried in vain.
+const FAULT_STEPS: usize = 10;
+
+pub(super) fn write(schema: &Schema, json: &str) -> Result<Vec<u8>, Error> {
+    let value = Json::parse(json)?;
+    let steps_left = STEPS as usize + STEPS_PER_BYTE * json.len();
+    let mut writer = Writer { nodes: &schema.nodes, body: Vec::new(), steps_left };
+    let place = Place { depth: 0, is_default: false };
+    if schema.is_bare_bytes() {
+        return Ok(writer.bytes(schema.root, &value, place)?);
+    }
+    writer.value(schema.root, &value, place)?;
+    Ok(writer.body)
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    depth: usize,
+    /// A default has no wrappers, and may have keys that its record lacks.
+    is_default: bool,
+}
+
+impl Place {
+    fn inner(self) -> Result<Self, Error> {
+        Ok(Self { depth: deeper(self.depth)?, ..self })
+    }
+}
+
+struct Writer<'a> {
+    nodes: &'a [Node],
+    body: Vec<u8>,
+    steps_left: usize,
+}
+
+impl Writer<'_> {
+    fn value(&mut self, id: Id, value: &Json, place: Place) -> Result<(), Fault> {
+        self.spend(if let Json::Number(text) | Json::String(text) = value {
+            steps_for(text.len())
+        } else {
+            1
+        })?;
+        match (&self.nodes[id].kind, value) {
+            (Kind::Union(branches), _) => self.union(id, branches, value, place),
+            (Kind::Record { fields, .. }, Json::Object(members)) => {
+                self.record(fields, members, place.inner()?)
+            }
+            (Kind::Array(id), Json::Array(items)) => {
+                let place = place.inner()?;
+                self.block(items.len())?;
+                for (index, item) in items.iter().enumerate() {
+                    self.value(*id, item, place).map_err(|fault| fault.in_item(index))?;
+                }
+                self.long(0)
+            }
+            (Kind::Map(id), Json::Object(members)) => {
+                let place = place.inner()?;
+                self.block(members.len())?;
+                for (key, value) in members {
+                    self.sized(key.as_bytes())?;
+                    self.value(*id, value, place).map_err(|fault| fault.in_field(key))?;
+                }
+                self.long(0)
+            }
+            _ => self.leaf(id, value, place),
+        }
+    }
+
+    fn leaf(&mut self, id: Id, value: &Json, place: Place) -> Result<(), Fault> {
+        let nodes = self.nodes;
+        let unfit = || unfit(nodes, id, value);
+        match (&nodes[id].kind, value) {
+            (Kind::Null, Json::Null) => Ok(()),
+            (Kind::Boolean, Json::Bool(value)) => self.put(&[u8::from(*value)]),
+            (Kind::Int, Json::Number(text)) => self.long(text.parse::<i32>().map_err(|_| unfit())?.into()),
+            (Kind::Long, Json::Number(text)) => self.long(text.parse().map_err(|_| unfit())?),
+            (Kind::Float, Json::Number(text)) => {
+                let number = text.parse::<f32>().ok().filter(|number| number.is_finite());
+                self.put(&number.ok_or_else(unfit)?.to_le_bytes())
+            }
+            (Kind::Double, Json::Number(text)) => {
+                let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
+                self.put(&number.ok_or_else(unfit)?.to_le_bytes())
+            }
+            (Kind::Float, Json::String(word)) => {
+                self.put(&(java_json::non_finite_value(word).ok_or_else(unfit)? as f32).to_le_bytes())
+            }
+            (Kind::Double, Json::String(word)) => {
+                self.put(&java_json::non_finite_value(word).ok_or_else(unfit)?.to_le_bytes())
+            }
+            (Kind::String, Json::String(text)) => self.sized(text.as_bytes()),
+            (Kind::Bytes, _) => self.sized(&self.bytes(id, value, place)?),
+            (Kind::Fixed(size), _) => {
+                self.spend(steps_for(*size))?;
+                match self.bytes(id, value, place)? {
+                    bytes if bytes.len() == *size => self.put(&bytes),
+                    bytes => Err(Fault::invalid(format!("it takes {size} bytes, not {}", bytes.len()))),
+                }
+            }
+            (Kind::Enum { symbols, .. }, Json::String(text)) => {
+                let index = symbols.iter().position(|symbol| symbol == text);
+                self.spend(index.unwrap_or(symbols.len()) * steps_for(text.len()) / 8)?;
+                self.long(index.ok_or_else(|| {
+                    let symbols = listed(symbols.iter().map(String::as_str));
+                    Fault::invalid(format!("{} is none of the symbols {symbols}", shown(value)))
+                })? as i64)
+            }
+            _ => Err(unfit()),
+        }
+    }
+
+    fn bytes(&self, id: Id, value: &Json, place: Place) -> Result<Vec<u8>, Fault> {
+        let node = &self.nodes[id];
+        match (value, node.decimal) {
+            (Json::Number(number), Some(decimal)) => {
+                decimal.bytes(number, if let Kind::Fixed(size) = node.kind { Some(size) } else { None })
+            }
+            // As bytes, which Avro's own JSON makes of it, this would silently be another number.
+            (Json::String(text), Some(_))
+                if !place.is_default && text.contains('.') && text.parse::<f64>().is_ok() =>
+            {
+                Err(Fault::invalid(format!("write the decimal {} without quotes", Short(text))))
+            }
+            (Json::String(text), _) => text
+                .chars()
+                .map(u8::try_from)
+                .collect::<Result<_, _>>()
+                .map_err(|_| Fault::invalid("bytes are written as the characters \\u0000 to \\u00FF")),
+            _ => Err(unfit(self.nodes, id, value)),
+        }
+    }
+
+    fn record(&mut self, fields: &[Field], members: &[(String, Json)], place: Place) -> Result<(), Fault> {
+        let names = members.iter().map(|(key, _)| key).chain(fields.iter().map(|field| &field.name));
+        self.spend(names.map(|name| steps_for(name.len())).sum())?;
+        let given: HashMap<_, _> = members.iter().map(|(key, value)| (key, value)).collect();
+        let values: Vec<_> = fields.iter().map(|field| given.get(&field.name)).collect();
+        if !place.is_default && values.iter().flatten().count() < members.len() {
+            let known: HashSet<_> = fields.iter().map(|field| &field.name).collect();
+            if let Some((key, _)) = members.iter().find(|(key, _)| !known.contains(key)) {
+                return Err(Fault::invalid("the schema has no such field").in_field(key));
+            }
+        }
+        for (field, value) in fields.iter().zip(values) {
+            let written = match (value, &field.default) {
+                (Some(value), _) => self.value(field.node, value, place),
+                (None, Some(default)) => self.value(field.node, default, Place { is_default: true, ..place }),
+                (None, None) => Err(Fault::invalid("it is missing, and has no default")),
+            };
+            written.map_err(|fault| fault.in_field(&field.name))?;
+        }
+        Ok(())
+    }
+
+    /// Takes the branch that a wrapper names, or else the first that the value fits. The fault is that of the branch that got furthest.
+    fn union(&mut self, id: Id, branches: &[Id], value: &Json, place: Place) -> Result<(), Fault> {
+        let nodes = self.nodes;
+        self.spend(branches.len() / 8)?;
+        let wrapped = match value {
+            Json::Object(members) if members.len() == 1 && !place.is_default => {
+                let (key, inner) = &members[0];
+                self.spend(branches.len() * steps_for(key.len()) / 8)?;
+                named_branch(nodes, branches, key).map(|index| (index, inner))
+            }
+            _ => None,
+        };
+        let shapes = Shapes::of_value(value);
+        let has_shape = |index: &usize| shapes.overlap(Shapes::of_type(&nodes[branches[*index]]));
+        let is_word = value.as_str().and_then(java_json::non_finite_value).is_some();
+        let takes_word =
+            |index: &usize| is_word && matches!(nodes[branches[*index]].kind, Kind::Float | Kind::Double);
+        let bare = (0..branches.len()).filter(has_shape).chain((0..branches.len()).filter(takes_word));
+        let (size_before, mut furthest) = (self.body.len(), None::<Fault>);
+        for (index, value) in wrapped.into_iter().chain(bare.map(|index| (index, value))) {
+            self.long(index as i64)?;
+            match self.value(branches[index], value, place) {
+                Err(fault) if !fault.is_limit() => {
+                    self.spend(FAULT_STEPS + fault.depth())?;
+                    self.body.truncate(size_before);
+                    furthest = furthest.filter(|furthest| furthest.depth() >= fault.depth()).or(Some(fault));
+                }
+                outcome => return outcome,
+            }
+        }
+        Err(furthest.unwrap_or_else(|| unfit(nodes, id, value)))
+    }
+
+    /// All items are in one block, and no items in none.
+    fn block(&mut self, count: usize) -> Result<(), Fault> {
+        if count > 0 { self.long(count as i64) } else { Ok(()) }
+    }
+
+    fn sized(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        self.long(bytes.len() as i64)?;
+        self.put(bytes)
+    }
+
+    fn long(&mut self, number: i64) -> Result<(), Fault> {
+        let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
+        while zigzag >= 0x80 {
+            self.body.push(zigzag as u8 | 0x80);
+            zigzag >>= 7;
+        }
+        self.put(&[zigzag as u8])
+    }
+
+    fn put(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        if self.body.len() + bytes.len() > RECORD_BYTES_MAX {
+            return Err(Fault::limit(format!("the record would have more than {RECORD_BYTES_MAX} bytes")));
+        }
+        self.body.extend_from_slice(bytes);
+        self.spend(steps_for(bytes.len()) - 1)
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), Fault> {
+        let left = self.steps_left.checked_sub(steps);
+        self.steps_left = left.ok_or_else(|| {
+            Fault::limit("filling in defaults and trying the branches of unions takes too many steps")
+        })?;
+        Ok(())
+    }
+}
+
+fn unfit(nodes: &[Node], id: Id, value: &Json) -> Fault {
+    Fault::invalid(format!("{} does not suit the type {}", shown(value), Described(nodes, id)))
+}

@@ -1,0 +1,105 @@
+//! Avro, as Java's Avro 1.12 reads and prints it in Confluent's registry.
+
+mod compatibility;
+mod decimal;
+mod decode;
+mod defaults;
+mod encode;
+mod fault;
+mod java_json;
+mod model;
+mod parse;
+mod print;
+mod unions;
+
+use crate::limits::{self, Steps};
+use crate::{Error, Import, Incompatibility};
+use model::{Id, Kind, Node};
+use print::Form;
+
+#[derive(Debug)]
+pub(crate) struct Schema {
+    nodes: Vec<Node>,
+    root: Id,
+    /// The roots of the imports. Texts only name them, but spell out the other types that they take from there.
+    imported: Vec<Id>,
+    canonical_text: String,
+    /// Why one of its names is not allowed in a new schema.
+    lax_name: Option<String>,
+}
+
+impl Schema {
+    pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, Error> {
+        let mut parser = parse::Parser::new();
+        let mut imported = Vec::new();
+        for import in imports {
+            let within = |reason| format!("in its reference {}: {reason}", fault::Short(import.name));
+            imported.push(parser.document(import.text).map_err(|error| fault::reworded(error, within))?);
+        }
+        let root = parser.document(text)?;
+        let (nodes, lax_name) = parser.finish();
+        // A type is printed where it is first used, which can make this text deeper and longer than the one that was read.
+        let canonical_text = print::text(&nodes, root, &imported, Form::Canonical)?;
+        if canonical_text.len() > limits::SCHEMA_BYTES {
+            let (size, limit) = (canonical_text.len(), limits::SCHEMA_BYTES);
+            return Err(Error::Limit(format!("its canonical text has {size} bytes, and may have {limit}")));
+        }
+        Ok(Self { nodes, root, imported, canonical_text, lax_name })
+    }
+
+    pub(crate) fn check_new(&self) -> Result<(), Error> {
+        match &self.lax_name {
+            Some(reason) => Err(Error::Invalid(reason.clone())),
+            None => defaults::check(&self.nodes),
+        }
+    }
+
+    pub(crate) fn canonical_text(&self) -> String {
+        self.canonical_text.clone()
+    }
+
+    pub(crate) fn normalized_text(&self) -> String {
+        print::text(&self.nodes, self.root, &self.imported, Form::Normalized)
+            .expect("it is no deeper than the canonical text")
+    }
+
+    pub(crate) fn formatted_text(&self, format: &str) -> Result<Option<String>, Error> {
+        let is_resolved = format.eq_ignore_ascii_case("resolved");
+        is_resolved.then(|| print::text(&self.nodes, self.root, &[], Form::Canonical)).transpose()
+    }
+
+    pub(crate) fn incompatibilities(
+        &self,
+        writer: &Self,
+        steps: &mut Steps,
+    ) -> Result<Vec<Incompatibility>, Error> {
+        compatibility::incompatibilities(self, writer, steps)
+    }
+
+    pub(crate) fn record_name(&self) -> Option<String> {
+        let root = &self.nodes[self.root];
+        matches!(root.kind, Kind::Record { .. }).then(|| root.label().to_owned())
+    }
+
+    pub(crate) fn validate(&self, body: &[u8]) -> Result<(), Error> {
+        decode::read::<false>(self, body).map(drop)
+    }
+
+    pub(crate) fn decode(&self, body: &[u8]) -> Result<String, Error> {
+        decode::read::<true>(self, body)
+    }
+
+    pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, Error> {
+        encode::write(self, json)
+    }
+
+    /// Confluent's serializers write a record whose whole schema is `bytes` as it is, without its length.
+    fn is_bare_bytes(&self) -> bool {
+        matches!(self.nodes[self.root].kind, Kind::Bytes)
+    }
+}
+
+/// The cost of comparing or hashing a text of this size.
+fn steps_for(bytes: usize) -> usize {
+    1 + bytes / 64
+}
