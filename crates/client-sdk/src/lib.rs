@@ -63,7 +63,7 @@ pub use admin::{
     EligibleReplicas, ErrorFilter, Feature, Finding, FutureReplica, GroupEvent, GroupExplanation,
     GroupListing, GroupMember, GroupType, ListedTransaction, LogDirectory, NewPartitions, NewTopic,
     OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity, QuotaKey, QuotaName,
-    Reassignment, RememberedError, Report, Resource, ShareOffset, TopicWriter, User,
+    Reassignment, RegistryResponse, RememberedError, Report, Resource, ShareOffset, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

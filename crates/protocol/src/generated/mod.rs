@@ -22,6 +22,7 @@ pub mod assign_replicas_to_dirs;
 pub mod auto_create_topics;
 pub mod broker_heartbeat;
 pub mod broker_registration;
+pub mod call_registry;
 pub mod commit_copied_offsets;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
@@ -293,6 +294,8 @@ pub enum ApiKey {
     CommitCopiedOffsets = 1015,
     /// Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.
     ExplainBroker = 1016,
+    /// Carries a request of the schema registry's REST API, with the rights of the connection's principal. Brokers also use it to forward writes to the leader of `_schemas`, and to read that topic there.
+    CallRegistry = 1017,
 }
 
 impl ApiKey {
@@ -391,6 +394,7 @@ impl ApiKey {
         Self::AlterCopies,
         Self::CommitCopiedOffsets,
         Self::ExplainBroker,
+        Self::CallRegistry,
     ];
 
     /// The API with this key, if it is defined.
@@ -490,6 +494,7 @@ impl ApiKey {
             1014 => Self::AlterCopies,
             1015 => Self::CommitCopiedOffsets,
             1016 => Self::ExplainBroker,
+            1017 => Self::CallRegistry,
             _ => return None,
         })
     }
@@ -597,6 +602,7 @@ impl ApiKey {
             Self::AlterCopies => "AlterCopies",
             Self::CommitCopiedOffsets => "CommitCopiedOffsets",
             Self::ExplainBroker => "ExplainBroker",
+            Self::CallRegistry => "CallRegistry",
         }
     }
 
@@ -697,6 +703,7 @@ impl ApiKey {
             Self::AlterCopies => Some((0, 0)),
             Self::CommitCopiedOffsets => Some((0, 0)),
             Self::ExplainBroker => Some((0, 0)),
+            Self::CallRegistry => Some((0, 0)),
         }
     }
 
@@ -797,6 +804,7 @@ impl ApiKey {
             Self::AlterCopies => Some((0, 0)),
             Self::CommitCopiedOffsets => Some((0, 0)),
             Self::ExplainBroker => Some((0, 0)),
+            Self::CallRegistry => Some((0, 0)),
         }
     }
 
@@ -897,6 +905,7 @@ impl ApiKey {
             Self::AlterCopies => (0, 0),
             Self::CommitCopiedOffsets => (0, 0),
             Self::ExplainBroker => (0, 0),
+            Self::CallRegistry => (0, 0),
         }
     }
 
@@ -997,6 +1006,7 @@ impl ApiKey {
             Self::AlterCopies => Some(0),
             Self::CommitCopiedOffsets => Some(0),
             Self::ExplainBroker => Some(0),
+            Self::CallRegistry => Some(0),
         }
     }
 

@@ -21,6 +21,7 @@ mod assign_replicas_to_dirs;
 mod auto_create_topics;
 mod broker_heartbeat;
 mod broker_registration;
+mod call_registry;
 mod commit_copied_offsets;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -145,6 +146,8 @@ pub static ALL: &[&Schema] = &[
     &broker_heartbeat::BROKER_HEARTBEAT_RESPONSE,
     &broker_registration::BROKER_REGISTRATION_REQUEST,
     &broker_registration::BROKER_REGISTRATION_RESPONSE,
+    &call_registry::CALL_REGISTRY_REQUEST,
+    &call_registry::CALL_REGISTRY_RESPONSE,
     &commit_copied_offsets::COMMIT_COPIED_OFFSETS_REQUEST,
     &commit_copied_offsets::COMMIT_COPIED_OFFSETS_RESPONSE,
     &consumer_group_describe::CONSUMER_GROUP_DESCRIBE_REQUEST,
