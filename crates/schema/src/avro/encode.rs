@@ -106,7 +106,7 @@ impl Writer<'_> {
             (Kind::String, Json::String(text)) => self.sized(text.as_bytes()),
             (Kind::Bytes, _) => self.sized(&self.bytes(id, value, place)?),
             (Kind::Fixed(size), _) => {
-                self.spend(steps_for(*size))?;
+                self.check_room(*size)?;
                 match self.bytes(id, value, place)? {
                     bytes if bytes.len() == *size => self.put(&bytes),
                     bytes => Err(Fault::invalid(format!("it takes {size} bytes, not {}", bytes.len()))),
@@ -153,7 +153,7 @@ impl Writer<'_> {
         if !place.is_default && values.iter().flatten().count() < members.len() {
             let known: HashSet<_> = fields.iter().map(|field| &field.name).collect();
             if let Some((key, _)) = members.iter().find(|(key, _)| !known.contains(key)) {
-                return Err(Fault::invalid("the schema has no such field").in_field(key));
+                return Err(Fault::invalid(format!("the schema has no field {}", Short(key))));
             }
         }
         for (field, value) in fields.iter().zip(values) {
@@ -220,11 +220,16 @@ impl Writer<'_> {
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        if self.body.len() + bytes.len() > RECORD_BYTES_MAX {
-            return Err(Fault::limit(format!("the record would have more than {RECORD_BYTES_MAX} bytes")));
-        }
+        self.check_room(bytes.len())?;
         self.body.extend_from_slice(bytes);
         self.spend(steps_for(bytes.len()) - 1)
+    }
+
+    fn check_room(&self, size: usize) -> Result<(), Fault> {
+        if self.body.len() + size > RECORD_BYTES_MAX {
+            return Err(Fault::limit(format!("the record would have more than {RECORD_BYTES_MAX} bytes")));
+        }
+        Ok(())
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Fault> {

@@ -85,8 +85,20 @@ impl Parser {
         }
         let name = self.name(written, namespace)?;
         let known = |name: &Name| self.names.get(name).filter(|(_, state)| *state != State::Used);
-        if let Some((id, _)) = known(&name).or_else(|| known(&Name::new(written, ""))) {
-            return Ok(*id);
+        if let Some(&(id, _)) = known(&name) {
+            return Ok(id);
+        }
+        if let Some(&(id, state)) = known(&Name::new(written, "")) {
+            // Java's Avro has read this only up to 1.11.
+            if state == State::BeingDefined {
+                self.lax_name.get_or_insert_with(|| {
+                    format!(
+                        "{} has no namespace, so that its parts that have one cannot name it",
+                        Short(written)
+                    )
+                });
+            }
+            return Ok(id);
         }
         self.early.push(name.clone());
         Ok(self.place(&name).0)
