@@ -5,12 +5,9 @@ pub mod group;
 pub mod progress;
 pub mod topic;
 
-use std::time::Duration;
-
 use ottla_protocol::settings::typed::{distance, letters};
 
-use crate::times::now_ms;
-use crate::units::duration_in_sentence;
+use crate::times::ago;
 
 /// Something that is wrong with a group or a topic, as in [`ottla_client_sdk::Finding`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +45,6 @@ fn differ_by_affix(name: &str, other: &str) -> bool {
             || long.strip_suffix(short).is_some_and(|rest| rest.ends_with(is_separator))
     };
     extends(name, other) || extends(other, name)
-}
-
-/// `3 min ago`
-fn ago(timestamp_ms: i64) -> String {
-    let ms = now_ms().saturating_sub(timestamp_ms).try_into().unwrap_or(0);
-    format!("{} ago", duration_in_sentence(Duration::from_millis(ms)))
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
 use ottla_admin::refusals::{self, Refusals};
-use ottla_admin::times::now_ms;
-use ottla_admin::units::{count_text, duration_text};
+use ottla_admin::times::ago;
+use ottla_admin::units::count_text;
 use ottla_client_sdk::{Error, ErrorFilter, RememberedError};
 
 use crate::format;
@@ -90,13 +90,6 @@ pub(crate) fn row(visit: &Visit, one: &RememberedError, doubt: Option<&str>) -> 
             td.num { (count_text(count(one))) }
             td.num { (ago(one.last_timestamp_ms)) div.muted.small { "first " (format::short_time(one.first_timestamp_ms)) } }
         }
-    }
-}
-
-pub(crate) fn ago(timestamp_ms: i64) -> String {
-    match now_ms().saturating_sub(timestamp_ms) {
-        ..2_000 => "just now".to_owned(),
-        ms => format!("{} ago", duration_text(ms)),
     }
 }
 

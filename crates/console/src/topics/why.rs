@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_admin::refusals;
+use ottla_admin::times::ago;
 use ottla_admin::why::topic::TopicWhy;
 use ottla_client_sdk::TopicWriter;
 
@@ -9,7 +10,7 @@ use super::{Tab, frame};
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::table::Table;
 use crate::visit::Visit;
-use crate::{errors, format, why};
+use crate::{format, why};
 
 const REFRESH_SECONDS: u32 = 10;
 const WRITERS_MAX: usize = 200;
@@ -62,7 +63,7 @@ fn writers_table(visit: &Visit, writers: Option<Vec<TopicWriter>>) -> Markup {
                 td.mono { (one.host) }
                 td { (one.user) }
                 td { (one.transactional_id.as_deref().unwrap_or(format::UNKNOWN)) }
-                td.num { (errors::ago(one.last_timestamp_ms)) }
+                td.num { (ago(one.last_timestamp_ms)) }
             }
         }
         @if writers.len() > WRITERS_MAX { tr { td.muted colspan="5" { "and " (writers.len() - WRITERS_MAX) " more" } } }
