@@ -12,6 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use ottla_admin::schemas::{Decoder, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
@@ -175,8 +176,13 @@ impl Gate {
             return go_to("/");
         }
 
+        let client = session.client().await?;
+        let registry = Registry::new(&client, self.console.registry.as_ref());
+        let decoder = session.decoder.get_or_init(|| Arc::new(Decoder::new(registry.clone()))).clone();
         let visit = Visit {
-            client: session.client().await?,
+            client,
+            registry,
+            decoder,
             query,
             form,
             read_only: *read_only,

@@ -15,6 +15,7 @@ pub(crate) enum Icon {
     Plus,
     Quotas,
     Rights,
+    Schemas,
     Search,
     Send,
     Theme,
@@ -43,6 +44,9 @@ impl Render for Icon {
             Icon::Quotas => "M3.2 13a6.25 6.25 0 1 1 9.6 0M8 9.5l2.75-3.25",
             Icon::Rights => {
                 "M8 1.75l5.25 2v4c0 3.2-2.2 5.4-5.25 6.5c-3.05-1.1-5.25-3.3-5.25-6.5v-4zM6 7.9l1.5 1.5 2.6-3"
+            }
+            Icon::Schemas => {
+                "M6 2.25c-3.5 0-.5 5.75-3.75 5.75c3.25 0 .25 5.75 3.75 5.75M10 2.25c3.5 0 .5 5.75 3.75 5.75c-3.25 0-.25 5.75-3.75 5.75"
             }
             Icon::Search => "M7 2.5a4.5 4.5 0 1 0 .01 0M10.3 10.3l3.4 3.4",
             Icon::Send => "M14 2l-12 4.5 5 2.5 2.5 5zM14 2l-7 7",

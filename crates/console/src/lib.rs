@@ -20,6 +20,7 @@ mod overview;
 mod page;
 mod records;
 mod refusal;
+mod schemas;
 mod sessions;
 mod settings;
 mod table;
@@ -36,6 +37,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
+use ottla_admin::schemas::Remote;
 use ottla_client_sdk::SaslMechanism;
 use tokio::net::TcpListener;
 
@@ -62,6 +64,8 @@ pub enum Admission {
 pub struct Console {
     /// How to reach the cluster. A login in here is that of every visitor, unless they log in themselves.
     pub client: ClientOptions,
+    /// Another schema registry than the cluster's. A login in here is that of every visitor.
+    pub registry: Option<Remote>,
     /// What the operator calls the cluster. Its id is shown in any case.
     pub name: Option<String>,
     /// Who is let in.
@@ -84,6 +88,7 @@ impl Console {
             .merge(brokers::routes())
             .merge(topics::routes())
             .merge(records::routes())
+            .merge(schemas::routes())
             .merge(groups::routes())
             .merge(transactions::routes())
             .merge(errors::routes())

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use ottla_admin::error::PlanError;
+use ottla_admin::schemas::RegistryError;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Error, ErrorCode};
 
@@ -21,6 +22,7 @@ pub(crate) enum Section {
     Overview,
     Brokers,
     Topics,
+    Schemas,
     Groups,
     Transactions,
     Errors,
@@ -134,6 +136,24 @@ impl From<PlanError> for Failure {
             PlanError::NotFound(text) => Failure::not_found(text),
             PlanError::Invalid(text) => Failure::bad_request(text),
             PlanError::Client(error) => error.into(),
+        }
+    }
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Failure {
+        let text = error.to_string();
+        match error {
+            RegistryError::Client(error) => Error::clone(&error).into(),
+            RegistryError::Absent(_) => Failure::new(StatusCode::NOT_FOUND, "No schema registry", text),
+            RegistryError::Refused { .. } if error.is_not_found() => Failure::not_found(text),
+            RegistryError::Refused { .. } if error.is_denied() => Failure::forbidden(text),
+            RegistryError::Refused { status: ..500, .. } | RegistryError::Unusable(_) => {
+                Failure::bad_request(text)
+            }
+            RegistryError::Refused { .. } | RegistryError::Unreachable(_) => {
+                Failure::new(StatusCode::BAD_GATEWAY, "The registry does not answer", text)
+            }
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The pages about a topic's records.
 
+mod content;
 mod draft;
+mod encoding;
 mod export;
 mod list;
 mod payload;
@@ -19,6 +21,7 @@ use maud::{Markup, html};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
+pub(crate) use self::payload::{highlighted, plain_text};
 use crate::page::Failure;
 use crate::visit::{Fields, Visit};
 

@@ -1,12 +1,13 @@
 //! Visitors' sessions: each has a client of its own, and is known to the browser by a cookie.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::schemas::Decoder;
 use ottla_client_sdk::{Client, ClientOptions, Error};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::OnceCell;
@@ -49,6 +50,7 @@ pub(crate) struct Session {
     pub memory: Mutex<Vec<Box<dyn Any + Send>>>,
     /// As the cluster has last told it.
     pub cluster_id: Mutex<Option<String>>,
+    pub decoder: OnceLock<Arc<Decoder>>,
     pub options: ClientOptions,
     client: OnceCell<Client>,
 }
@@ -56,8 +58,18 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(options: ClientOptions, user: Option<String>) -> Session {
         let (id, form_token) = (random_token(), random_token());
-        let (message, memory, cluster_id) = Default::default();
-        Session { id, form_token, user, message, memory, cluster_id, options, client: OnceCell::new() }
+        let (message, memory, cluster_id, decoder) = Default::default();
+        Session {
+            id,
+            form_token,
+            user,
+            message,
+            memory,
+            cluster_id,
+            decoder,
+            options,
+            client: OnceCell::new(),
+        }
     }
 
     /// Connects if that has not succeeded yet.

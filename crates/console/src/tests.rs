@@ -1,6 +1,7 @@
 //! The protections, through the gate. The cluster is a script that answers the two requests of a connection.
 
 mod pages;
+mod schemas;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -58,6 +59,10 @@ struct Answer {
 
 impl Browser {
     async fn of(admission: Admission, read_only: bool) -> Browser {
+        Browser::with_registry(admission, read_only, None).await
+    }
+
+    async fn with_registry(admission: Admission, read_only: bool, registry: Option<Remote>) -> Browser {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::options(&listener.local_addr().unwrap().to_string());
         tokio::spawn(cluster(listener));
@@ -77,12 +82,13 @@ impl Browser {
         };
         let pages =
             Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
-        let pages = pages.merge(pages::routes());
+        let pages = pages.merge(pages::routes()).merge(crate::schemas::routes());
         let name = Some("<b>shop".to_owned());
         let hosts = vec!["kafka.example".to_owned()];
         let is_trusted = Box::new(|peer| peer == IpAddr::from(TRUSTED));
         let routes =
-            Console { client, name, admission, base: "/console", hosts, is_trusted, read_only }.around(pages);
+            Console { client, registry, name, admission, base: "/console", hosts, is_trusted, read_only }
+                .around(pages);
         Browser { routes, peer: [127, 0, 0, 1], cookie: String::new(), entered }
     }
 
@@ -233,8 +239,16 @@ async fn a_console_without_a_login_answers_no_proxy_unless_hosts_are_named() {
     assert_eq!(browser.send("GET", "/", &proxied, "").await.status, 200);
     let (client, admission) = (Client::options(""), Admission::Open);
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
-    let console =
-        Console { client, name: None, admission, base: "/console", hosts, is_trusted, read_only: false };
+    let console = Console {
+        client,
+        registry: None,
+        name: None,
+        admission,
+        base: "/console",
+        hosts,
+        is_trusted,
+        read_only: false,
+    };
     browser.routes = console.routes();
     assert_eq!(browser.get(asset).await.status, 200);
     for path in [asset, "/topics"] {

@@ -6,6 +6,7 @@ mod figures;
 mod list;
 mod partitions;
 mod purge;
+mod safeguards;
 mod settings;
 mod why;
 
@@ -16,12 +17,16 @@ use ottla_admin::copies;
 use ottla_admin::health::Trouble;
 use ottla_client_sdk::{Partition, Topic};
 
+use self::safeguards::Safeguards;
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::schemas;
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
 
 const CLOSED: &str = "Closed by a copy";
+/// How many of its subjects a topic's pages name.
+const SUBJECTS_MAX: usize = 4;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -64,18 +69,36 @@ pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Mark
         .filter(|(tab, ..)| *tab != Tab::Send || !visit.read_only)
         .map(|(tab, label, path, key)| (label, visit.link(path, &[(key, name)]), tab == current))
         .collect();
-    let is_closed = copies::closed(&visit.admin()).await.contains(topic.name.as_str());
+    let admin = visit.admin();
+    let (closed, safeguards, mut subjects) =
+        tokio::join!(copies::closed(&admin), Safeguards::of(visit, name), schemas::subjects(visit));
+    subjects.retain(|subject| schemas::topic_of(subject) == Some(name));
+    let badges = safeguards.badges(visit, name);
     let body = html! {
-        @if is_closed { (page::notice(Tone::Warn, html! { strong { (CLOSED) ". " } (copies::CLOSED_MEANING) " " (with_code(copies::CLOSED_REMEDY)) })) }
+        @if closed.contains(name) { (page::notice(Tone::Warn, html! { strong { (CLOSED) ". " } (copies::CLOSED_MEANING) " " (with_code(copies::CLOSED_REMEDY)) })) }
         (page::tabs(&tabs))
         (body)
     };
     let purge = html! {
-        @if !visit.read_only && !topic.is_internal {
+        @if !visit.read_only && !topic.is_internal && !safeguards.is_protected() {
             a.button href=(visit.link("/topic/purge", &[("name", name)])) { (Icon::Trash) "Purge…" }
         }
     };
-    Page::new(Section::Topics, name, body).parent("Topics", visit.link("/topics", &[])).actions(purge)
+    let page =
+        Page::new(Section::Topics, name, body).parent("Topics", visit.link("/topics", &[])).actions(purge);
+    if subjects.is_empty() && badges.is_empty() {
+        return page;
+    }
+    page.subtitle(html! {
+        div.row {
+            @if !subjects.is_empty() { "Schemas:" }
+            @for subject in subjects.iter().take(SUBJECTS_MAX) { (schemas::subject_link(visit, subject)) }
+            @if subjects.len() > SUBJECTS_MAX {
+                a href=(visit.link("/schemas", &[("q", &format!("{name}-"))])) { "and " (subjects.len() - SUBJECTS_MAX) " more" }
+            }
+            @for badge in badges { (badge) }
+        }
+    })
 }
 
 /// A page that asks before it changes a topic.

@@ -6,6 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use ottla_admin::schemas::{Decoder, Registry};
 use ottla_client_sdk::{Admin, Client};
 
 use crate::page::Failure;
@@ -42,6 +43,11 @@ impl Fields {
         number.map_err(|_| Failure::bad_request(format!("The field \"{name}\" takes a whole number.")))
     }
 
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.0.retain(|(key, _)| key != name);
+        self.0.push((name.to_owned(), value.to_owned()));
+    }
+
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
@@ -51,6 +57,9 @@ impl Fields {
 pub(crate) struct Visit {
     /// With the visitor's own login.
     pub client: Client,
+    pub registry: Registry,
+    /// It remembers the schemas that this session may read, and serves no other.
+    pub decoder: Arc<Decoder>,
     pub query: Fields,
     pub form: Fields,
     pub read_only: bool,

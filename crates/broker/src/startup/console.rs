@@ -76,6 +76,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
     let proxies = settings.trusted_proxies.clone();
     Some(Console {
         client,
+        registry: None,
         name: Some(advertised.unwrap_or_else(|| own.to_string())),
         admission,
         base: PATH,

@@ -2,15 +2,16 @@
 
 use ottla_admin::record_json::{Header, ParsedRecord, headers_text, parse_headers};
 
+use super::encoding::{ORIGINAL, SUBJECT};
 use super::view::{hex, parse_hex};
 use crate::page::Failure;
 use crate::visit::Fields;
 
-/// Without the partition, which only the topic can judge.
+/// Without the partition, which only the topic can judge. JSON for a schema stays text.
 pub(super) fn parse(fields: &Fields) -> Result<ParsedRecord, Failure> {
     let bytes = |name: &str| match fields.text(&format!("{name}_as")) {
         // Browsers send each line break as CRLF, though it was typed as LF.
-        "" => Ok(fields.text(name).replace("\r\n", "\n").into_bytes()),
+        "" | SUBJECT | ORIGINAL => Ok(fields.text(name).replace("\r\n", "\n").into_bytes()),
         "hex" => parse_hex(fields.text(name)).ok_or_else(|| {
             Failure::bad_request(format!(
                 "The {name} is not hex: write two digits for each byte, as in ca fe 00."
@@ -19,7 +20,7 @@ pub(super) fn parse(fields: &Fields) -> Result<ParsedRecord, Failure> {
         _ => Err(Failure::bad_request(format!("Write the {name} as text or as hex."))),
     };
     let (has_key, is_tombstone) =
-        (fields.get("key").or(fields.get("key_as")).is_some(), fields.get("tombstone").is_some());
+        (fields.get("key").is_some() || fields.text("key_as") == "hex", fields.get("tombstone").is_some());
     if is_tombstone && fields.get("value").is_some() {
         return Err(Failure::bad_request("A tombstone has no value. Clear the value, or untick Tombstone."));
     }

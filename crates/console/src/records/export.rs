@@ -3,16 +3,18 @@
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use ottla_admin::record_json::JsonRecord;
+use ottla_admin::schemas::Part;
 use ottla_admin::times::time_text;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 
+use super::content::{Content, Contents};
 use super::counted;
 use super::read::{Limits, memory_bytes};
 use super::scan::{Direction, Row};
 use super::selection::{Selection, cursor_after, offsets_count};
 use super::standing::Standing;
-use super::view::{Shown, View, Views, hex};
+use super::view::{Shown, View, hex};
 use crate::page::Failure;
 use crate::visit::Visit;
 
@@ -33,17 +35,17 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
     let selection = Selection::of(&visit, &topic)?;
     let (ranges, direction) = selection.ranges().await?;
-    let line = |row: &Row<ConsumerRecord>| {
-        if is_csv { csv_line(row, selection.views) } else { json_line(row) + "\n" }
+    let line = |row: &Row<(ConsumerRecord, Contents)>| {
+        if is_csv { csv_line(row) } else { json_line(row) + "\n" }
     };
-    let pick = |record: &ConsumerRecord| {
-        selection.search.in_record(record, selection.views)?;
+    let pick = |record: &ConsumerRecord, contents: Contents| {
+        selection.search.in_record(record, &contents)?;
         // Escapes make a line up to six times as large as its record.
-        let row = Row::of(record, record.detached());
+        let row = Row::of(record, (record.detached(), contents));
         let bytes = line(&row).len().max(memory_bytes(record));
         Some((row.content, bytes))
     };
-    let mut reading = selection.reader.page(ranges, direction, LIMITS, pick).await;
+    let mut reading = selection.reader.page(ranges, direction, LIMITS, &selection.decoding, pick).await;
     if let Some(error) = reading.error {
         return Err(error.into());
     }
@@ -69,6 +71,10 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     if selection.warning.is_some() {
         summary += " Some partitions are left out.";
     }
+    // A header holds only ASCII, and so not the reason.
+    if selection.decoding.remark().is_some() {
+        summary += " Some records that seem to name a schema are not decoded; their pages say why.";
+    }
     let is_complete = reading.left.is_empty() && selection.warning.is_none();
     let name =
         format!("{}-records{}.{ending}", topic.name.as_str(), if is_complete { "" } else { "-incomplete" });
@@ -81,14 +87,17 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     Ok((head, told, file).into_response())
 }
 
-/// What `ottla produce --json` reads.
-pub(super) fn json_line(row: &Row<ConsumerRecord>) -> String {
-    let record = JsonRecord::from(&row.content).with_transaction(row.standing.map(Standing::word));
+/// What `ottla produce --json` reads. What is decoded stands beside its bytes.
+pub(super) fn json_line(row: &Row<(ConsumerRecord, Contents)>) -> String {
+    let (record, Contents { key, value }) = &row.content;
+    let record = JsonRecord::from(record).with_transaction(row.standing.map(Standing::word));
+    let record = record.beside_decoded(Part::Key, &key.decoded).beside_decoded(Part::Value, &value.decoded);
     serde_json::to_string(&record).expect("its keys are text")
 }
 
-fn csv_line(row: &Row<ConsumerRecord>, views: Views) -> String {
-    let record = &row.content;
+fn csv_line(row: &Row<(ConsumerRecord, Contents)>) -> String {
+    let (record, Contents { key, value }) = &row.content;
+    let cell = |content: &Content| payload_cell(content.bytes(record), content.view());
     let header = |(name, value): (&[u8], Option<&[u8]>)| {
         let parts = [Some(name), value].into_iter().flatten().map(|part| plain(View::Auto.show(part).0));
         parts.collect::<Vec<_>>().join("=")
@@ -99,8 +108,8 @@ fn csv_line(row: &Row<ConsumerRecord>, views: Views) -> String {
         row.offset.to_string(),
         time_text(row.timestamp_ms).filter(|_| row.timestamp_ms >= 0).unwrap_or_default(),
         row.timestamp_ms.to_string(),
-        payload_cell(record.key(), views.key),
-        payload_cell(record.value(), views.value),
+        cell(key),
+        cell(value),
         if headers.is_empty() { headers } else { text_cell(&headers) },
         row.standing.map_or("", Standing::word).to_owned(),
     ];

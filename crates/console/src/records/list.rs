@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{ConsumerRecord, Position, Topic};
 
+use super::content::{Content, Contents};
 use super::read::{Limits, Reading, size_bytes};
 use super::scan::{Direction, Ranges, Row};
 use super::selection::{Selection, cursor_after, offsets_count, parse_cursor, write_cursor};
@@ -17,6 +18,7 @@ use crate::page::{self, Failure, Page, Tone};
 use crate::table::{Key, Table};
 use crate::topics::{Tab, frame};
 use crate::visit::Visit;
+use crate::why::with_code;
 
 /// Rows keep only the beginning of a record.
 const LIMITS: Limits = Limits { rows: 50, kept_bytes: usize::MAX };
@@ -32,6 +34,8 @@ const SELECTING: [&str; 8] =
 struct Preview {
     key: Markup,
     value: Markup,
+    /// About the schemas of key and value.
+    tags: [Option<Markup>; 2],
     /// The one that matches the search.
     header: Option<Markup>,
     /// By which key and value are sorted.
@@ -69,7 +73,7 @@ pub(super) async fn news(visit: Visit) -> Result<Markup, Failure> {
     if offsets_count(&ranges) == 0 {
         tokio::time::sleep(TAIL_PAUSE).await;
     }
-    let reading = read(&selection, ranges, Direction::Backward).await;
+    let reading = read(&visit, &selection, ranges, Direction::Backward).await;
     if let Some(error) = reading.error {
         return Err(error.into());
     }
@@ -88,7 +92,7 @@ pub(super) async fn news(visit: Visit) -> Result<Markup, Failure> {
 async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     let selection = Selection::of(visit, topic)?;
     let (ranges, direction) = selection.ranges().await?;
-    let mut reading = read(&selection, ranges, direction).await;
+    let mut reading = read(visit, &selection, ranges, direction).await;
     if let Some(error) = reading.error.as_ref().filter(|_| reading.rows.is_empty()) {
         return Ok(page::error(error));
     }
@@ -174,27 +178,38 @@ async fn live(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     })
 }
 
-async fn read(selection: &Selection<'_>, ranges: Ranges, direction: Direction) -> Reading<Preview> {
-    let Selection { reader, search, views, .. } = selection;
-    let preview = |record: &ConsumerRecord| {
-        let found = search.in_record(record, *views)?;
+async fn read(
+    visit: &Visit,
+    selection: &Selection<'_>,
+    ranges: Ranges,
+    direction: Direction,
+) -> Reading<Preview> {
+    let Selection { reader, search, decoding, .. } = selection;
+    let preview = |record: &ConsumerRecord, contents: Contents| {
+        let found = search.in_record(record, &contents)?;
+        let both = [&contents.key, &contents.value];
+        let shown = |content: &Content, found| payload::preview(content.bytes(record), content.view(), found);
         let preview = Preview {
-            key: payload::preview(record.key(), views.key, found.in_key),
-            value: payload::preview(record.value(), views.value, found.in_value),
+            key: shown(&contents.key, found.in_key),
+            value: shown(&contents.value, found.in_value),
+            tags: both.map(|content| content.tag(visit, record.topic())),
             header: found
                 .in_header
                 .map(|(text, at)| payload::preview(Some(text.as_bytes()), View::Text, Some(at))),
-            order: [payload::order(record.key(), views.key), payload::order(record.value(), views.value)],
+            order: both.map(|content| payload::order(content.bytes(record), content.view())),
             headers_count: record.headers().len(),
             size_bytes: size_bytes(record),
         };
         Some((preview, 0))
     };
-    reader.page(ranges, direction, LIMITS, preview).await
+    reader.page(ranges, direction, LIMITS, decoding, preview).await
 }
 
 fn warning(selection: &Selection<'_>) -> Markup {
-    html! { @if let Some(text) = &selection.warning { (page::notice(Tone::Warn, html! { (text) })) } }
+    html! {
+        @if let Some(text) = &selection.warning { (page::notice(Tone::Warn, html! { (text) })) }
+        @if let Some(text) = selection.decoding.remark() { (page::notice(Tone::Info, with_code(&text))) }
+    }
 }
 
 /// An address that selects what this one does.
@@ -245,9 +260,10 @@ fn rows(visit: &Visit, topic: &Topic, rows: &[Row<Preview>]) -> Markup {
                 td.num.record-offset { a href=(link) aria-label={ "Offset " (offset) " of partition " (partition) } { (offset) } }
                 td.num.record-partition { (partition) }
                 td.muted.record-time { (format::short_time(*timestamp_ms)) }
-                td.mono.record-key { (content.key) }
+                td.mono.record-key { @if let Some(tag) = &content.tags[0] { (tag) " " } (content.key) }
                 td.mono.record-value {
                     @if let Some(standing) = standing { (standing.badge()) " " }
+                    @if let Some(tag) = &content.tags[1] { (tag) " " }
                     a href=(link) tabindex="-1" { (content.value) }
                     @if let Some(header) = &content.header { div { span.payload-tag { "header" } " " (header) } }
                 }

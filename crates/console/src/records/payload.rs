@@ -87,6 +87,15 @@ pub(super) fn full(shown: &Shown<'_>, bytes_max: usize) -> (&'static str, Markup
     ("Text", PreEscaped(out + if text.len() > bytes_max { "…" } else { "" }))
 }
 
+/// The content of a `pre` for a text that is no record. JSON gets colours.
+pub(crate) fn highlighted(text: &str) -> Markup {
+    full(&View::Auto.show(text.as_bytes()).0, usize::MAX).1
+}
+
+pub(crate) fn plain_text(text: &str) -> Markup {
+    full(&Shown::Text(text.into()), usize::MAX).1
+}
+
 /// Null or empty, in a way that no text looks like.
 pub(super) fn absent(bytes: Option<&[u8]>) -> Markup {
     html! { span.payload-tag { @if bytes.is_none() { "null" } @else { "empty" } } }

@@ -7,6 +7,7 @@ use ottla_client_sdk::{
 };
 use tokio::time::{Instant, timeout};
 
+use super::content::{Contents, Decoding};
 use super::scan::{Direction, Ranges, Row, Scan};
 use super::standing;
 
@@ -63,7 +64,8 @@ impl Reader<'_> {
         ranges: Ranges,
         direction: Direction,
         limits: Limits,
-        pick: impl Fn(&ConsumerRecord) -> Option<(T, usize)>,
+        decoding: &Decoding<'_>,
+        pick: impl Fn(&ConsumerRecord, Contents) -> Option<(T, usize)>,
     ) -> Reading<T> {
         let mut reading = Reading {
             rows: Vec::new(),
@@ -75,8 +77,10 @@ impl Reader<'_> {
         };
         let partitions_count = ranges.len();
         let mut scan = Scan::new(ranges, direction, limits.rows);
-        reading.error =
-            self.fill(&mut scan, partitions_count, limits.kept_bytes, pick, &mut reading).await.err();
+        reading.error = self
+            .fill(&mut scan, partitions_count, limits.kept_bytes, decoding, pick, &mut reading)
+            .await
+            .err();
         (reading.rows, reading.left) = scan.finish();
         standing::mark(self, &mut reading.rows).await;
         reading
@@ -100,7 +104,8 @@ impl Reader<'_> {
         scan: &mut Scan<T>,
         partitions_count: usize,
         kept_bytes_max: usize,
-        pick: impl Fn(&ConsumerRecord) -> Option<(T, usize)>,
+        decoding: &Decoding<'_>,
+        pick: impl Fn(&ConsumerRecord, Contents) -> Option<(T, usize)>,
         reading: &mut Reading<T>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + READ_TIME_MAX;
@@ -130,7 +135,7 @@ impl Reader<'_> {
                 let Some(window) = open.get(&record.partition()) else { continue };
                 if window.contains(&record.offset()) {
                     let bytes = memory_bytes(&record);
-                    let row = pick(&record).map(|(content, picked_bytes)| {
+                    let row = pick(&record, decoding.of(&record).await).map(|(content, picked_bytes)| {
                         kept_bytes += picked_bytes;
                         Row::of(&record, content)
                     });

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use ottla_client_sdk::ConsumerRecord;
 
-use super::view::{Shown, View, Views, parse_hex};
+use super::content::{Content, Contents};
+use super::view::{Shown, View, parse_hex};
 
 /// JSON in a string of JSON is escaped twice, and so on.
 const ESCAPE_DEPTH_MAX: usize = 4;
@@ -39,12 +40,12 @@ impl Search {
         Search { needles, bytes: bytes.map(|bytes| (bytes, text.trim().contains(' '))) }
     }
 
-    pub fn in_record(&self, record: &ConsumerRecord, views: Views) -> Option<Found> {
+    pub fn in_record(&self, record: &ConsumerRecord, contents: &Contents) -> Option<Found> {
         if self.needles.is_empty() {
             return Some(Found::default());
         }
-        let in_key = record.key().and_then(|key| self.in_payload(key, views.key));
-        let in_value = record.value().and_then(|value| self.in_payload(value, views.value));
+        let in_content = |content: &Content| self.in_payload(content.bytes(record)?, content.view());
+        let (in_key, in_value) = (in_content(&contents.key), in_content(&contents.value));
         let in_header = record.headers().find_map(|(name, value)| self.in_header(name, value));
         let matches = in_key.is_some() || in_value.is_some() || in_header.is_some();
         matches.then_some(Found { in_key, in_value, in_header })

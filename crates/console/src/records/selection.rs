@@ -6,6 +6,7 @@ use ottla_admin::times::parse_timestamp_in_utc;
 use ottla_client_sdk::{Isolation, Position, Topic};
 
 use super::chosen_partition;
+use super::content::Decoding;
 use super::read::Reader;
 use super::scan::{Direction, Ranges};
 use super::search::Search;
@@ -26,7 +27,7 @@ pub(super) struct Selection<'a> {
     /// About the other partitions.
     pub warning: Option<String>,
     pub search: Search,
-    pub views: Views,
+    pub decoding: Decoding<'a>,
     query: &'a Fields,
 }
 
@@ -58,7 +59,7 @@ impl<'a> Selection<'a> {
             partitions,
             warning: (!warnings.is_empty()).then(|| warnings.join(" ")),
             search: Search::new(query.text("search")),
-            views: Views::of(query)?,
+            decoding: Decoding::new(visit, Views::of(query)?),
             query,
         })
     }

@@ -5,14 +5,16 @@ use std::time::Duration;
 use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::record_json::ParsedRecord;
+use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{Compression, ConsumerRecord, Receipt, Record, Topic};
 
 use super::read::{memory_bytes, size_bytes};
 use super::single::find;
-use super::{chosen_partition, draft, partition_input, record_link};
+use super::{chosen_partition, draft, encoding, partition_input, record_link};
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page};
+use crate::schemas;
 use crate::topics::{Tab, form_card, frame, textarea};
 use crate::visit::{Fields, Visit};
 
@@ -25,8 +27,10 @@ const UNCOMPRESSED_BYTES_MAX: usize = 64 << 10;
 /// With an offset in its address, the form begins as a copy of that record.
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let mut fields = visit.typed("/records/send").clone();
-    if !visit.is_refused("/records/send") && visit.query.get("offset").is_some() {
+    let subjects = schemas::subjects(&visit).await;
+    let fields = if visit.is_refused("/records/send") {
+        visit.form.clone()
+    } else if visit.query.get("offset").is_some() {
         let record = find(&visit, &visit.query).await?;
         if memory_bytes(&record) > EDITED_BYTES_MAX {
             let most = bytes_text(EDITED_BYTES_MAX as i64);
@@ -34,17 +38,22 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                 "A record of more than {most} can only be sent again as it is."
             )));
         }
-        fields = draft::fields(&copy(&record));
-    }
-    Ok(frame(&visit, &topic, Tab::Send, form(&visit, &topic, &fields)).await)
+        let mut fields = draft::fields(&copy(&record));
+        encoding::decode_copy(&visit, &record, EDITED_BYTES_MAX / 2, &mut fields).await;
+        fields
+    } else {
+        encoding::offer(&topic.name, &subjects)
+    };
+    Ok(frame(&visit, &topic, Tab::Send, form(&visit, &topic, &fields, &subjects)).await)
 }
 
 pub(super) async fn send(visit: Visit) -> Result<Response, Failure> {
     // This comes first, since a producer would create a topic that is missing.
     let topic = visit.admin().describe_topic(visit.form.required("topic")?).await?;
     let partition = chosen_partition(&visit.form, &topic)?;
-    produce(&visit, &topic, &ParsedRecord { partition, ..draft::parse(&visit.form)? }, Compression::None)
-        .await
+    let mut record = ParsedRecord { partition, ..draft::parse(&visit.form)? };
+    encoding::encode(&visit, &topic.name, &mut record).await?;
+    produce(&visit, &topic, &record, Compression::None).await
 }
 
 /// The bytes do not pass the browser. In its own topic the record keeps its partition, which its producer may have chosen by other rules.
@@ -100,17 +109,17 @@ async fn produce(
     Ok(visit.done(&format!("Sent the record to partition {partition}."), &link))
 }
 
-fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
-    let written_as = |label: &str, name: &str, choices: [(&str, &str); 2]| {
+fn form(visit: &Visit, topic: &Topic, fields: &Fields, subjects: &[String]) -> Markup {
+    let written_as = |label: &str, name: &str, choices: &[(&str, &str)]| {
         page::field(
             label,
             "",
             html! {
-                select name=(name) { @for (word, label) in choices { option value=(word) selected[fields.text(name) == word] { (label) } } }
+                select name=(name) { @for (word, label) in choices { option value=(word) selected[fields.text(name) == *word] { (label) } } }
             },
         )
     };
-    let bytes = [("", "Text"), ("hex", "Hex")];
+    let bytes = &encoding::choices(fields);
     let partition_hint = match visit.query.get("offset") {
         Some(_) => {
             "A copy begins with the partition of its original. If you change the key, clear this, so that the key decides."
@@ -119,15 +128,18 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
     };
     let content = html! {
         input type="hidden" name="topic" value=(topic.name.as_str());
+        (encoding::hidden_fields(&topic.name, fields, subjects))
         div.record-part {
             (page::field("Key", "If left empty, the key is null. As hex, it is then an empty key.", html! {
                 input.mono type="text" name="key" value=(fields.text("key")) autocomplete="off" spellcheck="false";
             }))
             (written_as("Key as", "key_as", bytes))
+            (encoding::subject_fields(&topic.name, Part::Key, fields))
         }
         div.record-part {
             (page::field("Value", "Text is sent as UTF-8, with LF between lines.", textarea(fields, "value", 10, "")))
             (written_as("Value as", "value_as", bytes))
+            (encoding::subject_fields(&topic.name, Part::Value, fields))
         }
         label.check {
             input type="checkbox" name="tombstone" checked[fields.get("tombstone").is_some()];
@@ -135,7 +147,7 @@ fn form(visit: &Visit, topic: &Topic, fields: &Fields) -> Markup {
         }
         div.record-part {
             (page::field("Headers", "One name=value on each line; a name alone has a null value. JSON is a list as in an export.", textarea(fields, "headers", 3, "")))
-            (written_as("Headers as", "headers_as", [("", "Lines"), ("json", "JSON")]))
+            (written_as("Headers as", "headers_as", &[("", "Lines"), ("json", "JSON")]))
         }
         (page::field("Partition", partition_hint, partition_input(fields, topic, "Any")))
         div.row { button.primary { (Icon::Send) "Send record" } }

@@ -3,9 +3,11 @@
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, PreEscaped, html};
+use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType};
 
+use super::content::{Content, Decoding};
 use super::export::json_line;
 use super::read::{Reader, memory_bytes, size_bytes};
 use super::scan::Row;
@@ -13,8 +15,9 @@ use super::view::{View, Views};
 use super::{chosen_partition, payload, standing, with_views};
 use crate::format;
 use crate::icons::Icon;
-use crate::page::{self, Failure, Page, Section};
+use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::{Fields, Visit};
+use crate::why::with_code;
 
 /// How much of a key or value the page shows. The download has all of it.
 const SHOWN_BYTES_MAX: usize = 2 << 20;
@@ -70,9 +73,12 @@ pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecor
 async fn details(visit: &Visit) -> Result<Markup, Failure> {
     let (views, record) = (Views::of(&visit.query)?, &find(visit, &visit.query).await?);
     let reader = Reader { client: &visit.client, topic: record.topic(), isolation: Isolation::Uncommitted };
-    let mut row = Row::of(record, record.clone());
+    let decoding = Decoding::new(visit, views);
+    let mut row = Row::of(record, (record.clone(), decoding.of(record).await));
     standing::mark(&reader, std::slice::from_mut(&mut row)).await;
 
+    let contents = &row.content.1;
+    let remark = decoding.remark().filter(|_| contents.key.trouble().or(contents.value.trouble()).is_none());
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
     let facts = html! {
         dl.facts {
@@ -100,9 +106,10 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
         }
     };
     Ok(html! {
+        @if let Some(text) = remark { (page::notice(Tone::Info, with_code(&text))) }
         (page::card("", facts))
-        (page::card("Key", part(visit, "key", record.key(), views.key)))
-        (page::card("Value", part(visit, "value", record.value(), views.value)))
+        (page::card("Key", part(visit, record, Part::Key, &contents.key, views.key)))
+        (page::card("Value", part(visit, record, Part::Value, &contents.value, views.value)))
         @if headers_count > 0 { (page::card("Headers", page::table(&["Name", "Value"], headers))) }
         @if memory_bytes(record) <= LINE_BYTES_MAX {
             (page::card("Copy", html! {
@@ -137,22 +144,28 @@ fn again(visit: &Visit) -> Markup {
     })
 }
 
-fn part(visit: &Visit, name: &str, bytes: Option<&[u8]>, view: View) -> Markup {
-    let Some(bytes @ [_, ..]) = bytes else { return payload::absent(bytes) };
-    let (shown, remark) = view.show(bytes);
+fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, view: View) -> Markup {
+    let (name, bytes) = (part.name(), content.bytes(record));
+    let trouble =
+        html! { @if let Some(text) = content.trouble() { (page::notice(Tone::Info, with_code(&text))) } };
+    let Some(bytes @ [_, ..]) = bytes else { return html! { (trouble) (payload::absent(bytes)) } };
+    let (tag, stored) = (content.tag(visit, record.topic()), part.of(record).unwrap_or_default());
+    let (shown, remark) = content.view().show(bytes);
     let (kind, content) = payload::full(&shown, SHOWN_BYTES_MAX);
     let lines: Vec<&str> = content.0.split_inclusive('\n').collect();
     let download = visit.link("/record/download", &[&place(visit)[..], &[("part", name)]].concat());
     html! {
         div.stack {
+            (trouble)
             div.row {
                 nav.record-views aria-label={ "Show the " (name) " as" } {
                     @for (one, word, label) in View::ALL {
                         a href=(visit.link_with(&[(&format!("{name}_as"), word)])) aria-current=[(one == view).then_some("true")] { (label) }
                     }
                 }
+                @if let Some(tag) = tag { (tag) }
                 span.muted {
-                    (kind) @if let Some(remark) = remark { " (" (remark) ")" } " · " (bytes_text(bytes.len() as i64))
+                    (kind) @if let Some(remark) = remark { " (" (remark) ")" } " · " (bytes_text(stored.len() as i64))
                     @if bytes.len() > SHOWN_BYTES_MAX { ", of which " (bytes_text(SHOWN_BYTES_MAX as i64)) " are shown" }
                 }
                 span.spacer {}

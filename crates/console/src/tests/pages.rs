@@ -31,7 +31,7 @@ async fn forms(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// What stands between each `start` and the next `end`.
-fn between<'a>(text: &'a str, start: &str, end: &str) -> Vec<&'a str> {
+pub(super) fn between<'a>(text: &'a str, start: &str, end: &str) -> Vec<&'a str> {
     text.split(start).skip(1).map(|rest| rest.split(end).next().unwrap()).collect()
 }
 
@@ -40,7 +40,7 @@ fn sizes(page: &str) -> Vec<i64> {
 }
 
 impl Browser {
-    async fn follow(&mut self, page: &str, label: &str) -> String {
+    pub(super) async fn follow(&mut self, page: &str, label: &str) -> String {
         let before = page.split_once(&format!("\">{label}</a>")).expect(page).0;
         self.get(&before.rsplit_once("href=\".").unwrap().1.replace("&amp;", "&")).await.body
     }

@@ -2,24 +2,29 @@
 
 use axum::response::Response;
 use maud::html;
+use ottla_admin::purge::is_protected;
 
+use super::safeguards::PROTECTED;
 use super::{Tab, confirmation, confirmed_name, frame};
 use crate::icons::Icon;
-use crate::page::{self, Failure, Page};
+use crate::page::{self, Failure, Page, Tone};
 use crate::settings::{self, Owner};
 use crate::visit::Visit;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let topic = visit.admin().describe_topic(name).await?;
-    let settings = settings::cards(&visit, Owner::Topic(name)).await;
+    let admin = visit.admin();
+    let (settings, is_protected) =
+        tokio::join!(settings::cards(&visit, Owner::Topic(name)), is_protected(&admin, name));
     let delete = html! {
         (confirmation(visit.typed("/topic/delete"), name, "All its records are deleted. This cannot be undone."))
         div.row { button.danger { (Icon::Trash) "Delete topic" } }
     };
     let body = html! {
         (settings)
-        @if !visit.read_only { (page::card("Delete this topic", visit.post("/topic/delete", delete))) }
+        @if is_protected { (page::notice(Tone::Info, html! { (PROTECTED) })) }
+        @else if !visit.read_only { (page::card("Delete this topic", visit.post("/topic/delete", delete))) }
     };
     Ok(frame(&visit, &topic, Tab::Settings, body).await)
 }

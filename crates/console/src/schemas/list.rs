@@ -1,0 +1,65 @@
+//! The list of subjects.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::schemas::{RegistryError, Version};
+
+use super::{subject_link, topic_of, type_label};
+use crate::format::UNKNOWN;
+use crate::listing::Listing;
+use crate::page::{self, Failure, Page, Section};
+use crate::table::Table;
+use crate::visit::Visit;
+
+pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
+    let body = match visit.registry.latest_versions().await {
+        Ok(versions) => table(&visit, versions).await,
+        Err(RegistryError::Absent(_)) => absent(),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(Page::new(Section::Schemas, "Schemas", body))
+}
+
+async fn table(visit: &Visit, versions: Vec<Version>) -> Markup {
+    let topics = briefly(PATIENCE, visit.admin().list_topics()).await.unwrap_or_default();
+    let topics: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let topic = |one: &Version| topics.get(topic_of(&one.subject)?).copied();
+    let table = Table::new(visit, ["Subject", "Format", "Topic", "#Version", "#Id"]).minor(&["Topic", "#Id"]);
+    let mut listing =
+        Listing::new(table, versions, |one| format!("{} {}", one.subject, type_label(one.source.kind)));
+    listing.sort(|one| {
+        [
+            one.subject.as_str().into(),
+            type_label(one.source.kind).into(),
+            topic(one).into(),
+            one.version.into(),
+            one.id.into(),
+        ]
+    });
+    let rows = html! {
+        @for one in listing.shown() {
+            tr {
+                td { (subject_link(visit, &one.subject)) }
+                td { (type_label(one.source.kind)) }
+                td.minor { @if let Some(name) = topic(one) { (visit.topic_link(name)) } @else { span.muted { (UNKNOWN) } } }
+                td.num { (one.version) }
+                td.num.minor { (one.id) }
+            }
+        }
+    };
+    let hint = "There are none yet, or none that you may read. Producers register them, and so does ottla schema register.";
+    listing.render("subjects", hint, rows)
+}
+
+fn absent() -> Markup {
+    page::card(
+        "",
+        html! {
+            (page::empty("No schema registry", "With one, records in Avro, Protobuf and JSON Schema are shown, searched and sent as JSON."))
+            p { "To turn on Ottla's own, start its brokers with " code { "ottla.registry.listener=HOST:PORT" } "." }
+            p { "To use another, as with Kafka, run " code { "ottla console --registry URL" } "." }
+        },
+    )
+}
