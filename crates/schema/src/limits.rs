@@ -10,6 +10,10 @@ pub const TOTAL_BYTES: usize = 8 << 20;
 pub const REFERENCES: usize = 1000;
 /// How deeply the text of a schema, or a record, is nested. All recursion must fit into a thread's 2 MiB, also without optimization.
 pub const DEPTH: usize = 100;
+/// A full name in Protobuf, in bytes. Normalized texts and descriptors repeat it for each use.
+pub const PROTOBUF_NAME_BYTES: usize = 512;
+/// The JSON of one Protobuf record, in bytes.
+pub const PROTOBUF_JSON_BYTES: usize = 64 << 20;
 /// The steps of one request's checks, each of about the cost of comparing two fields.
 pub const STEPS: u64 = 5_000_000;
 
