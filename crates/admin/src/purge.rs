@@ -3,6 +3,9 @@
 use futures_util::{StreamExt, stream};
 use ottla_client_sdk::{Admin, Error, Resource, TopicPartition};
 
+/// The setting that keeps a topic from being deleted or purged.
+pub const PROTECTION: &str = "ottla.deletion.protection";
+
 const PARTITIONS_AT_ONCE_MAX: usize = 16;
 
 /// What a topic's `cleanup.policy` means for a purge.
@@ -18,9 +21,7 @@ pub enum Compaction {
 impl Compaction {
     /// `None` if the topic's settings cannot be read.
     pub async fn of(admin: &Admin, topic: &str) -> Option<Compaction> {
-        let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await.ok()?;
-        let policy = entries.into_iter().find(|entry| entry.key == "cleanup.policy")?.value?;
-        Some(Compaction::of_policy(&policy))
+        Some(Compaction::of_policy(&setting(admin, topic, "cleanup.policy").await?))
     }
 
     fn of_policy(policy: &str) -> Compaction {
@@ -31,6 +32,16 @@ impl Compaction {
             (true, false) => Compaction::Only,
         }
     }
+}
+
+/// Whether brokers refuse to delete or purge a topic, as far as its settings can be read. Their refusal of a purge has no text.
+pub async fn is_protected(admin: &Admin, topic: &str) -> bool {
+    setting(admin, topic, PROTECTION).await.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+async fn setting(admin: &Admin, topic: &str, key: &str) -> Option<String> {
+    let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await.ok()?;
+    entries.into_iter().find(|entry| entry.key == key)?.value
 }
 
 /// Deletes all records that the partitions have now. Returns an error for each partition that may have kept them.

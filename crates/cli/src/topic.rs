@@ -13,6 +13,7 @@ use ottla_admin::copies::{self, CLOSED_MEANING};
 use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::placement::place_new_partitions;
+use ottla_admin::purge::{PROTECTION, is_protected};
 use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
     Resource, Topic, TopicPartition,
@@ -519,7 +520,7 @@ async fn delete(args: DeleteArgs, session: &mut Session) -> Result<()> {
             failures.add(error)?;
             continue;
         }
-        let word = "would be deleted";
+        let word = if is_protected(&admin, name).await { "is protected" } else { "would be deleted" };
         session.out.done(&json!({"topic": name, "result": word}), &format!("topic {name}: {word}"))?;
     }
     if !args.dry_run {
@@ -531,6 +532,12 @@ async fn delete(args: DeleteArgs, session: &mut Session) -> Result<()> {
 async fn purge(args: PurgeArgs, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     let topic = admin.describe_topic(&args.topic).await?;
+    if is_protected(&admin, &topic.name).await {
+        let name = &topic.name;
+        bail!(
+            "topic {name} is protected, and cannot be purged. To lift that, run `ottla config set topic {name} {PROTECTION}=false`"
+        );
+    }
     let indexes = Partitions::of(args.partitions.as_ref(), &topic)?;
     let spec = args.before.unwrap_or(OffsetSpec::End);
     let wanted: Vec<_> = indexes

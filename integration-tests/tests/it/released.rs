@@ -13,7 +13,9 @@ use ottla_integration_tests::{
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
-use crate::upgrade::{assert_serves_transactions, set_quota, transactional_producer};
+use crate::upgrade::{
+    assert_is_protected, assert_serves_transactions, finalize, protect, set_quota, transactional_producer,
+};
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
@@ -48,11 +50,17 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     history::create_topic(&bootstrap, "orders");
     assert_serves_transactions(&upgraded, "orders");
     set_quota(&upgraded).expect("a quota");
+    protect(&upgraded, "orders").expect_err("a node would not honour it");
+    finalize(&upgraded).expect_err("a node does not know the level");
     // There is a way back.
     replace(&mut cluster, 4, &released);
     transactional_producer(&upgraded).expect("its id is known to both versions");
     replace(&mut cluster, 5, &present);
     replace(&mut cluster, 4, &present);
+    // The controller may have yet to hear of the last node's levels.
+    wait_until(WAIT_MAX, "the level", || finalize(&upgraded).ok());
+    protect(&upgraded, "orders").expect("all nodes honour it");
+    assert_is_protected(&upgraded, "orders");
 
     let mut member = Member::resume(&bootstrap, TOPIC, committed);
     member.read_and_commit(PARTITIONS);
@@ -152,6 +160,8 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
     // One version's command begins with the other's broker, and ends with its own on the same data.
     for (one, other, data) in [(&present, &released, "upgraded"), (&released, &present, "downgraded")] {
         move_groups(1);
+        // So that it has a level which both know.
+        start(&released, data).stop();
         let mut target = start(other, data);
         let follower = Program::start(&mut command(one, &target, place, &format!("{migrate} --follow")));
         let await_position = |group: &str, offset: i64| {

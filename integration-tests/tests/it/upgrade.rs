@@ -1,5 +1,5 @@
 //! Data directories of earlier versions open as they are, and what is written next is still there after another start. Once the level is
-//! finalized, they take transactions, quotas and copies.
+//! finalized, they take transactions, quotas, copies and protected topics.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -34,12 +34,25 @@ fn ottla(bootstrap: &str, arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-fn finalize(bootstrap: &str) -> Result<String, String> {
+pub fn finalize(bootstrap: &str) -> Result<String, String> {
     ottla(bootstrap, &["cluster", "upgrade", "--yes"])
 }
 
 pub fn set_quota(bootstrap: &str) -> Result<String, String> {
     ottla(bootstrap, &["quota", "set", "alice", "--produce", "3MiB"])
+}
+
+pub fn protect(bootstrap: &str, topic: &str) -> Result<String, String> {
+    ottla(bootstrap, &["config", "set", "topic", topic, "ottla.deletion.protection=true"])
+}
+
+/// The command says how to lift it.
+pub fn assert_is_protected(bootstrap: &str, topic: &str) {
+    for verb in ["delete", "purge"] {
+        let refusal = ottla(bootstrap, &["topic", verb, topic, "--yes"]).expect_err("it is protected");
+        let lift = format!("`ottla config set topic {topic} ottla.deletion.protection=false`");
+        assert!(refusal.contains(&lift), "{refusal}");
+    }
 }
 
 fn assert_has_quota(bootstrap: &str) {
@@ -140,7 +153,11 @@ fn opens(end: &str) {
         let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
         assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
         assert_eq!(claim(&broker, Uuid::ZERO), Err(ErrorCode::UnsupportedVersion));
+        create_topic(&broker, "kept");
+        let refusal = protect(&broker.bootstrap(), "kept").expect_err("the level is not finalized");
+        assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
         finalize(&broker.bootstrap()).expect("finalized");
+        protect(&broker.bootstrap(), "kept").expect("protected");
         set_quota(&broker.bootstrap()).expect("a quota");
         assert_serves_transactions(&broker.bootstrap(), "orders");
         broker.kill();
@@ -148,6 +165,7 @@ fn opens(end: &str) {
         reference_data::check(broker.address(), has_groups, 2);
         assert_shows_the_committed(&broker.bootstrap(), "orders");
         assert_has_quota(&broker.bootstrap());
+        assert_is_protected(&broker.bootstrap(), "kept");
         let copied = create_topic(&broker, "copied");
         assert_eq!(claim(&broker, copied), Ok(1));
         if (day, end) == (RELEASED, "killed") {

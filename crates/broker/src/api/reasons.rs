@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use ottla_cluster::acl::ResourceType;
+use ottla_cluster::controller::protection_text;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{ResponseError, Subject};
 
@@ -141,6 +142,9 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
         ),
         ErrorCode::InvalidRequest if call.key == ApiKey::JoinGroup => {
             "the member's subscription or one of its names is longer than a group can store".into()
+        }
+        ErrorCode::PolicyViolation if call.key == ApiKey::DeleteRecords && state.image().is_protected(subject.topic) => {
+            protection_text(subject.topic, "its records cannot be deleted")
         }
         ErrorCode::InconsistentGroupProtocol => {
             "the member has no assignor (partition.assignment.strategy) in common with the others, or the group is of another type".into()

@@ -47,6 +47,11 @@ async fn obstacle(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) 
         Some("The cluster keeps its own state in this topic, which cannot be purged.".to_owned())
     } else if copies::closed(&visit.admin()).await.contains(topic.name.as_str()) {
         Some(format!("{CLOSED}, so it cannot be purged. {}", copies::CLOSED_MEANING))
+    } else if purge::is_protected(&visit.admin(), &topic.name).await {
+        Some(format!(
+            "This topic is protected, and cannot be purged. To lift that, set {} to false.",
+            purge::PROTECTION
+        ))
     } else {
         (compaction == Some(Compaction::Only)).then(|| ONLY_COMPACTED.to_owned())
     }

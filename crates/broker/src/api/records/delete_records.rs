@@ -72,6 +72,9 @@ fn delete(state: &State, request: &DeleteRecordsRequest) -> Vec<Deleted> {
     let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)));
     let delete = |(topic, asked): (&DeleteRecordsTopic, &DeleteRecordsPartition)| {
         let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index)?;
+        if image.is_protected(&topic.name) {
+            return Err(ErrorCode::PolicyViolation);
+        }
         let start = partition.delete_records(Offset(asked.offset), now_ms).map_err(|error| error.code())?;
         Ok((partition, start))
     };

@@ -21,6 +21,7 @@ mod groups;
 mod journal;
 mod logins;
 mod observations;
+mod protection;
 mod rights;
 mod rights_matrix;
 mod share_fetch;
