@@ -38,6 +38,8 @@ const CARRIED: [&str; 14] = [
 const SEGMENT_BYTES: &str = "segment.bytes";
 /// Kafka before 4.0 allows less.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
+/// The state of a schema registry.
+const SCHEMAS_TOPIC: &str = "_schemas";
 const MIN_INSYNC: &str = "min.insync.replicas";
 /// Kafka before 4.0 has one limit in place of these two (KIP-937).
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
@@ -57,6 +59,29 @@ pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note
         None => Ok(plan.creatable(&admin, plan.pairs(|_, _| true)).await?.1),
     })
     .await
+}
+
+/// A note if topics validate their records, and the target will have no schemas for that.
+pub(super) async fn check_schemas(client: &Client, topics: &[Topic]) -> Result<Option<Note>, Error> {
+    let validates = |topic: &&Topic| {
+        let is_on = |value: &str| value.eq_ignore_ascii_case("true") || value == "records";
+        topic
+            .settings
+            .iter()
+            .any(|(key, it)| it.is_own && key.ends_with(".schema.validation") && is_on(&it.value))
+    };
+    let Some(topic) = topics.iter().find(validates) else { return Ok(None) };
+    if topics.iter().any(|topic| topic.name == SCHEMAS_TOPIC) {
+        return Ok(None);
+    }
+    let present = describe(client, &[SCHEMAS_TOPIC]).await.map_err(Error::Target)?;
+    Ok(matches!(present[..], [Ok(None)]).then(|| {
+        Note::new(
+            format!("topics that validate schemas, such as {}", topic.name),
+            format!("{SCHEMAS_TOPIC} is neither copied nor on the target, so they will refuse new records"),
+            format!("copy {SCHEMAS_TOPIC}, too, or import the schemas with their ids, before producers come"),
+        )
+    }))
 }
 
 /// Fails unless the target takes what the user has `asked` for on this topic. Changes nothing.
@@ -273,12 +298,12 @@ impl<'a> Plan<'a> {
                 "make room for what is in remote storage, too; the estimates of bytes leave that out",
             );
         }
-        let vendors = self.take(|key| key.starts_with("confluent."));
+        let vendors = self.take(|key| key.starts_with("confluent.") && !is_about_schemas(key));
         if !vendors.is_empty() {
             let pairs: Vec<String> = vendors.iter().map(|(key, value)| format!("{key}={value}")).collect();
             self.note(
                 format!("Confluent's own settings are not copied: {}", pairs.join(", ")),
-                "check that nothing relies on them: Ottla validates no schemas, and places replicas by broker.rack",
+                "check that nothing relies on them: Ottla places replicas by broker.rack, and has no tiered storage",
             );
         }
     }
@@ -379,6 +404,10 @@ impl<'a> Plan<'a> {
     }
 }
 
+fn is_about_schemas(key: &str) -> bool {
+    key.contains(".schema.validation") || key.ends_with(".subject.name.strategy")
+}
+
 fn number(setting: &Setting) -> Option<i64> {
     setting.value.trim().parse().ok()
 }
@@ -449,8 +478,9 @@ mod tests {
     #[test]
     fn what_belongs_to_the_sources_brokers_is_a_note() {
         let source = "leader.replication.throttled.replicas=* remote.storage.enable=true local.retention.ms=5 \
-            confluent.value.schema.validation=true confluent.tier.enable:false";
-        check(source, "", "", &["throttled", "tiered", ": confluent.value.schema.validation=true"]);
+            confluent.value.schema.validation=true confluent.tier.enable=false confluent.tier.local.hotset.ms:1";
+        let noted = ["throttled", "tiered", ": confluent.tier.enable=false"];
+        check(source, "", "confluent.value.schema.validation=true", &noted);
         check("follower.replication.throttled.replicas= remote.storage.enable=false", "", "", &[]);
     }
 

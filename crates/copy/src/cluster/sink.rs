@@ -234,6 +234,7 @@ impl Sink for ClusterSink {
         let found = self.survey(catalog).await?;
         let held = self.examine(catalog, &found).await?;
         let mut notes = settings::check(self.client(), &unfinished(catalog, &held)).await?;
+        notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
         notes.extend(access::check(self.client(), catalog).await?);
         Ok((held, notes))
     }
@@ -269,6 +270,7 @@ impl Sink for ClusterSink {
         let held = judge(catalog, &found, bounds.collect())?;
 
         let mut notes = settings::align(self.client(), &unfinished(catalog, &held)).await?;
+        notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
         notes.extend(access::add_acls(self.client(), &catalog.acls).await?);
         self.quotas.borrow_mut().clone_from(&catalog.quotas);
         Ok((held, notes))

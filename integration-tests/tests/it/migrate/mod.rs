@@ -6,6 +6,7 @@ mod kills;
 mod live;
 mod logs;
 mod refusals;
+mod schemas;
 mod writers;
 
 use std::process::{Output, Stdio};
