@@ -16,8 +16,9 @@ SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/plante
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
 
-run: tools ## build the broker and run it on 127.0.0.1:9092, data in ./ottla-data
+run: tools ## build the broker and run it on 127.0.0.1:9092, with the schema registry on port 8081, data in ./ottla-data
 	cargo build --profile quick -p ottla-broker
+	OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER=127.0.0.1:8081 OTTLA_DEFAULT_OTTLA_REGISTRY_LISTENER_REQUIRED=false \
 	exec "$$(scripts/target-directory)/quick/ottla-broker" $(ARGS)
 
 test: setup ## every test: unit, crash images, recorded sessions, real clients, simulation, clusters of containers

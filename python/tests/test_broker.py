@@ -1,5 +1,6 @@
 """The broker's start and end, as a user of the installed wheel sees them."""
 
+import json
 import os
 import signal
 import subprocess
@@ -8,7 +9,8 @@ import tempfile
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -73,6 +75,13 @@ def test_a_group_reads_a_transaction(ottla_broker: ottla.Broker, protocol: str) 
     assert consumer.poll(30).value() == b"pear"
     consumer.close()
     assert partitions(ottla_broker) == {"orders": 1, "__consumer_offsets": 1, "__transaction_state": 1}
+
+
+def test_the_fixture_has_a_schema_registry(ottla_broker: ottla.Broker) -> None:
+    with closing(HTTPConnection(ottla_broker.registry_url.removeprefix("http://"), timeout=30)) as registry:
+        headers = {"Content-Type": "application/json"}
+        registry.request("POST", "/subjects/orders-value/versions", json.dumps({"schema": '"string"'}), headers)
+        assert json.load(registry.getresponse())["id"] == 1
 
 
 @pytest.mark.parametrize("ottla_settings", [{"num.partitions": 3, "log.cleanup.policy": ["delete"]}])

@@ -34,4 +34,9 @@ impl Broker {
     pub fn address(&self) -> &str {
         self.node.address()
     }
+
+    /// `http://127.0.0.1:PORT`, for a serializer's `schema.registry.url`.
+    pub fn registry_url(&self) -> &str {
+        self.node.registry_url()
+    }
 }

@@ -15,6 +15,7 @@ const DEFAULTS: &[(&str, &str)] = &[("default.replication.factor", "3"), ("min.i
 pub struct Cluster {
     nodes: Vec<Node>,
     address: String,
+    registry_url: String,
 }
 
 impl Cluster {
@@ -38,7 +39,8 @@ impl Cluster {
         let node = |(id, port)| Node::new(id, Some(Voter { port, voters: voters.join(",") }), &settings);
         let nodes = IDS.into_iter().zip(ports).map(node).collect::<Result<Vec<_>, _>>()?;
         let address = nodes.iter().map(Node::address).collect::<Vec<_>>().join(",");
-        let mut cluster = Cluster { nodes, address };
+        let registry_url = nodes.iter().map(Node::registry_url).collect::<Vec<_>>().join(",");
+        let mut cluster = Cluster { nodes, address, registry_url };
         cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
         cluster.nodes.iter_mut().try_for_each(Node::wait_until_ready)?;
         Ok(cluster)
@@ -47,6 +49,11 @@ impl Cluster {
     /// The addresses of the nodes 1, 2 and 3, separated by commas, for a client's `bootstrap.servers`. They never change.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The URLs of the schema registry at the nodes 1, 2 and 3, separated by commas, for a serializer's `schema.registry.url`.
+    pub fn registry_url(&self) -> &str {
+        &self.registry_url
     }
 
     /// Stops a node in order, as SIGTERM does: other nodes take over its partitions first, if they can. Its port refuses connections when

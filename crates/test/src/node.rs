@@ -31,6 +31,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "1"),
 ];
 
+const REGISTRY_LISTENER: &str = "ottla.registry.listener";
+
 /// With another value of one of these, the address would be wrong, or data would be left behind.
 const RESERVED: &[&str] = &[
     "advertised.listeners",
@@ -80,6 +82,8 @@ pub(crate) struct Voter {
 pub(crate) struct Node {
     id: i32,
     port: Port,
+    registry_url: String,
+    _registry_port: Port,
     settings: Vec<String>,
     broker: Option<Embedded>,
     _voter: Option<Voter>,
@@ -112,11 +116,30 @@ impl Node {
             settings.push(format!("controller.quorum.voters={voters}"));
         }
         settings.push(listeners);
-        Ok(Node { id, port, settings, broker: None, _voter: voter, _directory: directory })
+        let _registry_port = Port::reserve()?;
+        let asked =
+            wanted.iter().rfind(|(key, _)| key.trim() == REGISTRY_LISTENER).map(|(_, address)| *address);
+        let registry = asked.filter(|address| !address.ends_with(":0")).unwrap_or(&_registry_port.address);
+        settings.push(format!("{REGISTRY_LISTENER}={registry}"));
+        let registry_url = format!("http://{registry}");
+        Ok(Node {
+            id,
+            port,
+            registry_url,
+            _registry_port,
+            settings,
+            broker: None,
+            _voter: voter,
+            _directory: directory,
+        })
     }
 
     pub(crate) fn address(&self) -> &str {
         &self.port.address
+    }
+
+    pub(crate) fn registry_url(&self) -> &str {
+        &self.registry_url
     }
 
     pub(crate) fn is_running(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Brokers and clusters as the tests of users have them.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -29,6 +30,30 @@ async fn read(address: &str, count: usize) -> Vec<String> {
     values
 }
 
+/// The whole response of a schema registry.
+fn call(url: &str, request: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
+    let head = format!(
+        "Host: 127.0.0.1\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
+    write!(stream, "{request} HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn each_broker_has_a_schema_registry_of_its_own() {
+    let brokers = [(); 2].map(|()| Broker::start().unwrap());
+    let registered = call(brokers[0].registry_url(), "POST /subjects/s/versions", r#"{"schema":"\"int\""}"#);
+    assert!(registered.starts_with("HTTP/1.1 200"), "{registered}");
+    for (broker, subjects) in brokers.iter().zip([r#"["s"]"#, "[]"]) {
+        let listed = call(broker.registry_url(), "GET /subjects", "");
+        assert!(listed.ends_with(subjects), "{listed}");
+    }
+}
+
 #[tokio::test]
 async fn brokers_side_by_side_share_nothing() {
     let brokers = ["a", "b", "c"].map(|value| (Broker::start().unwrap(), value));
@@ -51,6 +76,9 @@ async fn records_outlast_the_stop_of_each_node_and_of_all() {
         write(&address, value).await;
         cluster.start_node(id).unwrap();
         Client::connect(node).await.unwrap();
+    }
+    for url in cluster.registry_url().split(',') {
+        assert!(call(url, "GET /schemas/types", "").contains("AVRO"));
     }
     [1, 2, 3, 3].into_iter().for_each(|id| cluster.stop_node(id).unwrap());
     // The first of these is stopped again while it waits for a second node.

@@ -19,6 +19,7 @@ from ottla._programs import find_program
 
 HOST = "127.0.0.1"
 POLL_SECONDS = 0.001
+REGISTRY_LISTENER = "ottla.registry.listener"
 
 # Groups form without waiting, and an internal topic is a single log.
 TEST_SETTINGS = {
@@ -75,6 +76,9 @@ class Broker:
             }
             if taken := sorted(own.keys() & settings.keys()):
                 raise ValueError(f"ottla.Broker sets {' and '.join(taken)} itself: remove it from the settings")
+            self._registry = _text(settings.get(REGISTRY_LISTENER, f"{HOST}:0"))
+            if self._registry.endswith(":0"):
+                self._registry = own[REGISTRY_LISTENER] = f"{HOST}:{_reserve_port(cleanup)}"
             command = [str(program)]
             for key, value in {**TEST_SETTINGS, **settings, **own}.items():
                 command.append(f"--override={key}={_text(value)}")
@@ -107,6 +111,11 @@ class Broker:
     def bootstrap_servers(self) -> str:
         """The address for clients, as `127.0.0.1:PORT`."""
         return f"{HOST}:{self._port}"
+
+    @property
+    def registry_url(self) -> str:
+        """The schema registry, as `http://127.0.0.1:PORT` unless the settings have another address."""
+        return f"http://{self._registry}"
 
     def log(self) -> str:
         """What the broker has logged so far. Also works after `stop`."""
