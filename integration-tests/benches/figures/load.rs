@@ -47,6 +47,11 @@ impl ProducerContext for Failures {
 /// Produces as fast as possible for this long, idempotent. Returns the bytes, and the seconds until all were
 /// acknowledged.
 pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
+    flood_with(side, topic, length, &VALUE)
+}
+
+/// [`flood`] with this value in each record.
+pub fn flood_with(side: &Side, topic: &str, length: Duration, value: &[u8]) -> [f64; 2] {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", side.address.to_string()).set("enable.idempotence", "true");
     // This leaves the work for each record to librdkafka, which is optimized in every profile.
@@ -54,7 +59,7 @@ pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
     let producer: BaseProducer<Failures> =
         config.create_with_context(Failures::default()).expect("a producer");
     let send = || {
-        while let Err((error, _)) = producer.send(BaseRecord::<(), [u8]>::to(topic).payload(&VALUE)) {
+        while let Err((error, _)) = producer.send(BaseRecord::<(), [u8]>::to(topic).payload(value)) {
             assert_eq!(error, KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull));
             producer.poll(Duration::ZERO);
             let_pass(Duration::from_millis(5));
@@ -78,5 +83,5 @@ pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
     }
     flush();
     assert_eq!(producer.context().0.load(Ordering::Relaxed), 0, "no record failed");
-    [(count * RECORD_BYTES) as f64, began.elapsed().as_secs_f64()]
+    [(count * value.len()) as f64, began.elapsed().as_secs_f64()]
 }

@@ -15,6 +15,7 @@ mod partitions;
 mod process;
 mod produce;
 mod proxy;
+mod registry;
 mod report;
 mod scale;
 mod sdk;
@@ -35,7 +36,7 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 11] = [
+const PAGE_PARTS: [Part; 14] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
@@ -45,6 +46,9 @@ const PAGE_PARTS: [Part; 11] = [
     ("groups", groups::figures),
     ("shared", shared::figures),
     ("migrate", migrate::figures),
+    ("registry-lookups", registry::lookups),
+    ("registry-load", registry::loading),
+    ("registry-validation", registry::validation),
     ("process", process::figures),
     ("scale", scale::figures),
 ];
@@ -80,7 +84,9 @@ impl Options {
                 "--partitions" => partitions = Some(value()?.parse().context("--partitions needs a number")?),
                 "--baseline" => baseline = Some(clients::root().join(value()?)),
                 "--page" => page = Some(clients::root().join(value()?)),
-                "cluster" => parts.extend(all().filter(|(name, _)| name.starts_with("cluster-"))),
+                family @ ("cluster" | "registry") => {
+                    parts.extend(all().filter(|(name, _)| name.starts_with(family)))
+                }
                 name => match all().find(|part| part.0 == name) {
                     Some(part) => parts.push(part),
                     None => bail!(

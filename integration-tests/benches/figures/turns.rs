@@ -21,6 +21,10 @@ pub struct Side {
 }
 
 impl Side {
+    pub fn of(broker: &Broker) -> Self {
+        Side { address: broker.address(), pids: vec![broker.pid()] }
+    }
+
     /// Seconds of CPU that its processes have used.
     pub fn cpu_s(&self) -> f64 {
         self.pids.iter().map(|pid| process::cpu_s(*pid)).sum()
@@ -50,10 +54,7 @@ impl<'a> Pair<'a> {
     /// One broker each, with these settings.
     pub fn single_with(options: &'a Options, settings: &[(&str, &str)]) -> Self {
         let (ottla, kafka) = (Broker::start_with(settings), Kafka::start(settings));
-        let sides = [
-            Side { address: ottla.address(), pids: vec![ottla.pid()] },
-            Side { address: kafka.address(), pids: vec![kafka.pid()] },
-        ];
+        let sides = [Side::of(&ottla), Side { address: kafka.address(), pids: vec![kafka.pid()] }];
         Pair { options, sides, _processes: Box::new((ottla, kafka)) }
     }
 

@@ -1,0 +1,233 @@
+//! The schema registry: lookups, loading its topic, and what validation costs producers.
+
+use std::collections::VecDeque;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use ottla_integration_tests::batch::{Batch, varint};
+use ottla_integration_tests::broker::free_port;
+use ottla_integration_tests::requests::{Topic, produce_request};
+use ottla_integration_tests::wire::Connection;
+use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
+use ottla_protocol::generated::produce::ProduceResponse;
+use serde_json::json;
+
+use crate::load::{self, PATIENCE, RECORD_BYTES, now_ms};
+use crate::report::{Report, number};
+use crate::turns::{Side, sync_disk};
+use crate::{Options, median, ms};
+
+const SCHEMAS: usize = 10_000;
+const CONNECTIONS: usize = 8;
+const TURNS: usize = 5;
+const SMALL_RECORD_BYTES: usize = 100;
+const IN_FLIGHT: usize = 5;
+/// The topics of the part `registry-validation`, with their settings.
+const TOPICS: [(&str, &[(&str, &str)]); 3] = [
+    ("none", &[]),
+    ("ids", &[("confluent.value.schema.validation", "true")]),
+    ("records", &[("ottla.schema.validation", "records")]),
+];
+
+/// A broker and the ports of its two HTTP listeners.
+struct Host {
+    broker: Broker,
+    registry_port: u16,
+    health_port: u16,
+}
+
+impl Host {
+    /// With a schema for each subject, and ids from 1 on.
+    fn start(subjects: impl Iterator<Item = String>) -> Host {
+        let (registry_port, health_port) = (free_port(), free_port());
+        let broker = BrokerOptions::default()
+            .set("ottla.registry.listener", format!("127.0.0.1:{registry_port}"))
+            .set("ottla.http.listener", format!("127.0.0.1:{health_port}"))
+            .start();
+        let record = |(id, subject): (usize, String)| {
+            let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1});
+            let value =
+                json!({"subject": subject, "version": 1, "id": id, "schema": schema(id), "deleted": false});
+            (key.to_string(), value.to_string())
+        };
+        let records: Vec<_> = (1..).zip(subjects).map(record).collect();
+        let mut connection = Connection::open(broker.address());
+        let topic = connection.create_topic("_schemas", 1, &[("cleanup.policy", "compact")]);
+        // A registry writes a batch for each.
+        for some in records.chunks(100) {
+            let requests = some.iter().map(|(key, value)| {
+                let batch = Batch::of_keyed(&[(Some(key.as_bytes()), value.as_bytes())], now_ms());
+                produce_request(&topic, &batch.encode(), -1, 12)
+            });
+            connection
+                .send_together(requests, 12)
+                .into_iter()
+                .for_each(|id| acknowledged(&mut connection, id));
+        }
+        let host = Host { broker, registry_port, health_port };
+        host.await_schema(records.len());
+        host
+    }
+
+    fn with_many_schemas() -> Host {
+        Host::start((1..=SCHEMAS).map(|number| format!("topic-{number}-value")))
+    }
+
+    fn await_schema(&self, id: usize) {
+        let ask = || http::get(self.registry_port, &format!("/schemas/ids/{id}")).ok();
+        wait_until(PATIENCE, "the last schema", || ask().filter(|(status, _)| *status == 200));
+    }
+}
+
+fn turns(options: &Options) -> usize {
+    if options.quick { 1 } else { TURNS }
+}
+
+pub fn lookups(options: &Options, report: &mut Report) {
+    let (host, length) = (Host::with_many_schemas(), options.time(1_000));
+    let (mut found, mut ceiling) = (Vec::new(), Vec::new());
+    for _ in 0..turns(options) {
+        found.push(requests_per_second(host.registry_port, length, |n| {
+            format!("/schemas/ids/{}", n % SCHEMAS + 1)
+        }));
+        ceiling.push(requests_per_second(host.health_port, length, |_| "/healthz".to_owned()));
+    }
+    let ceiling = format!("{}: `/healthz`", number(median(ceiling)));
+    report.row("schema registry: lookups by id/s", &[&number(median(found)), &ceiling]);
+}
+
+pub fn loading(options: &Options, report: &mut Report) {
+    let mut host = Host::with_many_schemas();
+    let (mut loaded, mut started) = (Vec::new(), Vec::new());
+    for _ in 0..turns(options) {
+        host.broker.stop();
+        let began = Instant::now();
+        host.broker.start();
+        host.await_schema(SCHEMAS);
+        loaded.push(ms(began.elapsed()));
+        started.push(ms(host.broker.ready_after()));
+    }
+    let started = format!("{}: until the broker serves", number(median(started)));
+    report.row(
+        "schema registry: start until the last of 10,000 schemas is served, ms",
+        &[&number(median(loaded)), &started],
+    );
+}
+
+pub fn validation(options: &Options, report: &mut Report) {
+    compare(options, report, "librdkafka", |side, topic, id| {
+        load::flood_with(side, &topic.name, options.time(1_000), &order(id, RECORD_BYTES))
+    });
+    compare(options, report, "ready batches of small records", |side, topic, id| {
+        send_batches(side, topic, options.time(1_000), &order(id, SMALL_RECORD_BYTES))
+    });
+}
+
+/// Runs a load on each of the topics in turns, and reports its rates as ratios to that without validation.
+fn compare(
+    options: &Options,
+    report: &mut Report,
+    name: &str,
+    load: impl Fn(&Side, &Topic, i32) -> [f64; 2],
+) {
+    let mut measured = [Vec::new(), Vec::new(), Vec::new()];
+    for turn in 0..turns(options) {
+        // A new one, so that the disk does not fill up.
+        let host = Host::start(TOPICS.iter().map(|(name, _)| format!("{name}-value")));
+        let side = Side::of(&host.broker);
+        for index in (0..TOPICS.len()).map(|index| (index + turn) % TOPICS.len()) {
+            let topic = Connection::open(side.address).create_topic(TOPICS[index].0, 6, TOPICS[index].1);
+            sync_disk();
+            let id = i32::try_from(index + 1).expect("a few");
+            measured[index].push(side.cost(|| load(&side, &topic, id)));
+        }
+    }
+    let [none, ids, records] = measured
+        .map(|turns| [0, 1].map(|figure| median(turns.iter().map(|figures| figures[figure]).collect())));
+    for (what, [rate, cpu]) in [("checking ids", ids), ("decoding records", records)] {
+        let beside = format!(
+            "{} MB/s without; broker CPU {} s/GB, and {} without",
+            number(none[0]),
+            number(cpu),
+            number(none[1])
+        );
+        report.row(&format!("{what}, {name}: rate / rate without"), &[&number(rate / none[0]), &beside]);
+    }
+}
+
+/// The Avro schema of [`order`], under a name of its own.
+fn schema(id: usize) -> String {
+    let item = r#"{"type":"record","name":"Item","fields":[{"name":"article","type":"string"},{"name":"count","type":"int"},{"name":"price","type":"double"}]}"#;
+    format!(
+        r#"{{"type":"record","name":"Order{id}","namespace":"shop","fields":[{{"name":"id","type":"long"}},{{"name":"items","type":{{"type":"array","items":{item}}}}}]}}"#
+    )
+}
+
+/// A value of about that size, with a field for each seven bytes.
+fn order(id: i32, bytes: usize) -> Vec<u8> {
+    let item = [&b"\x14article-17\x04"[..], &9.99_f64.to_le_bytes()].concat();
+    let count = (bytes - 10) / item.len();
+    let mut value = [&[0], &id.to_be_bytes()[..]].concat();
+    varint(&mut value, 1_000_000);
+    varint(&mut value, i64::try_from(count).expect("a few"));
+    value.extend(item.repeat(count));
+    value.push(0);
+    value
+}
+
+/// Sends one batch of about 100 KB again and again, so that the broker is the limit. Returns the values' bytes, and the seconds.
+fn send_batches(side: &Side, topic: &Topic, length: Duration, value: &[u8]) -> [f64; 2] {
+    let values = vec![value; 1_000];
+    let request = produce_request(topic, &Batch::of(&values, now_ms()).encode(), -1, 12);
+    let (mut connection, mut pending) = (Connection::open(side.address), VecDeque::new());
+    let (began, mut count) = (Instant::now(), 0);
+    while began.elapsed() < length {
+        pending.push_back(connection.send_typed(&request, 12));
+        count += values.len();
+        if pending.len() == IN_FLIGHT {
+            acknowledged(&mut connection, pending.pop_front().expect("some are pending"));
+        }
+    }
+    pending.into_iter().for_each(|id| acknowledged(&mut connection, id));
+    [(count * value.len()) as f64, began.elapsed().as_secs_f64()]
+}
+
+fn acknowledged(connection: &mut Connection, correlation: i32) {
+    let response: ProduceResponse = connection.reply_to(correlation, 12);
+    let answer = &response.responses[0].partition_responses[0];
+    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+}
+
+/// Each connection sends its next request when it has the response to the last.
+fn requests_per_second(port: u16, length: Duration, path: impl Fn(usize) -> String + Sync) -> f64 {
+    let began = Instant::now();
+    let run = |first: usize| {
+        let (mut kept, mut count) = (None, 0);
+        while began.elapsed() < length {
+            let connect =
+                || BufReader::new(TcpStream::connect(("127.0.0.1", port)).expect("the broker listens"));
+            kept = get(kept.unwrap_or_else(connect), &path(first + count * CONNECTIONS));
+            count += 1;
+        }
+        count
+    };
+    let count: usize = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..CONNECTIONS).map(|first| scope.spawn(move || run(first))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("all requests succeed")).sum()
+    });
+    count as f64 / began.elapsed().as_secs_f64()
+}
+
+/// Returns the connection, unless the server closes it.
+fn get(mut connection: BufReader<TcpStream>, path: &str) -> Option<BufReader<TcpStream>> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
+    connection.get_mut().write_all(request.as_bytes()).expect("an open connection");
+    let mut head = String::new();
+    while connection.read_line(&mut head).expect("a response") > "\r\n".len() {}
+    head.make_ascii_lowercase();
+    assert!(head.starts_with("http/1.1 200"), "{path}: {head}");
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    connection.read_exact(&mut vec![0; length.expect("a length")]).expect("a body");
+    (!head.contains("connection: close")).then_some(connection)
+}
