@@ -36,6 +36,7 @@ fn address(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
+    let registry = session.remote()?;
     let listener = match args.listen {
         Some(address) => {
             TcpListener::bind(address).await.with_context(|| format!("listening on {address}"))?
@@ -66,7 +67,7 @@ pub async fn run(args: ConsoleArgs, session: &mut Session) -> Result<ExitCode> {
     let (client, admission) = (session.options.clone(), Admission::Token(token));
     let (hosts, is_trusted) = (Vec::new(), Box::new(|_| false));
     let (name, read_only) = (session.profile.clone(), args.read_only);
-    let console = Console { client, name, admission, base: "", hosts, is_trusted, read_only };
+    let console = Console { client, name, admission, base: "", hosts, is_trusted, read_only, registry };
     // The branch that loses is not resumed.
     tokio::select! {
         served = console.serve(listener) => served.context("serving the console")?,
