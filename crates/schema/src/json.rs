@@ -135,3 +135,40 @@ impl<'de> Visitor<'de> for Members {
         std::iter::from_fn(|| map.next_entry().transpose()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reprinted(text: &str) -> String {
+        Json::parse(text).unwrap().to_string()
+    }
+
+    #[test]
+    fn keys_keep_their_order_and_numbers_their_spelling() {
+        let text = " { \"z\" : [ 1.50, 1e400, -0, null ],\r\n \"a\" : { \"b\" : true } } ";
+        assert_eq!(reprinted(text), r#"{"z":[1.50,1e400,-0,null],"a":{"b":true}}"#);
+    }
+
+    #[test]
+    fn a_repeated_key_has_its_first_place_and_its_last_value() {
+        assert_eq!(reprinted(r#"{"a":1,"b":2,"\u0061":3}"#), r#"{"a":3,"b":2}"#);
+    }
+
+    #[test]
+    fn only_quotes_backslashes_and_control_characters_are_escaped() {
+        assert_eq!(reprinted(r#""\"\\\/\u000a\u001f\u00fc\ud83d\ude00""#), r#""\"\\/\n\u001Fü😀""#);
+    }
+
+    #[test]
+    fn what_is_not_json_or_too_deep_is_refused() {
+        for text in ["", "{", "{} {}", "[1,]", "01", "NaN", "'a'", r#""\ud83d""#] {
+            assert!(matches!(Json::parse(text), Err(Error::Invalid(_))), "{text}");
+        }
+        let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
+        assert_eq!(reprinted(&nested(limits::DEPTH)), nested(limits::DEPTH));
+        for depth in [limits::DEPTH + 1, 1000] {
+            assert!(matches!(Json::parse(&nested(depth)), Err(Error::Limit(_))));
+        }
+    }
+}
