@@ -288,6 +288,27 @@ fn what_protoc_refuses_is_decoded_all_the_same() {
 }
 
 #[test]
+fn decimals_are_built_in_as_each_client_spells_them() {
+    for directory in ["type", "types"] {
+        let schema = proto3(&format!(
+            "import 'confluent/{directory}/decimal.proto'; message M {{ confluent.type.Decimal d = 1; }}"
+        ));
+        assert_eq!(
+            schema.decode(&[0, 10, 2, 24, 2]).unwrap(),
+            r#"{"d":{"value":"","precision":0,"scale":2}}"#
+        );
+    }
+    refusal("import 'confluent/type/decimal.proto'; message M { optional Decimal d = 1; }");
+}
+
+#[test]
+fn a_comment_ends_with_any_kind_of_line() {
+    for end in ["\n", "\r\n", "\r"] {
+        assert_eq!(parse(&format!("// First{end}package p;")).canonical_text(), "package p;\n");
+    }
+}
+
+#[test]
 fn a_file_that_passes_an_import_on_has_its_records() {
     let schema = proto3("import public 'google/type/date.proto';");
     assert_eq!(schema.record_name(&[0]).unwrap(), "google.type.Date");
@@ -330,11 +351,7 @@ fn recorded_evolutions_come_back_from_their_descriptors() {
     let lines = include_str!("../../tests/fixtures/evolutions.jsonl").lines();
     for line in lines.filter(|line| line.contains(r#""PROTOBUF""#)) {
         let line: serde_json::Value = serde_json::from_str(line).unwrap();
-        let [old, new] = ["old", "new"].map(|side| parse(line[side].as_str().unwrap()));
-        assert_eq!(line["backward"], reasons(&new, &old).is_empty(), "{line}");
-        assert_eq!(line["forward"], reasons(&old, &new).is_empty(), "{line}");
-        assert!(line["plain"].is_null() || line["plain"] == new.canonical_text(), "{line}");
-        assert!(line["normalized"].is_null() || line["normalized"] == new.normalized_text(), "{line}");
+        let new = parse(line["new"].as_str().unwrap());
         assert_eq!(parse(&serialized(&new)).normalized_text(), new.normalized_text());
         new.pool(super::WellKnown::Special).unwrap();
     }

@@ -30,7 +30,7 @@ impl<'a> Tokens<'a> {
         loop {
             self.rest = self.rest.trim_ascii_start();
             if self.rest.starts_with("//") {
-                self.rest = self.rest.trim_start_matches(|character| character != '\n');
+                self.rest = self.rest.trim_start_matches(|character| !matches!(character, '\n' | '\r'));
             } else if let Some((_, rest)) =
                 self.rest.strip_prefix("/*").and_then(|rest| rest.split_once("*/"))
             {
