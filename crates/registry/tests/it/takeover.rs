@@ -1,0 +1,127 @@
+//! Records of other registries that the recordings do not have.
+
+use ottla_registry::Unreadable;
+use serde_json::json;
+
+use crate::host::{Host, record};
+
+fn value(subject: &str, id: i32, schema: &str) -> String {
+    json!({"subject": subject, "version": 1, "id": id, "schema": schema, "deleted": false}).to_string()
+}
+
+fn key(subject: &str) -> String {
+    format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#)
+}
+
+fn redpandas_key(subject: &str, seq: i64) -> String {
+    format!(r#"{{"keytype":"SCHEMA","seq":{seq},"node":0,"subject":"{subject}","version":1,"magic":1}}"#)
+}
+
+#[test]
+fn a_record_of_redpanda_counts_only_at_its_seq_and_a_tombstone_anywhere() {
+    let mut host = Host::default();
+    host.found(&redpandas_key("a", 0), Some(&value("a", 1, r#""int""#))).unwrap();
+    let loser = host.found(&redpandas_key("b", 0), Some(&value("b", 1, r#""long""#)));
+    assert_eq!(loser, Err(Unreadable::OutOfSequence(0)));
+    host.found(&redpandas_key("c", 2), Some(&value("c", 2, r#""long""#))).unwrap();
+    let deletion = r#"{"keytype":"DELETE_SUBJECT","seq":3,"node":0,"subject":"c","magic":0}"#;
+    host.found(deletion, Some(r#"{"subject":"c"}"#)).unwrap();
+    host.found(
+        r#"{"keytype":"CONFIG","seq":4,"node":1,"magic":0}"#,
+        Some(r#"{"compatibilityLevel":"FULL"}"#),
+    )
+    .unwrap();
+    assert_eq!([host.get("/subjects"), host.get("/subjects?deletedOnly=true")], [json!(["a"]), json!(["c"])]);
+    assert_eq!(host.get("/config"), json!({"compatibilityLevel": "FULL"}));
+    host.found(&redpandas_key("c", 2), None).unwrap();
+    assert_eq!(host.get("/schemas/ids/2"), 40403);
+    assert_eq!(host.register("d", record("D", &[])), 3);
+}
+
+#[test]
+fn what_we_delete_stays_deleted_however_its_keys_were_spelled() {
+    let mut host = Host::default();
+    let old = r#"{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}"#;
+    for key in [&redpandas_key("a", 0), old] {
+        host.found(key, Some(&value("a", 1, r#""int""#))).unwrap();
+    }
+    host.found(r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, Some(r#"{"compatibilityLevel":"NONE"}"#))
+        .unwrap();
+    host.ask("PUT /config", json!({"compatibility": "FULL"}));
+    assert_eq!(host.compacted().get("/config")["compatibilityLevel"], "FULL");
+    for path in ["/config", "/subjects/a", "/subjects/a?permanent=true"] {
+        host.delete(path);
+    }
+    let mut host = host.compacted();
+    assert_eq!((host.log.len(), host.get("/subjects?deleted=true")), (1, json!([])));
+    assert_eq!(host.get("/config")["compatibilityLevel"], "BACKWARD");
+}
+
+#[test]
+fn the_first_write_secures_what_another_registry_deleted_by_halves() {
+    let mut host = Host::default();
+    host.found(
+        r#"{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}"#,
+        Some(&value("a", 1, r#""int""#)),
+    )
+    .unwrap();
+    host.found(&key("a"), None).unwrap();
+    host.found(&key("b"), Some(&value("b", 7, r#""long""#))).unwrap();
+    host.found(r#"{"keytype":"DELETE_SUBJECT","subject":"b","magic":0}"#, Some(r#"{"version":1}"#)).unwrap();
+    host.found(r#"{"keytype":"CLEAR_SUBJECT","magic":0}"#, Some("{}")).unwrap();
+    assert_eq!(host.compacted().get("/subjects"), json!(["a"]));
+    host.ask("PUT /config", json!({"compatibility": "FULL"}));
+    let mut host = host.compacted();
+    assert_eq!(host.get("/subjects?deleted=true"), json!([]));
+    assert_eq!(host.register("c", record("C", &[])), 8);
+}
+
+#[test]
+fn a_record_that_is_not_understood_is_reported_and_harms_nothing() {
+    let mut host = Host::default();
+    host.found(&key("a"), Some(&value("a", 1, r#"{"type":"int","doc":""}"#))).unwrap();
+    let xml = r#"{"id":9,"schemaType":"XML","schema":"<a/>"}"#;
+    for (key, value, why) in [
+        ("text", "{}", Unreadable::Key),
+        (r#"{"keytype":"ASSOC","magic":0}"#, "{}", Unreadable::Key),
+        (r#"{"keytype":"SCHEMA","subject":"a","magic":1}"#, "{}", Unreadable::Key),
+        (&key("a"), r#"{"id":"#, Unreadable::Value),
+        (r#"{"keytype":"MODE","magic":0}"#, r#"{"mode":"OTHER"}"#, Unreadable::Value),
+        (&key("b"), &value("b", 1, r#""long""#), Unreadable::IdTaken(1)),
+        (&key("b"), xml, Unreadable::SchemaType),
+    ] {
+        assert_eq!(host.found(key, Some(value)), Err(why), "{key}");
+    }
+    assert_eq!(host.registry.apply(99, None, None), Err(Unreadable::Key));
+    host.found(&key("c"), Some(&value("c", 1, r#"{"doc": "", "type": "int"}"#))).unwrap();
+    assert_eq!(host.get("/subjects"), json!(["a", "c"]));
+    assert_eq!(host.register("d", record("D", &[])), 10);
+}
+
+#[test]
+fn a_stored_schema_that_does_not_parse_is_served_and_can_be_followed() {
+    let mut host = Host::default();
+    host.found(&key("a"), Some(&value("a", 1, "no schema"))).unwrap();
+    assert_eq!(host.get("/schemas/ids/1/schema"), "no schema");
+    let refusal = host.refusal("POST /subjects/a/versions", record("A", &[]));
+    assert!(refusal.starts_with("version 1 of subject 'a' is invalid"), "{refusal}");
+    host.ask("PUT /config/a", json!({"compatibility": "NONE"}));
+    assert_eq!(host.register("a", record("A", &[])), 2);
+}
+
+#[test]
+fn a_rule_set_that_was_found_is_handed_on() {
+    let (mut host, rules) = (Host::default(), json!({"domainRules": [{"name": "encrypt"}]}));
+    host.found(&key("a"), Some(&json!({"id": 1, "schema": "\"int\"", "ruleSet": rules}).to_string()))
+        .unwrap();
+    host.delete("/subjects/a/versions/1");
+    assert_eq!(host.compacted().get("/schemas/ids/1")["ruleSet"], rules);
+}
+
+#[test]
+fn keys_are_escaped_as_in_java() {
+    let mut host = Host::default();
+    host.register("caf%C3%A9%22%F0%9F%98%80", record("A", &[]));
+    assert_eq!(host.log[0].1.key, key(r#"café\"\uD83D\uDE00"#).as_bytes());
+    assert_eq!(host.get("/subjects"), json!(["café\"😀"]));
+}
