@@ -11,9 +11,20 @@ const REPLY_MAX: Duration = Duration::from_secs(5);
 /// # Errors
 /// When there is no answer, or it is not HTTP.
 pub fn get(port: u16, path: &str) -> io::Result<(u16, String)> {
+    send(port, "GET", path, "")
+}
+
+/// [`get`] with any method, and JSON or nothing as the body.
+///
+/// # Errors
+/// As that.
+pub fn send(port: u16, method: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(REPLY_MAX))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n")?;
+    let content = format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(
+        format!("{method} {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n{content}").as_bytes(),
+    )?;
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;
     let parts = || {

@@ -7,6 +7,7 @@ pub(crate) mod effective;
 pub(crate) mod first_users;
 pub(crate) mod groups;
 pub(crate) mod quotas;
+pub(crate) mod registry;
 pub(crate) mod replication;
 pub(crate) mod transactions;
 
@@ -35,6 +36,7 @@ use ottla_protocol::generated::create_topics::CreatableTopic;
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::ListenerLimits;
 use quotas::QuotasConfig;
+use registry::RegistryConfig;
 use replication::ReplicationConfig;
 use transactions::TransactionsConfig;
 
@@ -122,6 +124,7 @@ pub(crate) struct BrokerConfig {
     /// `ottla.http.listener`.
     pub http_listener: HttpListener,
     pub console: ConsoleConfig,
+    pub registry: RegistryConfig,
     /// `ottla.log.format`.
     pub log_format: LogFormat,
     /// All settings that were given, by key, with their sources; without defaults.
@@ -192,6 +195,7 @@ impl BrokerConfig {
             create_topics: create_topics::read(&r)?,
             sasl,
             console: console::read(&r, &listeners.clients, &tls)?,
+            registry: registry::read(&r, &listeners, &tls)?,
             tls,
             nodes: nodes::read(&r, &listeners)?,
             listeners: listeners.clients,

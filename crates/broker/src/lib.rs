@@ -5,6 +5,8 @@ mod startup;
 
 mod api;
 
+mod registry;
+
 mod share;
 
 mod transactions;

@@ -17,6 +17,9 @@ pub(crate) const INLINE_EXPANSION: u64 = 16;
 /// request is deferred.
 pub(crate) const REQUEST_INLINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
+/// How many schemas of a batch's keys, and of its values, are looked up on the connection's own thread, and kept while it is checked.
+pub(crate) const BATCH_SCHEMAS_MAX: usize = 32;
+
 /// Most invalid records listed in the response to one request. Each takes a message, and a hundred of them may arrive in a few bytes.
 pub(crate) const RECORD_FAULTS_MAX: usize = 10_000;
 
@@ -409,6 +412,51 @@ pub(crate) const DEAD_LETTER_BATCH_BYTES_MAX: usize = 16 << 20;
 pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: u32 = 9;
 /// Threads that may read records for dead letters simultaneously.
 pub(crate) const DEAD_LETTER_READERS_MAX: usize = 2;
+
+/// How long a broker tries to read `_schemas` up to its end for a request.
+pub(crate) const REGISTRY_CATCH_UP_MAX: Duration = Duration::from_secs(5);
+
+/// How long a schema that was found by its id waits for the news that it is deleted.
+pub(crate) const REGISTRY_CONFIRM_MAX: Duration = Duration::from_millis(250);
+
+/// How long the leader of `_schemas` works on one write. Below [`PEER_ANSWER_MAX`].
+pub(crate) const REGISTRY_WRITE_MAX: Duration = Duration::from_secs(7);
+
+/// How long a write looks for a leader that takes it: longer than an election, and shorter than clients wait.
+pub(crate) const REGISTRY_RETRIES_MAX: Duration = Duration::from_secs(15);
+
+/// The pause between two attempts to read or write `_schemas`.
+pub(crate) const REGISTRY_PAUSE: Duration = Duration::from_millis(25);
+
+/// How often a broker that uses the registry looks for new records unasked.
+pub(crate) const REGISTRY_FOLLOW_PERIOD: Duration = Duration::from_millis(500);
+
+/// How much of `_schemas` is read at once.
+pub(crate) const REGISTRY_FETCH_BYTES: usize = 1 << 20;
+
+/// The registry's connections may use one in this many of the process's file descriptors. Beyond that, the oldest makes room.
+pub(crate) const REGISTRY_CONNECTIONS_SHARE: usize = 8;
+
+/// See [`REGISTRY_CONNECTIONS_SHARE`].
+pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 10_000;
+
+/// A connection to the registry without a complete request for this long is closed.
+pub(crate) const REGISTRY_IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// How long a TLS handshake with the registry may take, and the body of a request.
+pub(crate) const REGISTRY_RECEIVE_MAX: Duration = Duration::from_secs(30);
+
+/// The head of a request to the registry, with its token. Bodies up to this size are not counted in [`REGISTRY_BODIES_BYTES_MAX`].
+pub(crate) const REGISTRY_HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// Memory for the bodies of the registry's requests and responses.
+pub(crate) const REGISTRY_BODIES_BYTES_MAX: usize = 512 << 20;
+
+/// How long a password that was right need not be hashed again.
+pub(crate) const PROVEN_PASSWORD_MEMORY: Duration = Duration::from_secs(300);
+
+/// Most passwords that are remembered so.
+pub(crate) const PROVEN_PASSWORDS_MAX: usize = 10_000;
 
 /// Most log files that may be open simultaneously.
 pub(crate) fn descriptor_capacity() -> usize {

@@ -7,6 +7,7 @@ pub(crate) mod docs;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod refusals;
+pub(crate) mod registry;
 pub(crate) mod share;
 pub(crate) mod throttles;
 pub(crate) mod transactions;
@@ -162,6 +163,8 @@ pub(crate) struct Metrics {
     pub appended_batches: Counter,
     /// Records appended to logs.
     pub appended_records: Counter,
+    /// Produced records that did not have the schema that their topic demands.
+    pub schema_invalid_records: Counter,
     /// Time of one fdatasync.
     pub fdatasync: LatencyHistogram,
     /// Bytes of records handed to consumers.
@@ -177,6 +180,7 @@ pub(crate) struct Metrics {
     pub throttles: throttles::ThrottleMetrics,
     pub budgets: budgets::Budgets,
     pub refusals: refusals::Refusals,
+    pub registry: registry::RegistryMetrics,
     /// Errors that found no room in the memory of errors, or had to leave it early.
     pub errors_forgotten: Counter,
     /// Transactions that this broker coordinates.
@@ -212,6 +216,7 @@ impl Metrics {
             appended_bytes: Counter::new(),
             appended_batches: Counter::new(),
             appended_records: Counter::new(),
+            schema_invalid_records: Counter::new(),
             fdatasync: LatencyHistogram::default(),
             fetched_bytes: Counter::new(),
             errors_forgotten: Counter::new(),
@@ -222,6 +227,7 @@ impl Metrics {
             throttles: throttles::ThrottleMetrics::default(),
             budgets: budgets::Budgets::default(),
             refusals: refusals::Refusals::default(),
+            registry: registry::RegistryMetrics::default(),
             transactions: TransactionMetrics::default(),
             replication: ReplicationMetrics::default(),
             network: Mutex::new(None),

@@ -1,6 +1,7 @@
 //! What a broker needs of its process.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
 use ottla_process::health::Health;
 use ottla_process::shutdown::Shutdown;
@@ -19,6 +20,8 @@ pub(crate) struct Shell {
     pub control: tokio::runtime::Handle,
     /// Requests an orderly stop of the process, and notifies all tasks when it begins.
     pub shutdown: Shutdown,
+    /// Set when the schema registry listens.
+    pub registry_address: Arc<OnceLock<SocketAddr>>,
 }
 
 impl Shell {
@@ -29,6 +32,7 @@ impl Shell {
             health: Arc::default(),
             control,
             shutdown: Shutdown::new(),
+            registry_address: Arc::default(),
         }
     }
 }

@@ -99,6 +99,25 @@ impl Partition {
         self.append_in(self.observers.syncs(), header, payload, acks, None, now_ms)
     }
 
+    /// [`Partition::append_as_leader`] with acks=all for a batch that depends on all before it: `None` unless it would begin at `offset`.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn append_at(
+        self: &Arc<Self>,
+        offset: Offset,
+        header: &BatchHeader,
+        payload: &[u8],
+        now_ms: i64,
+    ) -> Result<Option<Appended>, PartitionError> {
+        let mut inner = self.lock_syncing_in(self.observers.syncs());
+        Self::check_appending(&inner, Acks::All)?;
+        if self.log(&mut inner, now_ms)?.end_offset() != offset {
+            return Ok(None);
+        }
+        self.append(&mut inner, header, payload, Acks::All, None, now_ms).map(Some)
+    }
+
     /// [`Partition::append_as_leader`] or [`Partition::append_transactional`], whichever the batch needs. Requests its sync of `syncs`.
     ///
     /// # Errors

@@ -30,6 +30,7 @@ use tower_service::Service as _;
 use crate::config::HttpListener;
 use crate::health::{Health, SERVER, SLOW_AFTER, STUCK_AFTER};
 use crate::metrics::Format;
+pub use limits::{LimitedListener, LimitedStream};
 use mount::Mount;
 use scrapes::ScrapeResponses;
 

@@ -20,6 +20,7 @@ use crate::observations::writers::Writers;
 use crate::partitions::Partitions;
 use crate::partitions::replication::leader::Followers;
 use crate::peers::Peers;
+use crate::registry::SchemaRegistry;
 use crate::security::authentication::Authentication;
 use crate::security::authorization::Authorization;
 use crate::security::listener_security::ListenerSecurity;
@@ -88,6 +89,7 @@ pub(crate) struct State {
     pub work_queues: WorkQueues,
     /// Ids for idempotent and transactional producers.
     pub producer_ids: ProducerIds,
+    pub registry: Arc<SchemaRegistry>,
     /// Id of the cluster.
     pub cluster_id: String,
 }

@@ -201,6 +201,9 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe)], Always, cluster::explain_broker::serve),
+    // What takes long in it takes turns in the registry.
+    row(ApiKey::CallRegistry, &[(Topic, Describe), (Topic, Write), (Topic, Delete), (Topic, AlterConfigs),
+        (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
     // As with Produce, its time is that of a checksum and a write.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.

@@ -49,6 +49,7 @@ impl Limit {
     pub(crate) const SHARE_DELIVERIES: Self = Self::refusing("share_deliveries", BY_MEMORY);
     pub(crate) const TRANSACTIONAL_IDS: Self = Self::refusing("transactional_ids", OF_TRANSACTIONS);
     pub(crate) const OPEN_TRANSACTIONS: Self = Self::refusing("open_transactions", OF_TRANSACTIONS);
+    pub(crate) const REGISTRY_BODIES: Self = Self::refusing("registry_bodies", BY_MEMORY);
     pub(crate) const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);
     pub(crate) const OBSERVED_CLOSED: Self = Self::forgetting("observed_closed_connections", BY_MEMORY);

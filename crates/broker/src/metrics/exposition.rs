@@ -51,6 +51,7 @@ impl Collector for BrokerCollector {
         log_sizes(e, &self.0)?;
         groups(e, &self.0)?;
         self.0.share.encode(e)?;
+        self.0.registry.encode(e)?;
         super::transactions::encode(e, &self.0)?;
         if let Some(quorum) = look(&self.0.quorum) {
             quorum.encode(e)?;
@@ -123,6 +124,8 @@ fn logs(e: &mut DescriptorEncoder, m: &Metrics) -> Result<(), Error> {
     )?;
     counter(e, "appended_batches", "Batches from producers, in led partitions", m.appended_batches.get())?;
     counter(e, "appended_records", "Records from producers, in led partitions", m.appended_records.get())?;
+    let help = "Produced records that failed the schema validation of their topic, so that their batches were refused";
+    counter(e, "schema_invalid_records", help, m.schema_invalid_records.get())?;
     counter(e, "fetched_bytes", "Bytes of records sent to consumers", m.fetched_bytes.get())?;
     histogram(e, "append_duration", "Time of one append to the page cache", &m.append)?;
     histogram(e, "fdatasync_duration", "Time of one fdatasync of a log or a journal", &m.fdatasync)

@@ -1,5 +1,6 @@
 //! Logins on listeners that require them: until a client has proven its identity, its connection accepts only a few small requests.
 
+mod http;
 mod jwks;
 mod reserved_names;
 mod sessions;
@@ -29,6 +30,8 @@ use ottla_transport::server::ConnectionInfo;
 use crate::limits::LOGIN_MAX;
 use crate::observations::errors::{Errors, Occurrence};
 use crate::observations::recent::{Sender, cut};
+use http::ProvenPasswords;
+pub(crate) use http::{HttpRefusal, HttpSession};
 use jwks::Jwks;
 pub(crate) use jwks::check_key_files;
 pub(crate) use reserved_names::ReservedNames;
@@ -57,6 +60,7 @@ pub(crate) struct Authentication {
     exchanges: DashMap<u64, Exchange>,
     sessions: Sessions,
     backoff: LoginBackoff,
+    proven: ProvenPasswords,
     audit: Arc<Audit>,
     errors: Arc<Errors>,
 }
@@ -134,6 +138,7 @@ impl Authentication {
             exchanges: DashMap::new(),
             sessions: Sessions::default(),
             backoff: LoginBackoff::default(),
+            proven: ProvenPasswords::default(),
             audit,
             errors,
         };

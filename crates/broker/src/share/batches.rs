@@ -79,7 +79,7 @@ impl Iterator for BatchWalk<'_> {
 }
 
 /// Fills `buffer` from `position` of the slice. Other connections are served while it waits for the disk.
-pub(super) fn read_exact(slice: &LogSlice, buffer: &mut [u8], position: usize) -> io::Result<()> {
+pub(crate) fn read_exact(slice: &LogSlice, buffer: &mut [u8], position: usize) -> io::Result<()> {
     let mut filled = 0;
     while filled < buffer.len() {
         let (rest, at) = (&mut buffer[filled..], position + filled);

@@ -1,6 +1,6 @@
 //! What leaders of partitions and coordinators of groups do for share groups.
 
-mod batches;
+pub(crate) mod batches;
 pub(crate) mod cache;
 mod dead_letters;
 pub(crate) mod deliveries;

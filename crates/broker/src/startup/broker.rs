@@ -48,6 +48,8 @@ use crate::partitions::replication::Replication;
 use crate::partitions::topics::Topics;
 use crate::partitions::{disk_monitor, maintenance, mover, recovery};
 use crate::peers::Peers;
+use crate::registry::SchemaRegistry;
+use crate::registry::http::BoundRegistry;
 use crate::security::authentication::{Authentication, ReservedNames, check_key_files};
 use crate::security::authorization;
 use crate::security::authorization::Authorization;
@@ -110,6 +112,7 @@ impl Broker {
         check_key_files(&config.sasl).await?;
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
+        let registry = BoundRegistry::new(&config, &bound.clients).await?;
         let joined = join(&mut config, &files, &mut bound, &shell).await?;
         let config = Arc::new(config);
         let addresses = bound.clients.iter().map(Listener::local_address).collect();
@@ -287,6 +290,10 @@ impl Broker {
             );
         }
         tasks.extend(wanted_topics::create(&config.create_topics, &state.controller, &stop).await);
+        if let Some(registry) = registry {
+            let address = registry.serve(&state.registry, state.authentication.clone());
+            shell.registry_address.get_or_init(|| address);
+        }
         Ok(Broker {
             state,
             server,
@@ -434,7 +441,11 @@ pub(crate) fn assemble(
         Persister::new(partitions.clone(), controller.clone(), share_states.clone(), &peers);
     let share_partitions =
         SharePartitions::new(partitions.clone(), share_persister.clone(), peers.clone(), controller.clone());
+    let (audit, id) = (authorization.audit.clone(), cluster_id.clone());
+    let registry =
+        SchemaRegistry::new(partitions.clone(), controller.clone(), groups.clone(), peers.clone(), audit, id);
     let state = State {
+        registry,
         share_jobs: ShareJobs {
             partitions: partitions.clone(),
             groups: groups.clone(),

@@ -73,6 +73,12 @@ impl Embedded {
         self.join().and(Err(why))
     }
 
+    /// Where the schema registry listens, if it does and the broker is ready.
+    #[must_use]
+    pub fn registry_address(&self) -> Option<std::net::SocketAddr> {
+        self.shell.registry_address.get().copied()
+    }
+
     /// Begins to stop the broker; with `hand_over`, other brokers lead first.
     pub fn request_stop(&self, hand_over: bool) {
         self.shell.shutdown.request(Reason::Embedder { hand_over });

@@ -35,7 +35,8 @@ impl Controller<'_> {
     pub(super) fn schemas_topic(&self) -> Option<(&'static str, InternalTopicSettings)> {
         const NAME: &str = "_schemas";
         let config = self.image.config(&crate::image::Resource::Topic(NAME.into()));
-        let is_ours = config.get("ottla.deletion.protection").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let is_ours =
+            config.get("ottla.deletion.protection").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         is_ours.then_some((NAME, self.settings.offsets_topic))
     }
 

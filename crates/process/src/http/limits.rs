@@ -21,7 +21,7 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// A TCP listener with both limits.
 #[derive(Debug)]
-pub(super) struct LimitedListener {
+pub struct LimitedListener {
     listener: TcpListener,
     connections: Arc<OpenConnections>,
     last: u64,
@@ -44,11 +44,13 @@ impl LimitedListener {
         LimitedListener::with(listener, CONNECTIONS_MAX, IDLE_MAX)
     }
 
-    fn with(listener: TcpListener, connections_max: usize, idle_max: Duration) -> LimitedListener {
+    /// With other limits than those of the listener for operators.
+    pub fn with(listener: TcpListener, connections_max: usize, idle_max: Duration) -> LimitedListener {
         LimitedListener { listener, connections: Arc::default(), last: 0, connections_max, idle_max }
     }
 
-    pub(super) async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
+    /// The next connection. Cancel-safe.
+    pub async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
         // axum's `accept` logs errors, and pauses briefly if descriptors run out.
         let (stream, address) = axum::serve::Listener::accept(&mut self.listener).await;
         self.last += 1;
@@ -67,7 +69,7 @@ impl LimitedListener {
 
 /// One connection.
 #[derive(Debug)]
-pub(super) struct LimitedStream {
+pub struct LimitedStream {
     stream: TcpStream,
     idle: Pin<Box<Sleep>>,
     idle_max: Duration,

@@ -88,6 +88,29 @@ impl ServerTls {
         self.material.change(without_unused_trust(options))
     }
 
+    /// Makes the handshake for a connection of another protocol, without a time limit. Sets the principal that a certificate proves.
+    ///
+    /// # Errors
+    /// The handshake has failed, or no rule gives the certificate a principal.
+    #[cfg(feature = "server")]
+    pub async fn accept<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        connection: &crate::server::ConnectionInfo,
+    ) -> std::io::Result<tokio_rustls::server::TlsStream<S>> {
+        let material = self.current().await;
+        let stream = tokio_rustls::TlsAcceptor::from(material.config.clone()).accept(stream).await?;
+        if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
+            && let Some(principal) = self.principal(certificate).map_err(std::io::Error::other)?
+        {
+            connection.set_principal(principal);
+            if material.is_trust_stored {
+                connection.set_stored_user();
+            }
+        }
+        Ok(stream)
+    }
+
     /// The material for a handshake that begins now.
     pub(crate) async fn current(&self) -> Arc<TlsMaterial> {
         self.material.current().await

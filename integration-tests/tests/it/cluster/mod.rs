@@ -8,6 +8,7 @@ pub mod history;
 mod lifecycle;
 pub mod members;
 mod refusals;
+mod registry;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ottla_integration_tests::requests::Topic;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use ottla_protocol::generated::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
@@ -256,6 +257,12 @@ fn shown(fixture: &mut Fixture) {
                 reply.budgets.iter().any(|budget| budget.name == "groups" && budget.used > 0),
                 "{version}"
             );
+        },
+    );
+    fixture.each(
+        |_| CallRegistryRequest { method: "GET".into(), path: "/subjects".into(), ..Default::default() },
+        |version, reply: CallRegistryResponse| {
+            assert_eq!((reply.error_code, reply.status), (0, 501), "{version}")
         },
     );
     fixture.each(

@@ -236,6 +236,8 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
         let is_needed = match api {
             // Its later versions are for brokers.
             ApiKey::AddPartitionsToTxn => (version >= 4) == (missing.0 == Cluster),
+            // What is asked here is for brokers. The registry's own tests have the other rights.
+            ApiKey::CallRegistry => missing == (Cluster, ClusterAction),
             _ => !SPARE.contains(&(api, missing)),
         };
         let expected: BTreeSet<i16> = is_needed.then_some(refusal(missing.0).code()).into_iter().collect();

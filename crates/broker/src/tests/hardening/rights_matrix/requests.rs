@@ -33,6 +33,14 @@ pub(super) async fn ask_about_clients(matrix: &mut Matrix<'_>) {
 
 /// Asks all of it. What deletes the target comes last.
 pub(super) async fn ask(matrix: &mut Matrix<'_>) {
+    matrix
+        .each_answered::<_, call_registry::CallRegistryResponse>(never, |_, _| {
+            call_registry::CallRegistryRequest {
+                fetch: Some(call_registry::RegistryFetch::default()),
+                ..Default::default()
+            }
+        })
+        .await;
     records(matrix).await;
     share_records(matrix).await;
     transactions(matrix).await;
