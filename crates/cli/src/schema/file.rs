@@ -108,14 +108,16 @@ fn text(bytes: &[u8]) -> Result<String> {
 }
 
 fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
-    match path.extension().map(|ending| ending.to_string_lossy().to_lowercase()).as_deref() {
+    let ending = path.extension().map(|ending| ending.to_string_lossy().to_lowercase());
+    match ending.as_deref() {
         Some("avsc") => return Ok(SchemaType::Avro),
         Some("proto") => return Ok(SchemaType::Protobuf),
         _ => {}
     }
+    let seems_json = ending.as_deref() == Some("json") || text.trim_start().starts_with(['{', '[', '"']);
     let kind = match serde_json::from_str(text) {
         Ok(json) => type_of_json(&json),
-        Err(error) if text.trim_start().starts_with(['{', '[', '"']) => bail!("it is not JSON: {error}"),
+        Err(error) if seems_json => bail!("it is not JSON: {error}"),
         Err(_) => text.contains([';', '{']).then_some(SchemaType::Protobuf),
     };
     kind.context("its type is not clear: say --type avro, protobuf or json")
@@ -156,6 +158,7 @@ mod tests {
             ("-", r#"{"$schema":"x","type":"string"}"#, Some("JSON")),
             ("-", "// Ours.\nmessage A {}", Some("PROTOBUF")),
             ("-", r#"{"type":"record""#, None),
+            ("a.json", "// Ours.\n{}", None),
             ("-", "hello", None),
         ] {
             assert_eq!(type_of(Path::new(path), text).ok().map(SchemaType::name), kind, "{text}");

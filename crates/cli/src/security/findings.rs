@@ -105,7 +105,11 @@ pub fn of_registry(id: i32, settings: &Settings) -> Vec<Finding> {
     };
     let is_named = |it: &Listener<'_>, key| it.name.eq_ignore_ascii_case(value(settings, key));
     let model = listeners.min_by_key(|it| {
-        let is_among_brokers = has_login(it) && is_named(it, "inter.broker.listener.name");
+        let key = match value(settings, "inter.broker.listener.name") {
+            "" => "security.inter.broker.protocol",
+            _ => "inter.broker.listener.name",
+        };
+        let is_among_brokers = has_login(it) && is_named(it, key);
         (!is_named(it, "ottla.registry.security.listener"), !has_login(it), is_among_brokers)
     });
     let Some(model) = model.filter(|_| !address.is_empty() && !is_local(address)) else { return Vec::new() };
@@ -291,7 +295,8 @@ fn coordinators(settings: &Settings) -> Option<Listener<'_>> {
 /// Whether an address can only be reached from this machine.
 fn is_local(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches("http://").trim_start_matches('[').trim_end_matches(']');
+    let host =
+        host.split_once("://").map_or(host, |(_, host)| host).trim_start_matches('[').trim_end_matches(']');
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
@@ -360,7 +365,7 @@ mod tests {
         };
         assert_eq!(of(":8081", "PLAINTEXT://:1", &[]), ["Open", "Weak"]);
         assert_eq!(of(":8081", "PLAINTEXT://:1", &CLOSED), ["Weak"]);
-        assert_eq!(of("127.0.0.1:8081", "PLAINTEXT://:1", &[]), [""; 0]);
+        assert_eq!(of("https://127.0.0.1:8081", "PLAINTEXT://:1", &[]), [""; 0]);
         let both = "PLAINTEXT://:1,SASL_SSL://:2,SASL_PLAINTEXT://:3";
         assert_eq!(of(":8081", both, &[]), [""; 0]);
         assert_eq!(of(":8081", both, &[("ottla.registry.security.listener", "sasl_plaintext")]), ["Open"]);
