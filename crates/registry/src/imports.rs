@@ -73,7 +73,7 @@ impl<'a> Imports<'a> {
         Schema::parse(source.kind, &source.text, &imports.collect::<Vec<_>>())
     }
 
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.versions.iter().map(|(_, version)| version.source().text.len()).sum()
     }
 }

@@ -8,7 +8,7 @@ pub const BATCH_BYTES_MAX: usize = 16 << 20;
 pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
 /// The schemas in one answer.
 pub(crate) const LIST_BYTES_MAX: usize = 64 << 20;
-/// The stored schemas, each with all that it refers to, that one request may have parsed.
+/// The schemas, each with all that it refers to, that one request may have parsed.
 pub(crate) const PARSED_BYTES_MAX: usize = 32 << 20;
 
 /// They refuse only writes that make the registry grow: whatever the topic holds is read, and can be deleted.

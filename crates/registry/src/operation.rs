@@ -24,7 +24,7 @@ pub struct Operation {
 pub enum Freshness {
     /// The answer needs no state.
     Any,
-    /// A success holds. After anything else the host catches up, and asks again.
+    /// A success holds, unless the registry [guesses](crate::Registry::guesses). After anything else the host catches up, and asks again.
     AfterMiss,
     /// All that was written before the request came.
     Latest,
@@ -144,7 +144,16 @@ impl Operation {
 
     /// Whether it may parse schemas or go through all subjects.
     pub fn is_costly(&self) -> bool {
-        let is_list = matches!(self.route, Route::Schemas(_) | Route::Subjects(_) | Route::Contexts);
+        let is_list = matches!(
+            self.route,
+            Route::Schemas(_)
+                | Route::Subjects(_)
+                | Route::Contexts
+                | Route::SchemaSubjects(..)
+                | Route::SchemaVersions(..)
+                | Route::GuidIds(_)
+                | Route::ReferencedBy(_)
+        );
         let parses =
             matches!(self.route, Route::LookUp(..) | Route::Test(..)) || self.query.format().is_some();
         is_list || parses || self.writes()

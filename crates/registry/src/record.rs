@@ -51,8 +51,6 @@ pub(crate) enum Key {
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Schema(Version),
-    /// A version in a format that we do not know. Its id is taken all the same.
-    ForeignSchema(Place, i32),
     Config(Subject, Box<Config>),
     Mode(Subject, Mode),
     Context(Subject),
@@ -168,7 +166,7 @@ impl Change {
             return Err(Unreadable::OutOfSequence(seq));
         }
         Ok(match key {
-            Key::Schema(place) => Self::of_schema(place, read(value)?),
+            Key::Schema(place) => Self::of_schema(place, read(value)?)?,
             Key::Config(subject) => Self::Config(subject, read(value)?),
             Key::Mode(subject) => Self::Mode(subject, read::<StoredMode>(value)?.mode),
             Key::Context(context) => Self::Context(context),
@@ -181,18 +179,17 @@ impl Change {
         })
     }
 
-    fn of_schema(place: Place, stored: StoredSchema) -> Self {
+    fn of_schema(place: Place, stored: StoredSchema) -> Result<Self, Unreadable> {
         let StoredSchema { id, schema_type, references, metadata, rule_set, schema: text, deleted } = stored;
-        let Some(kind) = schema_type.as_deref().map_or(Some(SchemaType::Avro), SchemaType::from_name) else {
-            return Self::ForeignSchema(place, id);
-        };
+        let kind = schema_type.as_deref().map_or(Some(SchemaType::Avro), SchemaType::from_name);
+        let kind = kind.ok_or(Unreadable::SchemaType)?;
         let definition = Arc::new(Definition::new(Source { kind, references, metadata, rule_set, text }));
-        Self::Schema(Version { place, id, is_deleted: deleted.unwrap_or(false), definition })
+        Ok(Self::Schema(Version { place, id, is_deleted: deleted.unwrap_or(false), definition }))
     }
 
     pub(crate) fn key(&self) -> Key {
         match self {
-            Self::Schema(Version { place, .. }) | Self::ForeignSchema(place, _) => Key::Schema(place.clone()),
+            Self::Schema(version) => Key::Schema(version.place.clone()),
             Self::Config(subject, _) => Key::Config(subject.clone()),
             Self::Mode(subject, _) => Key::Mode(subject.clone()),
             Self::Context(context) => Key::Context(context.clone()),
@@ -211,9 +208,6 @@ impl Change {
             Self::Schema(version @ Version { place, id, is_deleted, .. }) => {
                 Some(json(&NewSchema { place, id: *id, source: version.source(), deleted: *is_deleted }))
             }
-            Self::ForeignSchema(..) => {
-                unreachable!("only other registries write formats that we do not know")
-            }
             Self::Config(subject, config) => of(subject, config),
             Self::Mode(subject, mode) => of(subject, StoredMode { mode: *mode }),
             Self::Context(context) => Some(format!("{{{}}}", context_fields(context))),
@@ -224,6 +218,16 @@ impl Change {
         };
         Record { key: self.key().encode(), value: value.map(String::into_bytes) }
     }
+}
+
+/// The subject and id of a version, however little else of its record is understood.
+pub(crate) fn claimed_id(key: &[u8], value: Option<&[u8]>) -> Option<(Subject, i32)> {
+    #[derive(Deserialize)]
+    struct StoredId {
+        id: i32,
+    }
+    let key = read::<StoredKey>(key).ok().filter(|key| key.keytype == "SCHEMA")?;
+    Some((Subject::parse(&key.subject?), read::<StoredId>(value?).ok()?.id))
 }
 
 fn read<T: DeserializeOwned>(value: &[u8]) -> Result<T, Unreadable> {

@@ -11,7 +11,7 @@ use crate::config::{Config, Mode};
 use crate::definition::{LATEST, Version};
 use crate::index::Index;
 use crate::limits::{Limits, Size};
-use crate::record::{Change, Key, Unreadable};
+use crate::record::{self, Change, Key, Unreadable};
 use crate::spellings::Spellings;
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Place, Subject};
 
@@ -51,7 +51,12 @@ impl Registry {
     /// Takes the next record of the topic. After an error the record is skipped, and the next one may follow.
     pub fn apply(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), Unreadable> {
         let spelling = key.ok_or(Unreadable::Key)?;
-        let change = Change::decode(offset, spelling, value)?;
+        let change = Change::decode(offset, spelling, value).inspect_err(|_| {
+            // Whoever wrote it may have given its id to a producer.
+            if let Some((subject, id)) = record::claimed_id(spelling, value) {
+                self.take_id(&subject, id);
+            }
+        })?;
         let (key, is_removal) = (change.key(), matches!(change, Change::Remove(_)));
         self.change(change)?;
         if is_removal {
@@ -69,10 +74,6 @@ impl Registry {
     pub(crate) fn change(&mut self, change: Change) -> Result<(), Unreadable> {
         match change {
             Change::Schema(version) => self.put_version(version)?,
-            Change::ForeignSchema(place, id) => {
-                self.take_id(&place.subject, id);
-                return Err(Unreadable::SchemaType);
-            }
             Change::Config(subject, config) => {
                 self.remove_config(&subject);
                 self.bytes += config.bytes();
@@ -269,8 +270,7 @@ impl Registry {
 
     /// `subject`, and if that is in the default context, the subjects of its name in the others.
     pub(crate) fn namesakes<'a>(&'a self, subject: &'a Subject) -> impl Iterator<Item = Subject> {
-        let is_open = subject.context() == DEFAULT_CONTEXT && !subject.is_context();
-        let contexts = std::iter::once(&self.contexts).filter(move |_| is_open).flat_map(|all| all.keys());
+        let contexts = self.contexts.keys().take_while(|_| subject.has_namesakes());
         let others = contexts.filter(|context| *context != DEFAULT_CONTEXT);
         std::iter::once(subject.clone()).chain(others.map(|context| Subject::within(context, subject.name())))
     }

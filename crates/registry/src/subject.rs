@@ -55,6 +55,11 @@ impl Subject {
         self.name().is_empty()
     }
 
+    /// A subject that names no context may stand for those of its name in the others.
+    pub(crate) fn has_namesakes(&self) -> bool {
+        self.context() == DEFAULT_CONTEXT && !self.is_context()
+    }
+
     fn parts(&self) -> (&str, &str) {
         let qualified = self.0.strip_prefix(':').filter(|rest| rest.starts_with('.'));
         qualified.and_then(|rest| rest.split_once(':')).unwrap_or((DEFAULT_CONTEXT, &self.0))

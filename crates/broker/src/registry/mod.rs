@@ -159,7 +159,7 @@ impl SchemaRegistry {
                 if !self.following.is_failing() {
                     tokio::time::timeout(REGISTRY_CONFIRM_MAX, self.latest()).await.ok();
                 }
-                if let Some(registry) = self.current() {
+                if let Some(registry) = self.current().filter(|it| !it.guesses(&parsed.operation)) {
                     let (outcome, _) = self.decide(parsed, registry, None).await;
                     if outcome.response.status == 200 {
                         return Ok(outcome.response);

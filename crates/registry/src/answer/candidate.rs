@@ -53,6 +53,8 @@ impl Answering<'_> {
         let imports =
             Imports::of(self.registry, subject, &references, true).map_err(|it| invalid(it.into()))?;
         self.require_imports(&imports)?;
+        let metadata_bytes = source.metadata.as_ref().map_or(0, Metadata::bytes);
+        self.count_parsed(subject, source.text.len() + metadata_bytes + imports.bytes())?;
         let mut schema = imports.parse(&source).map_err(invalid)?;
         if self.query.flag("normalize") || config.normalize == Some(true) {
             source.text = schema.normalized_text();

@@ -11,6 +11,7 @@ use super::{Answering, Read, no_version};
 use crate::body::Submission;
 use crate::config::{Config, Level, Policy};
 use crate::definition::{LATEST, Source, Version};
+use crate::imports::Imports;
 use crate::response::{Code, Refusal, Response};
 use crate::subject::{Place, Subject};
 
@@ -67,7 +68,7 @@ impl Answering<'_> {
         for old in peers.take(count) {
             let found = self.compare(new, old, config, &mut steps)?;
             if !found.is_empty() {
-                objections.extend(found);
+                objections.extend(self.tellable(found, old));
                 break;
             }
         }
@@ -76,6 +77,18 @@ impl Answering<'_> {
             objections.push(format!("and {more} more"));
         }
         Ok(objections)
+    }
+
+    /// Objections name fields, also those of what `old` refers to.
+    fn tellable(&self, objections: Vec<String>, old: &Version) -> Vec<String> {
+        let imports = Imports::of(self.registry, old.subject(), &old.source().references, true);
+        if imports.is_ok_and(|imports| self.require_imports(&imports).is_ok()) {
+            return objections;
+        }
+        vec![format!(
+            "it does not fit version {}, which refers to a schema that you may not read",
+            old.place.version
+        )]
     }
 
     fn compare(

@@ -33,7 +33,7 @@ impl<'a> Answering<'a> {
             {
                 match self.look_up_in(&namesake, submission, with_deleted) {
                     Ok(Some(version)) => return Ok(Response::of(&self.view(version)?)),
-                    Err(refusal) if namesake == *subject => return Err(refusal),
+                    Err(refusal) if namesake == *subject || refusal.limit.is_some() => return Err(refusal),
                     Ok(None) | Err(_) => {}
                 }
             }
@@ -131,14 +131,16 @@ fn has_references(old: &Source, references: &[Reference], likeness: Likeness) ->
 fn has_metadata(version: &Version, new: &Source) -> bool {
     let old = version.source();
     let number = |source: &Source| source.property(Metadata::VERSION)?.parse::<i32>().ok();
-    let unnumbered = |source: &Source| {
-        let mut metadata = source.metadata.clone().unwrap_or_default();
-        metadata.properties.remove(Metadata::VERSION);
-        metadata
+    let is_rest_equal = || {
+        let none = Metadata::default();
+        let [old, new] = [old, new].map(|source| source.metadata.as_ref().unwrap_or(&none));
+        let [olds, news] =
+            [old, new].map(|it| it.properties.iter().filter(|(key, _)| *key != Metadata::VERSION));
+        olds.eq(news) && old.tags == new.tags && old.sensitive == new.sensitive
     };
     match (number(old), number(new)) {
-        (Some(_), None) => unnumbered(old) == unnumbered(new),
-        (None, Some(number)) => number == version.place.version && unnumbered(old) == unnumbered(new),
+        (Some(_), None) => is_rest_equal(),
+        (None, Some(number)) => number == version.place.version && is_rest_equal(),
         _ => old.metadata == new.metadata,
     }
 }

@@ -172,15 +172,18 @@ impl Answering<'_> {
 
     /// It counts also what the cache has, so that a verdict does not depend on it.
     fn parsed(&self, version: &Version) -> Result<Parsed, Refusal> {
+        let parsed = self.registry.parsed(version);
+        self.count_parsed(version.subject(), parsed.bytes).map(|()| parsed)
+    }
+
+    fn count_parsed(&self, subject: &Subject, bytes: usize) -> Result<(), Refusal> {
+        self.parsed_bytes.set(self.parsed_bytes.get() + bytes);
         if self.parsed_bytes.get() > PARSED_BYTES_MAX {
-            let subject = version.subject();
             let message =
-                format!("the versions of {subject} to compare have more than {PARSED_BYTES_MAX} bytes");
+                format!("the schemas to compare for {subject} have more than {PARSED_BYTES_MAX} bytes");
             return Err(Refusal::beyond(Limit::Schema, message));
         }
-        let parsed = self.registry.parsed(version);
-        self.parsed_bytes.set(self.parsed_bytes.get() + parsed.bytes);
-        Ok(parsed)
+        Ok(())
     }
 
     /// That there is no such subject, if so, and else `otherwise`.

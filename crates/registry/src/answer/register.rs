@@ -13,6 +13,7 @@ use crate::definition::{Definition, LATEST, Metadata, Source, Version};
 use crate::limits::Limit;
 use crate::record::{Change, Key};
 use crate::response::{Code, Refusal, Response};
+use crate::rights::Access;
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Place, Subject};
 
 /// In place of a version's number: whichever has the schema, or else the next.
@@ -119,6 +120,12 @@ impl<'a> Answering<'a> {
         let id = match id {
             Some(id) => {
                 let holder = self.registry.with_id(context, id).next();
+                // The last id would leave none for other subjects, and a freed one would give their old records another schema.
+                if holder.is_none() {
+                    self.require(Access::Write, &Subject::of_context(context)).map_err(|_| {
+                        Code::Denied.because("choosing a new `id` needs the rights of the cluster, since all subjects share the ids")
+                    })?;
+                }
                 if holder.is_some_and(|holder| *holder.source() != definition.source) {
                     return Err(Code::NotPermitted.because(format!("the id {id} belongs to another schema")));
                 }
@@ -147,7 +154,7 @@ impl<'a> Answering<'a> {
     fn changes(&self, new: &Version) -> Result<Vec<Change>, Refusal> {
         let registry = self.registry;
         if registry.at(&new.place).is_some_and(|old| old.id != new.id) {
-            self.require(crate::Access::Delete, new.subject())?;
+            self.require(Access::Delete, new.subject())?;
             self.require_unreferenced(&new.place, |_| true)?;
         }
         let context = new.subject().context();

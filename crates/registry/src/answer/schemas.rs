@@ -8,8 +8,22 @@ use serde_json::json;
 use super::view::View;
 use super::{Answering, Read};
 use crate::definition::Version;
+use crate::operation::{Operation, Route};
 use crate::response::{Code, Refusal, Response};
+use crate::state::Registry;
 use crate::subject::{DEFAULT_CONTEXT, Place, Subject};
+
+impl Registry {
+    /// Whether a success of `operation` counts as a miss: it asks for an id by a subject that names no context and is not known to have
+    /// that id, so records that are still unread may show that another context is meant.
+    pub fn guesses(&self, operation: &Operation) -> bool {
+        let (Route::Schema(id, asked) | Route::SchemaText(id, asked)) = &operation.route else {
+            return false;
+        };
+        let subject = self.follow_alias(asked);
+        subject.has_namesakes() && self.with_id_in(&subject, *id).next().is_none()
+    }
+}
 
 impl<'a> Answering<'a> {
     pub(super) fn schema(&self, id: i32, subject: &Subject) -> Read {
@@ -48,13 +62,14 @@ impl<'a> Answering<'a> {
     }
 
     /// A deserializer knows only its topic's subject. So that subject goes first, in whichever context it has this id, and then any other
-    /// in the context that was asked for.
+    /// in the default context. One that names its context must have the id.
     fn by_id(&self, id: i32, asked: &Subject) -> Result<&'a Version, Refusal> {
         let registry = self.registry;
         let subject = registry.follow_alias(asked);
         let own = registry.namesakes(&subject).find_map(|namesake| registry.with_id_in(&namesake, id).last());
         let context = own.map_or(subject.context(), |version| version.subject().context());
-        self.first_readable(own.into_iter().chain(registry.with_id(context, id)), id)
+        let is_meant = own.is_some() || subject.is_context() || subject.has_namesakes();
+        self.first_readable(own.into_iter().chain(registry.with_id(context, id).take_while(|_| is_meant)), id)
     }
 
     fn places(&self, id: i32, subject: &Subject) -> Result<Vec<&'a Place>, Refusal> {

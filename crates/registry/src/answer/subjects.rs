@@ -129,3 +129,30 @@ fn begins_with(subject: &Subject, prefix: &Subject) -> bool {
         None => subject.context() == prefix.context() && subject.name().starts_with(prefix.name()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::definition::{Definition, Source};
+    use crate::record::Change;
+    use crate::{AllRights, Call, Operation, Registry};
+
+    #[test]
+    fn a_list_that_is_too_large_can_be_paged() {
+        let mut registry = Registry::default();
+        let definition = Arc::new(Definition::new(Source {
+            text: "x".repeat(LIST_BYTES_MAX / 1000),
+            ..Source::default()
+        }));
+        for number in 1..=1001 {
+            let (place, definition) = (Place::new(&Subject::parse("a"), number), Arc::clone(&definition));
+            registry.change(Change::Schema(Version { place, id: 1, is_deleted: false, definition })).unwrap();
+        }
+        let call = Call { rights: &AllRights, cluster_id: "", read_only: None };
+        let get = |target| registry.answer(&Operation::parse("GET", target, None, b"").unwrap(), &call);
+        assert_eq!(get("/schemas").limit, Some(Limit::Bytes));
+        assert_eq!(get("/schemas?offset=1000").response.status, 200);
+    }
+}

@@ -31,6 +31,7 @@ fn an_operation_tells_the_host_what_it_needs() {
         ("HEAD", "/schemas/ids/1/?subject=a", (false, false, Freshness::AfterMiss)),
         ("GET", "/schemas/ids/1?format=serialized", (false, true, Freshness::AfterMiss)),
         ("GET", "/schemas/ids/1?fetchMaxId=True", (false, false, Freshness::Latest)),
+        ("GET", "/schemas/ids/1/subjects", (false, true, Freshness::Latest)),
         ("GET", "/subjects/a/versions/LATEST", (false, false, Freshness::Latest)),
         ("POST", "/subjects/a", (false, true, Freshness::Latest)),
         ("POST", "/subjects/a/versions", (true, true, Freshness::Latest)),
@@ -163,6 +164,7 @@ fn a_subject_without_a_context_is_looked_for_in_all() {
     assert_eq!(host.register(":.eu:a", referring("A", "Part", "part")), 2);
     assert_eq!(host.get("/schemas/ids/1?subject=part")["subject"], ":.eu:part");
     assert_eq!(host.get("/schemas/ids/1?subject=a")["subject"], "other");
+    assert_eq!(host.get("/schemas/ids/1?subject=:.eu:a"), 40403);
     assert_eq!(host.ask("POST /subjects/part", record("Part", &[]))["subject"], ":.eu:part");
     assert_eq!(
         host.get("/subjects/a/versions/1?referenceFormat=qualified")["references"][0]["subject"],
@@ -195,4 +197,23 @@ fn modes_are_deleted_with_their_context_and_aliases_listed_with_their_target() {
     }
     host.delete("/contexts/eu/mode?recursive=true");
     assert_eq!([host.get("/mode/a"), host.get("/mode/:.eu:a")], [json!({"mode": "READONLY"}), json!(40409)]);
+}
+
+#[test]
+fn an_answer_by_id_that_unread_records_could_change_is_a_guess() {
+    let mut host = Host::default();
+    host.register("other", record("Other", &[]));
+    let lagging = host.registry.clone();
+    host.register(":.eu:a", record("A", &[]));
+    for (target, is_guess) in [
+        ("/schemas/ids/1?subject=a", true),
+        ("/schemas/ids/1/schema?subject=a", true),
+        ("/schemas/ids/1?subject=other", false),
+        ("/schemas/ids/1", false),
+    ] {
+        let operation = Operation::parse("GET", target, None, b"").unwrap();
+        let [early, late] = [&lagging, &host.registry].map(|it| it.answer(&operation, &ANYBODY).response);
+        assert_eq!((early.status, early != late), (200, is_guess), "{target}");
+        assert_eq!(lagging.guesses(&operation), is_guess, "{target}");
+    }
 }

@@ -1,4 +1,4 @@
-use ottla_registry::{BODY_BYTES_MAX, Limit, Limits, Size};
+use ottla_registry::{BATCH_BYTES_MAX, BODY_BYTES_MAX, Limit, Limits, Size};
 use ottla_schema::limits::{REFERENCES, SCHEMA_BYTES};
 use serde_json::{Value, json};
 
@@ -93,4 +93,49 @@ fn ids_and_versions_do_not_wrap_around() {
     host.delete("/mode");
     assert_eq!(host.register("a", record("A", &[])), 42202);
     assert_eq!(limit(&mut host, "POST /subjects/b/versions", record("B", &[])), Some(Limit::Schemas));
+}
+
+const MIB: usize = 1 << 20;
+
+/// As another registry stores it, with `spaces` after its key.
+fn store(host: &mut Host, subject: &str, version: usize, spaces: usize, value: &str) {
+    let key = json!({"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1});
+    host.found(&(key.to_string() + &" ".repeat(spaces)), Some(value)).unwrap();
+}
+
+#[test]
+fn a_check_parses_only_so_much_of_the_older_versions() {
+    let mut host = Host::default();
+    let part = json!({"type": "record", "name": "Part", "doc": "x".repeat(MIB - 100), "fields": []});
+    store(&mut host, "part", 1, 0, &json!({"id": 1, "schema": part.to_string()}).to_string());
+    let body = referring("A", "Part", "part");
+    (1..=33).for_each(|version| {
+        store(&mut host, "a", version, 0, &with(body.clone(), json!({"id": 2})).to_string())
+    });
+    for (level, reached) in [("BACKWARD", None), ("BACKWARD_TRANSITIVE", Some(Limit::Schema))] {
+        host.ask("PUT /config", json!({"compatibility": level}));
+        assert_eq!(limit(&mut host, "POST /compatibility/subjects/a/versions", body.clone()), reached);
+    }
+}
+
+#[test]
+fn a_lookup_parses_its_schema_for_only_so_many_contexts() {
+    let mut host = Host::default();
+    for n in 0..33 {
+        host.register(&format!(":.c{n}:a"), json!({"schemaType": "JSON", "schema": "{}"}));
+    }
+    let body = with(record("A", &[]), json!({"metadata": {"properties": {"note": "x".repeat(MIB)}}}));
+    assert_eq!(limit(&mut host, "POST /subjects/:.c0:a", body.clone()), None);
+    assert_eq!(limit(&mut host, "POST /subjects/a", body), Some(Limit::Schema));
+}
+
+#[test]
+fn a_deletion_that_is_too_large_for_a_batch_can_be_done_by_versions() {
+    let mut host = Host::default();
+    for version in [1, 2] {
+        store(&mut host, "a", version, BATCH_BYTES_MAX / 2, r#"{"id":1,"schema":"{}","deleted":true}"#);
+    }
+    assert_eq!(limit(&mut host, "DELETE /subjects/a?permanent=true", Value::Null), Some(Limit::Bytes));
+    assert_eq!(host.delete("/subjects/a/versions/1?permanent=true"), 1);
+    assert_eq!(host.delete("/subjects/a?permanent=true"), json!([2]));
 }

@@ -3,7 +3,7 @@ use ottla_registry::Resource::{self, Cluster, Topic};
 use ottla_registry::{Call, Rights};
 use serde_json::{Value, json};
 
-use crate::host::{ANYBODY, Host, record, referring};
+use crate::host::{ANYBODY, Host, record, referring, with};
 
 struct Only(Vec<(Access, Resource<'static>)>);
 
@@ -126,4 +126,33 @@ fn a_registry_that_only_reads_says_why_and_still_finds_what_it_has() {
     let refused = send("POST /subjects/new/versions", record("Shared", &[]));
     assert_eq!(refused.response.body, r#"{"error_code":42205,"message":"another registry writes"}"#);
     assert!(refused.records.is_empty());
+}
+
+#[test]
+fn the_rights_of_a_topic_choose_no_new_id() {
+    let (mut host, mut rights) = (host(), Only(vec![(Write, Topic("new"))]));
+    host.ask("PUT /mode/new-value", json!({"mode": "IMPORT"}));
+    let request = "POST /subjects/new-value/versions";
+    let last = with(record("New", &[]), json!({"id": i32::MAX}));
+    assert_eq!(host.ask_as(&rights, request, last.clone()), 40301);
+    assert_eq!(host.ask_as(&rights, request, with(record("Shared", &[]), json!({"id": 1})))["id"], 1);
+    rights.0.push((Write, Cluster));
+    assert_eq!(host.ask_as(&rights, request, last)["id"], i32::MAX);
+}
+
+#[test]
+fn a_verdict_names_no_field_of_an_unreadable_reference() {
+    let (mut host, mut rights) = (Host::default(), Only(vec![(Read, Topic("orders"))]));
+    host.ask("PUT /config", json!({"compatibility": "FORWARD"}));
+    host.register("payroll-value", record("Salary", &["bonus"]));
+    host.register("orders-key", referring("Key", "Salary", "payroll-value"));
+    let part = json!({"name": "part", "type": {"type": "record", "name": "Salary", "fields": []}});
+    let body = json!({"schema": json!({"type": "record", "name": "Key", "fields": [part]}).to_string()});
+    for is_named in [false, true] {
+        let request = "POST /compatibility/subjects/orders-key/versions?verbose=true";
+        let verdict = host.ask_as(&rights, request, body.clone());
+        assert_eq!(verdict["is_compatible"], false);
+        assert_eq!(verdict.to_string().contains("bonus"), is_named, "{verdict}");
+        rights.0.push((Read, Topic("payroll")));
+    }
 }

@@ -125,3 +125,13 @@ fn keys_are_escaped_as_in_java() {
     assert_eq!(host.log[0].1.key, key(r#"café\"\uD83D\uDE00"#).as_bytes());
     assert_eq!(host.get("/subjects"), json!(["café\"😀"]));
 }
+
+#[test]
+fn the_id_of_a_skipped_version_is_not_given_again() {
+    let odd = r#"{"id":7,"schema":"{}","references":"none"}"#;
+    for (key, value) in [(redpandas_key("a", 40), value("a", 7, "{}")), (key("a"), odd.to_owned())] {
+        let mut host = Host::default();
+        host.found(&key, Some(&value)).unwrap_err();
+        assert_eq!(host.register("b", record("B", &[])), 8, "{key}");
+    }
+}
