@@ -16,7 +16,7 @@ use crate::limits::{
 /// The broker's work queues.
 #[derive(Debug)]
 pub(crate) struct WorkQueues {
-    /// Decompression of produced batches that are too large for the connection's thread.
+    /// Decompression of produced batches that are too large for the connection's thread, and decoding of their records.
     pub decompressions: WorkQueue,
     /// Offset lookups by timestamp.
     pub lookups: WorkQueue,

@@ -1,18 +1,22 @@
 //! Rules for batches produced to a topic, derived from its configuration once per change.
 
-use ottla_cluster::config::{CompressionType, TopicConfig};
+use ottla_cluster::config::{CompressionType, SchemaValidation, TopicConfig};
 use ottla_protocol::records::{Compression, DecompressLimit, TimestampType, ValidateOptions};
 
 /// The rules of one topic.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProduceRules(ValidateOptions);
+pub(crate) struct ProduceRules {
+    options: ValidateOptions,
+    /// `None` for a topic that validates no schemas.
+    pub schemas: Option<Box<SchemaValidation>>,
+}
 
 impl ProduceRules {
     /// The rules that `config` implies.
     #[must_use]
     pub(crate) fn new(config: &TopicConfig) -> Self {
         let log_append_time = config.log_append_time;
-        Self(ValidateOptions {
+        let options = ValidateOptions {
             now_ms: 0,
             timestamp_type: if log_append_time {
                 TimestampType::LogAppendTime
@@ -36,30 +40,31 @@ impl ProduceRules {
                 record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
                 ..DecompressLimit::default()
             },
-        })
+        };
+        Self { options, schemas: config.schema_validation.clone().map(Box::new) }
     }
 
     /// The options of one validation.
     #[must_use]
     pub(crate) fn options(&self, allow_zstd: bool, now_ms: i64) -> ValidateOptions {
-        ValidateOptions { now_ms, allow_zstd, ..self.0.clone() }
+        ValidateOptions { now_ms, allow_zstd, ..self.options.clone() }
     }
 
     /// Whether `message.timestamp.type` is LogAppendTime.
     #[must_use]
     pub(crate) fn is_log_append_time(&self) -> bool {
-        self.0.timestamp_type == TimestampType::LogAppendTime
+        self.options.timestamp_type == TimestampType::LogAppendTime
     }
 
     /// Whether `compression.type` is zstd, which clients before KIP-110 cannot read.
     #[must_use]
     pub(crate) fn stores_zstd(&self) -> bool {
-        matches!(self.0.compression, Some(Compression::Zstd(_)))
+        matches!(self.options.compression, Some(Compression::Zstd(_)))
     }
 
     /// Whether batches in another codec are rewritten.
     #[must_use]
     pub(crate) fn recompresses(&self) -> bool {
-        self.0.compression.is_some()
+        self.options.compression.is_some()
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod produce_old;
+mod produce_schemas;
 mod produce_transactional;
 mod replica_selector;
 pub(crate) mod report_durable;

@@ -28,6 +28,7 @@ use crate::api::guard::ResponseCompletion;
 use crate::api::guard::{Guarded as _, Verdict};
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::produce_old;
+use crate::api::records::produce_schemas::{self, Inspector, Lack, Lookup};
 use crate::api::records::produce_transactional::{self, Verified};
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
@@ -82,7 +83,9 @@ enum Obstacle {
     /// The coordinator of its transaction.
     Verification(HandlerResponse<Verified>),
     /// A turn to check the batch, which takes more work than a connection's thread may do.
-    Decompression,
+    Check,
+    /// The schema registry, which may lack a new schema of the batch.
+    Registry,
     /// A turn to append to this partition.
     SlowDisk(Arc<Partition>),
 }
@@ -103,6 +106,8 @@ struct ProduceProgress {
     version: i16,
     acks: Acks,
     verified: Verified,
+    /// Whether the schema registry has caught up since the request arrived, once that was tried; the error is the client's text.
+    caught_up: Option<Result<(), String>>,
     /// Results of the topics that are done.
     response: ProduceResponse,
     /// Results so far of the next topic's partitions.
@@ -180,6 +185,7 @@ pub(crate) fn handle(
         version,
         acks,
         verified: Verified::NoId,
+        caught_up: None,
         response: ProduceResponse::default(),
         answers: Vec::new(),
         checked: None,
@@ -203,7 +209,7 @@ pub(crate) fn handle(
 }
 
 impl DeferredProduce {
-    /// Handles the remaining part. Turns limit how many batches are decompressed, or wait for a slow disk, simultaneously.
+    /// Handles the remaining part. Turns limit how many batches are decompressed or decoded, or wait for a slow disk, simultaneously.
     pub(crate) async fn finish(self: Box<Self>, client: ClientKey) -> ProduceReply {
         let Self { state, mut progress, mut obstacle } = *self;
         let inline = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
@@ -213,7 +219,13 @@ impl DeferredProduce {
                     progress.verified = verifying.ready().await;
                     progress.advance(&state, inline)
                 }
-                Obstacle::Decompression => {
+                Obstacle::Registry => {
+                    let unavailable =
+                        |why| format!("the topic validates schemas, and the registry is unavailable: {why}");
+                    progress.caught_up = Some(state.registry.catch_up().await.map(drop).map_err(unavailable));
+                    progress.advance(&state, inline)
+                }
+                Obstacle::Check => {
                     let _permit = state.work_queues.decompressions.acquire(client.clone()).await;
                     tokio::task::block_in_place(|| progress.advance(&state, CheckMode::Queued))
                 }
@@ -244,13 +256,12 @@ impl ProduceProgress {
                         let rules = &served.rules;
                         let batch = match checked {
                             Some(batch) => Ok(batch),
-                            None => match check(&mut mode, rules, &data.records, self.version, now_ms) {
-                                None => return Err(Obstacle::Decompression),
-                                Some(Ok(batch)) if partition.is_on_slow_disk() => {
+                            None => match self.check(state, &mut mode, served, &data.records, now_ms)? {
+                                Ok(batch) if partition.is_on_slow_disk() => {
                                     self.checked = Some(batch);
                                     return Err(Obstacle::SlowDisk(partition.clone()));
                                 }
-                                Some(batch) => batch,
+                                batch => batch,
                             },
                         };
                         batch
@@ -293,6 +304,69 @@ impl ProduceProgress {
             });
         }
         Ok(())
+    }
+
+    /// Checks one partition's batch, unless that takes more work than `mode` allows, or a newer state of the schema registry.
+    fn check(
+        &self,
+        state: &State,
+        mode: &mut CheckMode,
+        topic: &ServedTopic,
+        records: &Records,
+        now_ms: i64,
+    ) -> Result<Result<Validated, Box<PartitionProduceResponse>>, Obstacle> {
+        let Records::Bytes(bytes) = records else {
+            return Ok(Err(Box::new(failed(ErrorCode::InvalidRecord, Some("the partition has no records")))));
+        };
+        let mut options = topic.rules.options(self.version >= ZSTD_SINCE, now_ms);
+        let batch = match SentBatch::read(bytes, &options) {
+            Ok(batch) => batch,
+            Err(error) => return Ok(Err(Box::new(invalid(&error)))),
+        };
+        let (is_compressed, has_turn) =
+            (batch.codec() != CompressionType::None, matches!(mode, CheckMode::Queued));
+        let takes_work = is_compressed || topic.rules.recompresses();
+        if let CheckMode::Inline(left) = mode
+            && takes_work
+        {
+            if bytes.len() > COMPRESSED_INLINE_BYTES_MAX {
+                return Err(Obstacle::Check);
+            }
+            let (least, most) = DECOMPRESSED_INLINE_BYTES.into_inner();
+            let bytes_max = (bytes.len() as u64 * INLINE_EXPANSION).clamp(least, most);
+            *left = left.checked_sub(bytes_max).ok_or(Obstacle::Check)?;
+            options.decompress_limit.bytes_max = bytes_max;
+        }
+        if has_turn && (takes_work || topic.rules.schemas.is_some()) {
+            *mode = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
+        }
+        let validated = match &topic.rules.schemas {
+            None => batch.validate(&options),
+            Some(rules) if !has_turn && produce_schemas::is_costly(rules) => return Err(Obstacle::Check),
+            Some(rules) => {
+                let (registry, is_caught_up) =
+                    (state.registry.current().unwrap_or_default(), self.caught_up == Some(Ok(())));
+                let mut inspector =
+                    Inspector::new(Lookup { registry, is_caught_up, has_turn, topic: &topic.name, rules });
+                let validated = batch.validate_with(&options, Some(&mut |record| inspector.inspect(record)));
+                match (inspector.lack, &self.caught_up) {
+                    (None, _) => state.metrics.schema_invalid_records.add(inspector.invalid_count),
+                    (Some(Lack::Turn), _) => return Err(Obstacle::Check),
+                    // All clients retry after this code, and know that nothing was appended.
+                    (Some(Lack::Registry), Some(Err(why))) => {
+                        return Ok(Err(Box::new(failed(ErrorCode::NotEnoughReplicas, Some(why)))));
+                    }
+                    (Some(Lack::Registry), _) => return Err(Obstacle::Registry),
+                }
+                validated
+            }
+        };
+        // The batch is too large for this thread. Whether it is too large for the topic is decided when it has its turn.
+        let is_too_much = |error: &ValidateError| error.kind == ValidateErrorKind::MessageTooLarge;
+        if !has_turn && is_compressed && validated.as_ref().is_err_and(is_too_much) {
+            return Err(Obstacle::Check);
+        }
+        Ok(validated.map_err(|error| Box::new(invalid(&error))))
     }
 
     /// Appends one partition's batch.
@@ -385,54 +459,13 @@ fn find_partition<'a>(
     found
 }
 
-/// Checks one partition's batch. Returns `None` when that takes more work than `mode` allows.
-fn check(
-    mode: &mut CheckMode,
-    rules: &ProduceRules,
-    records: &Records,
-    version: i16,
-    now_ms: i64,
-) -> Option<Result<Validated, Box<PartitionProduceResponse>>> {
-    let Records::Bytes(bytes) = records else {
-        return Some(Err(Box::new(failed(ErrorCode::InvalidRecord, Some("the partition has no records")))));
-    };
-    let mut options = rules.options(version >= ZSTD_SINCE, now_ms);
-    let batch = match SentBatch::read(bytes, &options) {
-        Ok(batch) => batch,
-        Err(error) => return Some(Err(Box::new(invalid(&error)))),
-    };
-    let is_compressed = batch.codec() != CompressionType::None;
-    let takes_work = is_compressed || rules.recompresses();
-    if let CheckMode::Inline(left) = mode
-        && takes_work
-    {
-        if bytes.len() > COMPRESSED_INLINE_BYTES_MAX {
-            return None;
-        }
-        let (least, most) = DECOMPRESSED_INLINE_BYTES.into_inner();
-        let bytes_max = (bytes.len() as u64 * INLINE_EXPANSION).clamp(least, most);
-        *left = left.checked_sub(bytes_max)?;
-        options.decompress_limit.bytes_max = bytes_max;
-    }
-    let validated = batch.validate(&options);
-    // The batch is too large for this thread. Whether it is too large for the topic is decided when it has its turn.
-    let is_too_much = |error: &ValidateError| error.kind == ValidateErrorKind::MessageTooLarge;
-    if matches!(mode, CheckMode::Inline(_)) && is_compressed && validated.as_ref().is_err_and(is_too_much) {
-        return None;
-    }
-    if takes_work && matches!(mode, CheckMode::Queued) {
-        *mode = CheckMode::Inline(REQUEST_INLINE_BYTES_MAX);
-    }
-    Some(validated.map_err(|error| Box::new(invalid(&error))))
-}
-
 /// Informs the partition about a refused batch, so that it does not append the following ones out of order. A batch that was corrupted in
-/// transit is sent again; any other is refused for good. A corrupt header may name another producer, whose first batches are then delayed
-/// by some seconds at worst.
+/// transit, or could not be checked, is sent again; any other is refused for good. A corrupt header may name another producer, whose first
+/// batches are then delayed by some seconds at worst.
 fn note_refused(partition: &Partition, records: &Records, answer: &PartitionProduceResponse, now_ms: i64) {
     let Records::Bytes(bytes) = records else { return };
     let Ok(header) = BatchHeader::parse(bytes) else { return };
-    if answer.error_code == ErrorCode::CorruptMessage.code() {
+    if ErrorCode::from_code(answer.error_code).is_some_and(ErrorCode::is_retriable) {
         partition.note_refused(&header, now_ms);
     } else {
         partition.note_refused_for_good(&header, now_ms);
