@@ -164,14 +164,33 @@ impl Registry {
         Ok(references::context(subject.as_deref().or(places[0].as_str()).unwrap_or_default()).to_owned())
     }
 
-    /// The subjects and versions that have this id.
-    pub async fn uses(&self, id: i32) -> Result<Vec<(String, i32)>> {
+    /// The subjects and versions that have this schema. `subject` tells in which context a number is meant.
+    pub async fn uses(&self, id: SchemaId, subject: Option<&str>) -> Result<Vec<(String, i32)>> {
+        #[derive(Deserialize)]
+        struct Place {
+            context: String,
+            id: i32,
+        }
         #[derive(Deserialize)]
         struct Use {
             subject: String,
             version: i32,
         }
-        let uses: Vec<Use> = self.get(&format!("/schemas/ids/{id}/versions")).await?;
+        let places = match id {
+            SchemaId::Id(id) => vec![(id, references::context(subject.unwrap_or_default()).to_owned())],
+            SchemaId::Guid(guid) => {
+                let places: Vec<Place> = self.get(&format!("/schemas/guids/{guid}/ids")).await?;
+                places.into_iter().map(|place| (place.id, format!(":{}:", place.context))).collect()
+            }
+        };
+        let mut uses = Vec::new();
+        for (id, context) in places {
+            let query = match references::context(&context) {
+                "" => String::new(),
+                context => format!("?subject={}", segment(context)?),
+            };
+            uses.extend(self.get::<Vec<Use>>(&format!("/schemas/ids/{id}/versions{query}")).await?);
+        }
         Ok(sorted(uses.into_iter().map(|it| (it.subject, it.version)).collect()))
     }
 

@@ -80,13 +80,9 @@ pub(super) async fn by_id(visit: Visit) -> Result<Page, Failure> {
     let id = id.map_err(|_| Failure::bad_request("The id of a schema is a number or a GUID."))?;
     let subject = visit.query.get("subject");
     let found = visit.registry.source(id, subject).await?;
-    let uses = match id {
-        // In another context, the number stands for another schema.
-        SchemaId::Id(id) if subject.is_none_or(|subject| context(subject).is_empty()) => {
-            visit.registry.uses(id).await.unwrap_or_default()
-        }
-        SchemaId::Id(_) | SchemaId::Guid(_) => Vec::new(),
-    };
+    let uses = visit.registry.uses(id, subject).await.unwrap_or_default();
+    // A record names only its topic, but its schema may be in any context.
+    let subject = uses.first().map(|(subject, _)| subject.as_str()).or(subject);
     let about = html! {
         dt { "Format" } dd { (type_label(found.kind)) }
         @if !uses.is_empty() {
