@@ -1,7 +1,10 @@
-"""console.py BROKER OPEN SECURED COMMAND READ_ONLY: uses consoles in Chromium, and prints the name of each step.
+"""console.py BROKER OPEN SECURED COMMAND READ_ONLY REGISTRY SECURED_REGISTRY: uses consoles in Chromium.
 
-OPEN is the console of BROKER; COMMAND and READ_ONLY are what `ottla console` has printed for it. SECURED is the console
-of a broker with an authorizer, the super user admin, and alice.
+OPEN is the console of BROKER; COMMAND and READ_ONLY are what `ottla console` has printed for it, the latter with
+`--registry REGISTRY`. SECURED is the console of a broker with an authorizer, the super user admin, and alice.
+
+It prints the name of each step. A page costs Chromium far more than it costs the console, so what only prepares a step,
+or depends on neither scripts nor styles, goes over plain HTTP with the visitor's cookies.
 """
 
 from __future__ import annotations
@@ -11,8 +14,11 @@ import re
 import shutil
 import sys
 import threading
-from collections.abc import Iterator
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from html import unescape
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlencode, urljoin, urlsplit
@@ -20,16 +26,26 @@ from urllib.parse import urlencode, urljoin, urlsplit
 from confluent_kafka import Consumer, Producer, TopicPartition
 from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Page, Request, expect, sync_playwright
 
-BROKER, OPEN, SECURED, COMMAND, READ_ONLY = sys.argv[1:]
+BROKER, OPEN, SECURED, COMMAND, READ_ONLY, REGISTRY, SECURED_REGISTRY = sys.argv[1:]
 WAIT_S = 60
 # Leaves an attribute and a template, and shows by the class `injected` if it became elements.
 SCRIPT = """"'></template><script class=injected>alert(1)</script><img class=injected src=x onerror=alert(2)>"""
 # As after DNS rebinding, this name leads to the console. No other name is looked up.
 REBOUND = "rebound.test"
+# These double the cost of a page: the address bar, which is made of web pages too, and new renderers.
+# The list replaces Playwright's, and so repeats those of its entries that matter here.
+FEATURES_OFF = """WebUIOmniboxPopup WebUIOmniboxAimPopup InitialWebUI RenderDocument SpareRendererForSitePerProcess
+    AimEnabled AvoidUnnecessaryBeforeUnloadCheckSync AvoidCorsURLLoaderRestartOnRedirect DestroyProfileOnBrowserClose
+    HttpsUpgrades HttpsFirstBalancedModeAutoEnable LensOverlay MediaRouter NetworkTimeServiceQuerying OptimizationHints
+    PaintHolding PreconnectToSearch ThirdPartyStoragePartitioning"""
 FLAGS = [
     f"--host-resolver-rules=MAP {REBOUND} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     "--no-proxy-server",
+    f"--disable-features={','.join(FEATURES_OFF.split())}",
     "--disable-gpu",
+    "--disable-gpu-compositing",
+    "--disable-software-rasterizer",
+    "--force-prefers-reduced-motion",
     "--disable-quic",
 ]
 
@@ -69,6 +85,19 @@ class Visitor:
         response = self.page.goto(url)
         assert response and response.status == status, f"{url}: {response and response.status}"
 
+    def fetch(self, path: str, status: int = 200, **query: str) -> str:
+        """The main part of a page, or a file, without the browser."""
+        response = self.context.request.get(urljoin(self.base, path) + (f"?{urlencode(query)}" if query else ""))
+        assert response.status == status, f"{response.url}: {response.status} {response.text()}"
+        return response.text().split("<main")[-1]
+
+    def post(self, path: str, status: int = 200, **fields: str) -> str:
+        """Sends a form without the browser, and returns the next page."""
+        token = re.findall(r'name="csrf" value="(.*?)"', self.fetch("topics/new"))[0]
+        response = self.context.request.post(urljoin(self.base, path), form={"csrf": token, **fields})
+        assert response.status == status, f"{response.url}: {response.status} {response.text()}"
+        return response.text()
+
     def submit(self, button: str, **fields: str) -> None:
         """Fills in the form that has this button, and waits for the next page."""
         named = self.page.get_by_role("button", name=button, exact=True, include_hidden=True)
@@ -77,7 +106,8 @@ class Visitor:
             summary.click()
         for name, value in fields.items():
             control = form.locator(f"[name={name}]")
-            if control.evaluate("control => control.tagName") == "SELECT":
+            # Unlike evaluate, count does not load Playwright's script into the page a second time.
+            if form.locator(f"select[name={name}]").count():
                 control.select_option(value)
             else:
                 control.fill(value)
@@ -89,12 +119,10 @@ class Visitor:
             self.main.get_by_role("link", name=link, exact=True).first.click()
 
     def log_in(self, user: str) -> None:
-        self.open("")
         self.submit("Log in", user=user, password=f"{user}-secret")
 
-    def create_topic(self, name: str) -> None:
-        self.open("topics/new")
-        self.submit("Create topic", name=name, partitions="1")
+    def create_topic(self, name: str, settings: str = "") -> None:
+        self.post("topics/new", name=name, partitions="1", settings=settings)
 
     def send(self, topic: str, **fields: str) -> None:
         self.open("records/send", topic=topic)
@@ -120,6 +148,22 @@ def produce(topic: str, key: str, value: bytes, header: str = "source") -> None:
     producer = Producer({"bootstrap.servers": BROKER})
     producer.produce(topic, key=key, value=value, headers=[(header, header)])
     assert producer.flush(WAIT_S) == 0
+
+
+def register(registry: str, subject: str, schema: str, kind: str = "AVRO") -> int:
+    headers = {"Content-Type": "application/json"}
+    if registry == SECURED_REGISTRY:
+        headers["Authorization"] = "Basic " + b64encode(b"admin:admin-secret").decode()
+    with closing(HTTPConnection(urlsplit(registry).netloc, timeout=WAIT_S)) as link:
+        body = json.dumps({"schema": schema, "schemaType": kind})
+        link.request("POST", f"/subjects/{subject}/versions", body, headers)
+        answer = json.load(link.getresponse())
+    assert "id" in answer, answer
+    return int(answer["id"])
+
+
+def text_of(html: str) -> str:
+    return unescape(re.sub("<.*?>", "", html))
 
 
 @contextmanager
@@ -235,9 +279,10 @@ def a_refused_producer_is_shown(visitor: Visitor) -> None:
 
 
 def transactions_are_paged_with_the_open_one_first(visitor: Visitor) -> None:
-    for number in range(52):
-        producer = Producer({"bootstrap.servers": BROKER, "transactional.id": f"sink-{number:02}"})
-        producer.init_transactions(WAIT_S)
+    producers = [Producer({"bootstrap.servers": BROKER, "transactional.id": f"sink-{one:02}"}) for one in range(52)]
+    with ThreadPoolExecutor(len(producers)) as pool:
+        list(pool.map(lambda producer: producer.init_transactions(WAIT_S), producers))
+    producer = producers[-1]
     visitor.create_topic("payments")
     producer.begin_transaction()
     producer.produce("payments", b"open")
@@ -264,8 +309,7 @@ def exported(visitor: Visitor, link: str) -> tuple[str, list[str]]:
 
 
 def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
-    visitor.open("topics/new")
-    visitor.submit("Create topic", name="ledger", partitions="1", settings="retention.ms=-1")
+    visitor.create_topic("ledger", "retention.ms=-1")
     producer = Producer({"bootstrap.servers": BROKER})
     # 12:00 UTC on January 31 and on July 1, 2025.
     winter, summer = 1_738_324_800_000, 1_751_371_200_000
@@ -335,8 +379,7 @@ def a_compressed_record_is_sent_again(visitor: Visitor) -> None:
     producer = Producer({"bootstrap.servers": BROKER, "compression.type": "gzip", "message.max.bytes": 4 << 20})
     producer.produce("blanks", bytes(1_500_000))
     assert producer.flush(WAIT_S) == 0
-    visitor.open("record", topic="blanks", partition="0", offset="0", value_as="integer")
-    visitor.submit("Send again")
+    visitor.post("record/send", topic="blanks", partition="0", offset="0", to="blanks")
     assert offsets_of("blanks", 0) == (0, 2)
 
 
@@ -363,8 +406,7 @@ def records_of_transactions_are_marked(visitor: Visitor) -> None:
     visitor.open("records", topic="transfers")
     marked = ["Open transaction fifth", "Held back fourth", "Open transaction third", "second", "Aborted first"]
     expect(visitor.main.locator(".record-value")).to_have_text(marked)
-    visitor.open("record", topic="transfers", partition="0", offset="0")
-    expect(visitor.main).to_contain_text("Its transaction was aborted")
+    assert "Its transaction was aborted" in visitor.fetch("record", topic="transfers", partition="0", offset="0")
     one.abort_transaction(WAIT_S)
     other.abort_transaction(WAIT_S)
 
@@ -373,8 +415,7 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
     main = visitor.main
     visitor.open("topics/new")
     visitor.submit("Create topic", name="stock", partitions="1", settings="cleanup.policy=compact\nretention.ms=2d")
-    visitor.send("stock", key="figs", value="3")
-    visitor.open("records", topic="stock")
+    visitor.post("records/send", topic="stock", key="figs", value="3")
     visitor.follow("Purge…")
     expect(main).to_contain_text("compacted, and cannot be purged")
     visitor.follow("Show the settings")
@@ -393,7 +434,7 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
 
     with consumer_of("audit") as consumer:
         consumer.commit(offsets=[TopicPartition("stock", index, 0) for index in (0, 1)], asynchronous=False)
-    visitor.open("topic", name="stock")
+    visitor.follow("stock")
     visitor.follow("Consumers")
     expect(main.locator("tbody tr")).to_have_text([re.compile("^audit.*2 of 2")])
     visitor.follow("Reset offsets")
@@ -410,6 +451,63 @@ def a_topic_is_changed_only_after_asking(visitor: Visitor) -> None:
     visitor.follow("Purge…")
     visitor.submit("Purge records", confirm="stock")
     assert offsets_of("stock", 0) == (1, 1)
+
+
+def parcels(*fields: object) -> str:
+    return json.dumps({"type": "record", "name": "Parcel", "fields": [{"name": "city", "type": "string"}, *fields]})
+
+
+def records_are_sent_and_shown_by_their_schema(visitor: Visitor) -> None:
+    main = visitor.main
+    visitor.create_topic("parcels", "ottla.deletion.protection=true")
+    register(REGISTRY, "parcels-value", parcels())
+    register(REGISTRY, "parcels-value", parcels({"name": "grams", "type": "int", "default": 0, "doc": SCRIPT}))
+    wrong = json.dumps({"city": SCRIPT, "grams": "many"})
+    visitor.send("parcels", value=wrong, value_version="2")
+    expect(main.get_by_role("alert")).to_contain_text("grams")
+    expect(main.locator("[name=value]")).to_have_value(wrong)
+    expect(main).to_contain_text("Protected from deletion")
+    visitor.submit("Send record", value=wrong.replace('"many"', "250"))
+    expect(main.locator("#value")).to_contain_text('"grams": 250')
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+    visitor.follow("Avro")
+    visitor.follow("parcels-value, version 2")
+    visitor.submit("Compare")
+    expect(main.locator("ins").filter(has_text="grams")).to_have_count(1)
+    expect(visitor.page.locator(".injected")).to_have_count(0)
+
+
+def decoded_records_are_found_exported_and_copied(visitor: Visitor) -> None:
+    def last() -> tuple[bytes, object, object]:
+        line = json.loads(visitor.fetch("records/export", topic="routes", format="jsonl").splitlines()[-1])
+        value = line["value"].encode() if isinstance(line["value"], str) else b64decode(line["value"]["base64"])
+        return value, line.get("value_decoded"), line["headers"]
+
+    visitor.create_topic("routes")
+    proto = 'syntax = "proto3"; message First { bool on = 1; } message Stop { int32 minutes = 1; }'
+    named = b"\0" + register(REGISTRY, "routes-value", proto, "PROTOBUF").to_bytes(4, "big")
+    producer = Producer({"bootstrap.servers": BROKER})
+    producer.produce("routes", b"\0\0\0\x30\x39lost")
+    producer.produce("routes", named + b"\x02\x02\x08")
+    producer.produce("routes", b"\x08\x2a", headers=[("__value_schema_id", named + b"\x02\x02")])
+    assert producer.flush(WAIT_S) == 0
+    for offset, reason in [("0", "schema 12345, which the registry does not have"), ("1", "does not fit schema")]:
+        assert reason in visitor.fetch("record", topic="routes", partition="0", offset=offset)
+    assert "1 match after" in visitor.fetch("records", topic="routes", search='"minutes": 42')
+    assert "08 2a" in visitor.fetch("records", topic="routes", value_as="hex")
+    assert '{""minutes"":42}' in visitor.fetch("records/export", topic="routes", format="csv")
+    value, decoded, headers = last()
+    assert (value, decoded) == (b"\x08\x2a", {"minutes": 42})
+
+    form = visitor.fetch("records/send", topic="routes", partition="0", offset="2")
+    assert '{"minutes":42}' in text_of(form) and 'value="0-2"' in form and 'value="original" selected' in form
+    visitor.post("records/send", topic="routes", original="0-2", value_as="original", value='{"minutes":7}')
+    assert last() == (b"\x08\x07", {"minutes": 7}, headers)
+    by_subject = {"value_as": "subject", "value_subject": "routes-value", "value_message": "Stop"}
+    visitor.post(
+        "records/send", 200, topic="routes", value='{"minutes":9}', headers="__value_schema_id=x", **by_subject
+    )
+    assert last() == (named + b"\x02\x02\x08\x09", {"minutes": 9}, [])
 
 
 def a_broker_has_a_page(visitor: Visitor) -> None:
@@ -543,10 +641,15 @@ def other_sites_are_refused(visitor: Visitor) -> None:
 
 
 def the_admin_gives_rights(visitor: Visitor) -> None:
+    visitor.open("")
     visitor.log_in("admin")
     for topic in ["news", "salaries"]:
         visitor.create_topic(topic)
-        visitor.send(topic, value=f"the first of {topic}")
+        visitor.post("records/send", topic=topic, value=f"the first of {topic}")
+    # Alice will be allowed to read this record, but not the schema of its key, which is now known to this session.
+    register(SECURED_REGISTRY, "salaries-key", parcels())
+    key = {"key": '{"city":"Oslo"}', "key_as": "subject", "key_subject": "salaries-key"}
+    assert '"city": "Oslo"' in text_of(visitor.post("records/send", 200, topic="news", **key))
     visitor.open("rights")
     visitor.submit("Add right", principal="User:alice", operation="READ", resource_type="TOPIC")
     expect(visitor.main.get_by_role("alert")).to_contain_text("resource")
@@ -554,36 +657,38 @@ def the_admin_gives_rights(visitor: Visitor) -> None:
     expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
 
 
-def a_user_has_only_their_rights(visitor: Visitor) -> None:
+def a_user_logs_in(visitor: Visitor) -> None:
     visitor.open("topics")
     visitor.submit("Log in", user="alice", password="wrong")
     expect(visitor.page.locator(".notice.bad")).to_be_visible()
     visitor.log_in("alice")
-    visitor.open("topics")
-    expect(visitor.topic("news")).to_be_visible()
-    assert "salaries" not in visitor.page.content()
-    visitor.open("records", topic="news")
-    expect(visitor.main).to_contain_text("the first of news")
-    visitor.open("records", 403, topic="salaries")
-    assert "the first of" not in visitor.page.content()
-    visitor.open("rights")
-    expect(visitor.main).to_contain_text("CLUSTER_AUTHORIZATION_FAILED")
-    expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_have_count(0)
+    expect(visitor.page.locator("h1")).to_have_text("Overview")
 
-    visitor.create_topic("mine")
-    expect(visitor.main).to_contain_text("TOPIC_AUTHORIZATION_FAILED")
+
+def a_user_has_only_their_rights(visitor: Visitor) -> None:
+    topics = visitor.fetch("topics")
+    assert ">news<" in topics and "salaries" not in topics
+    assert "the first of" not in visitor.fetch("records", 403, topic="salaries")
+    rights = visitor.fetch("rights")
+    assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "User:alice" not in text_of(rights), rights
+    assert "salaries" not in visitor.fetch("schemas")
+    assert "city" not in visitor.fetch("subject", 403, name="salaries-key")
+    assert "TOPIC_AUTHORIZATION_FAILED" in visitor.post("topics/new", 403, name="mine", partitions="1")
+    assert "AUTHORIZATION_FAILED" in visitor.post("records/send", 403, topic="news", value="a rumour")
+    news = text_of(visitor.fetch("records", topic="news"))
+    assert "the first of news" in news and "2 records." in news and "city" not in news, news
+
+
+def a_user_is_refused_and_logs_out(visitor: Visitor) -> None:
     visitor.send("news", value="a rumour")
     expect(visitor.main).to_contain_text("AUTHORIZATION_FAILED")
-    visitor.open("records", topic="news")
-    expect(visitor.main.locator(".record-list tbody tr")).to_have_count(1)
-
     visitor.submit("Log out")
     visitor.open("topics")
     expect(visitor.page.get_by_role("button", name="Log in")).to_be_visible()
 
 
 def the_command_needs_its_token(visitor: Visitor) -> None:
-    visitor.open("topics", 401)
+    visitor.fetch("topics", 401)
     visitor.open("", 401, token="x" * len(urlsplit(visitor.address).query.removeprefix("token=")))
     visitor.open(visitor.address)
     assert "token" not in visitor.page.url
@@ -596,25 +701,26 @@ def the_command_needs_its_token(visitor: Visitor) -> None:
 
 def read_only_changes_nothing(visitor: Visitor) -> None:
     visitor.open(visitor.address)
+    expect(visitor.page.get_by_text("Read-only", exact=True)).to_be_visible()
     of_topic = [f"topic/{page}?name=orders&count=2" for page in ["settings", "purge", "partitions"]]
-    for path in ["topics/new", *of_topic, "quotas", "group/reset?name=billing&to=earliest"]:
-        visitor.open(path)
-        expect(visitor.page.get_by_text("Read-only", exact=True)).to_be_visible()
-        expect(visitor.main.locator("form[method=post]")).to_have_count(0)
+    others = ["topics/new", "records/send?topic=parcels", "quotas", "group/reset?name=billing&to=earliest"]
+    for path in [*of_topic, *others]:
+        assert 'method="post"' not in visitor.fetch(path), path
     response = visitor.context.request.post(
         urljoin(visitor.base, "topic/delete"),
         form={"name": "orders", "confirm": "orders"},
         headers={"Origin": visitor.base.rstrip("/")},
     )
     assert response.status == 403 and "read-only" in response.text().lower(), response.text()
-    visitor.open("records", topic="orders")
-    expect(visitor.main).to_contain_text("a pear")
+    assert "a pear" in visitor.fetch("records", topic="orders")
+    assert '"grams": 250' in text_of(visitor.fetch("records", topic="parcels"))
     visitor.open("record", topic="orders", partition="0", offset="1")
     expect(visitor.main.get_by_role("button")).to_contain_text(["Copy record"])
     expect(visitor.main.locator("form[method=post]")).to_have_count(0)
 
 
-# Each line is one visitor. Later steps use what earlier ones have made.
+AS_ALICE = [a_user_logs_in, a_user_has_only_their_rights, a_user_is_refused_and_logs_out]
+# Each entry is one visitor. Later steps use what earlier ones have made.
 VISITS = [
     (
         OPEN,
@@ -627,16 +733,29 @@ VISITS = [
             every_page_opens,
             the_keyboard_is_enough,
             other_sites_are_refused,
+            transactions_are_paged_with_the_open_one_first,
+            a_refused_producer_is_shown,
+            a_compressed_record_is_sent_again,
+            records_are_shown_copied_and_exported,
+            an_export_that_is_cut_says_so,
+            records_of_transactions_are_marked,
+            records_are_sent_and_shown_by_their_schema,
+            decoded_records_are_found_exported_and_copied,
         ],
     ),
     (SECURED, [the_admin_gives_rights]),
-    (SECURED, [a_user_has_only_their_rights]),
+    (SECURED, AS_ALICE),
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),
-    (OPEN, [transactions_are_paged_with_the_open_one_first]),
-    (OPEN, [a_refused_producer_is_shown, a_compressed_record_is_sent_again]),
-    (OPEN, [records_are_shown_copied_and_exported, an_export_that_is_cut_says_so, records_of_transactions_are_marked]),
 ]
+BEHIND_A_PROXY = [(OPEN, [a_tail_leads_to_its_records]), (SECURED, AS_ALICE)]
+
+
+def visit(browser: Browser, address: str, steps: Sequence[Callable[[Visitor], None]], remark: str = "") -> None:
+    with visiting(browser, address) as visitor:
+        for step in steps:
+            print(step.__name__, remark, flush=True)
+            step(visitor)
 
 
 def main() -> None:
@@ -646,14 +765,10 @@ def main() -> None:
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
         for address, steps in VISITS:
-            with visiting(browser, address) as visitor:
-                for step in steps:
-                    print(step.__name__, flush=True)
-                    step(visitor)
-        for address, step in [(OPEN, a_tail_leads_to_its_records), (SECURED, a_user_has_only_their_rights)]:
-            with proxy(address) as proxied, visiting(browser, proxied) as visitor:
-                print(step.__name__, "behind a proxy", flush=True)
-                step(visitor)
+            visit(browser, address, steps)
+        for address, steps in BEHIND_A_PROXY:
+            with proxy(address) as proxied:
+                visit(browser, proxied, steps, "behind a proxy")
         browser.close()
     print("all checks hold")
 

@@ -13,11 +13,12 @@ const LINE_MAX: Duration = Duration::from_secs(180);
 const USERS: &str = "PlainLoginModule required username=\"admin\" password=\"admin-secret\" \
     user_admin=\"admin-secret\" user_alice=\"alice-secret\";";
 
-/// A broker, and the address of its console.
-fn start(options: BrokerOptions) -> (Broker, String) {
-    let http = format!("127.0.0.1:{}", free_port());
-    let options = options.set("ottla.http.listener", &http).set("group.initial.rebalance.delay.ms", 0);
-    (options.start(), format!("http://{http}/console/"))
+/// A broker, and the addresses of its console and its registry.
+fn start(options: BrokerOptions) -> (Broker, String, String) {
+    let [http, registry] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let options = options.set("ottla.http.listener", &http).set("ottla.registry.listener", &registry);
+    let broker = options.set("group.initial.rebalance.delay.ms", 0).start();
+    (broker, format!("http://{http}/console/"), format!("http://{registry}"))
 }
 
 /// `ottla console`, and the address that it prints.
@@ -31,9 +32,9 @@ fn serve(broker: &Broker, options: &[&str]) -> (Program, String) {
 
 #[test]
 fn the_console_works_in_a_browser() {
-    let (open, open_console) = start(BrokerOptions::default());
+    let (open, open_console, registry) = start(BrokerOptions::default());
     let (anonymous, logins) = (free_port(), free_port());
-    let (_secured, secured_console) = start(
+    let (_secured, secured_console, secured_registry) = start(
         BrokerOptions::default()
             .port(anonymous)
             .set(
@@ -47,10 +48,11 @@ fn the_console_works_in_a_browser() {
             .set("ottla.console.listener", "SASL_PLAINTEXT"),
     );
     let (_command, command_console) = serve(&open, &[]);
-    let (_read_only, read_only_console) = serve(&open, &["--read-only"]);
+    let (_read_only, read_only_console) = serve(&open, &["--read-only", "--registry", &registry]);
 
     let mut script = clients::python_command("console.py");
     script.args([open.bootstrap(), open_console, secured_console, command_console, read_only_console]);
+    script.args([registry, secured_registry]);
     let script = Program::start(&mut script);
     let steps: Vec<String> = std::iter::from_fn(|| script.lines.recv_timeout(LINE_MAX).ok()).collect();
     assert_eq!(steps.last().map(String::as_str), Some("all checks hold"), "{steps:#?}");
