@@ -8,6 +8,7 @@ mod group_types;
 mod habits;
 mod moves;
 mod quotas;
+mod schemas;
 mod security;
 mod transactions;
 mod why;
