@@ -36,6 +36,12 @@ impl Steps {
     }
 }
 
+/// The steps that a record may take grow with its size, so that many small records cost no more than a large one.
+pub(crate) fn record_steps(least: usize, body: &[u8]) -> usize {
+    const STEPS_PER_BYTE: usize = 200;
+    body.len().saturating_mul(STEPS_PER_BYTE).saturating_add(least).min(4 * STEPS as usize)
+}
+
 /// The depth of what lies within `depth`.
 pub(crate) fn deeper(depth: usize) -> Result<usize, Error> {
     if depth < DEPTH {

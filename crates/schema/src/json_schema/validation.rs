@@ -14,10 +14,8 @@ use super::model::{
 use super::{excerpt, not_json, value, within};
 use crate::{Error, limits};
 
-/// The steps that a record may take grow with its size, so that many small records cost no more than a large one.
+/// What a record may take however small it is.
 const STEPS_MIN: usize = 20_000;
-const STEPS_PER_BYTE: usize = 200;
-const STEPS_MAX: usize = 4 * limits::STEPS as usize;
 
 pub(super) fn validate(model: &Model, body: &[u8]) -> Result<(), Error> {
     let record: Value = serde_json::from_slice(body).map_err(|error| match error.to_string() {
@@ -27,7 +25,7 @@ pub(super) fn validate(model: &Model, body: &[u8]) -> Result<(), Error> {
         text => not_json(text),
     })?;
     check_depth(&record, 0)?;
-    let steps = (STEPS_MIN + body.len().saturating_mul(STEPS_PER_BYTE)).min(STEPS_MAX);
+    let steps = limits::record_steps(STEPS_MIN, body);
     let mut walk = Walk { model, steps, steps_taken: 0, depth: 0, trials: 0, known: HashMap::new() };
     walk.check(ROOT, &record, &mut []).map_err(|stop| match *stop {
         Stop::Unfit { path, reason } if path.is_empty() => Error::Invalid(reason.into_owned()),
@@ -122,13 +120,17 @@ impl Walk<'_> {
             return self.check(target, value, seen);
         }
         let key = (target, std::ptr::from_ref(value).addr());
-        if let Some(verdict) = self.known.get(&key) {
-            return verdict.clone();
-        }
-        self.pay(16)?;
-        let verdict = self.check(target, value, seen);
-        self.known.insert(key, verdict.clone());
-        verdict
+        let verdict = match self.known.get(&key) {
+            Some(verdict) => verdict.clone(),
+            None => {
+                self.pay(16)?;
+                let verdict = self.check(target, value, seen);
+                self.known.insert(key, verdict.clone());
+                verdict
+            }
+        };
+        // Each copy of a refusal holds its path, which the record can make long.
+        self.pay(verdict.as_ref().err().map_or(0, |stop| reach(stop) / 4)).and(verdict)
     }
 
     fn combination(
@@ -168,7 +170,7 @@ impl Walk<'_> {
         self.trials -= 1;
         match verdict {
             Err(stop) if matches!(*stop, Stop::Undecided(_)) => Err(stop),
-            Err(stop) => self.pay(2 + reach(&stop) / 64).map(|()| Err(stop)),
+            Err(stop) => self.pay(2 + reach(&stop) / 8).map(|()| Err(stop)),
             Ok(()) => Ok(Ok(())),
         }
     }
@@ -316,7 +318,7 @@ impl Walk<'_> {
             }
         }
         match (value, &node.string, &node.number) {
-            (Value::String(text), Some(rules), _) => self.string(rules, value, text),
+            (Value::String(text), Some(rules), _) => self.string(rules, text),
             (Value::Number(value), _, Some(rules)) => {
                 self.pay(if rules.multiple_of.is_some() { 8 } else { 0 }).and_then(|()| number(rules, value))
             }
@@ -324,7 +326,7 @@ impl Walk<'_> {
         }
     }
 
-    fn string(&mut self, rules: &StringRules, value: &Value, text: &str) -> Verdict {
+    fn string(&mut self, rules: &StringRules, text: &str) -> Verdict {
         self.pay(if rules.format.is_some() { 4 + text.len() / 4 } else { text.len() / 256 })?;
         count(rules.length, text.chars().count(), "characters")?;
         if let Some(pattern) = rules.pattern
@@ -336,7 +338,7 @@ impl Walk<'_> {
             ));
         }
         match rules.format {
-            Some(format) if !format.fits(value) => {
+            Some(format) if !format.fits(text) => {
                 unfit(format!("it does not have the format {}", format.name()))
             }
             _ => Ok(()),

@@ -11,6 +11,7 @@ mod parser;
 mod pool;
 mod printer;
 mod records;
+mod scan;
 #[cfg(test)]
 mod tests;
 mod to_descriptor;
@@ -26,7 +27,7 @@ use self::model::File;
 use self::names::{Names, Scope};
 use self::pool::{Pool, WellKnown};
 use self::records::Record;
-use crate::limits::Steps;
+use crate::limits::{SCHEMA_BYTES, Steps};
 use crate::{Error, Import, Incompatibility};
 
 #[derive(Debug)]
@@ -111,11 +112,12 @@ impl Schema {
     }
 
     pub(crate) fn validate(&self, body: &[u8]) -> Result<(), Error> {
-        self.record(body, WellKnown::Special).map(drop)
+        let (name, bytes) = indexes::read(&self.of_records, body)?;
+        records::validate(self.pool(WellKnown::Special)?, &name, bytes)
     }
 
     pub(crate) fn decode(&self, body: &[u8]) -> Result<String, Error> {
-        match self.record(body, WellKnown::Special)?.to_json() {
+        match self.record(body, WellKnown::Special).and_then(|record| record.to_json()) {
             Err(Error::Invalid(_)) => self.record(body, WellKnown::Plain)?.to_json(),
             result => result,
         }
@@ -153,6 +155,13 @@ fn read(text: &str) -> Result<(Arc<File>, bool), Error> {
                 Error::Invalid(format!("it is neither a .proto file nor a descriptor ({error})"))
             })?;
         // By way of its text, so that only what can be read again is stored.
-        parse(&printer::print(&from_descriptor::file(&descriptor)))
+        let text = printer::print(&from_descriptor::file(&descriptor));
+        if text.len() > SCHEMA_BYTES {
+            return Err(Error::Limit(format!(
+                "as text it has {} bytes, and may have {SCHEMA_BYTES}",
+                text.len()
+            )));
+        }
+        parse(&text)
     })
 }

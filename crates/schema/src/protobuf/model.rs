@@ -325,7 +325,13 @@ impl Value {
         let entries = grouped(entries).into_iter().map(|(key, values)| match <[Self; 1]>::try_from(values) {
             Ok([value]) => (key, value),
             Err(values) => {
-                let mut items = values.iter().flat_map(Self::items).cloned().collect();
+                let mut items = Vec::new();
+                for value in values {
+                    match value {
+                        Self::List(more) => items.extend(more),
+                        single => items.push(single),
+                    }
+                }
                 tidy(&mut items);
                 (key, Self::List(items))
             }

@@ -12,10 +12,10 @@ use super::model::{
 use super::names::check_size;
 use super::tokens::{Tokens, in_word};
 use crate::Error;
-use crate::limits::{SCHEMA_BYTES, deeper};
+use crate::limits::{SCHEMA_BYTES, TOTAL_BYTES, deeper};
 
 pub(super) fn parse(text: &str) -> Result<File, Error> {
-    Parser { tokens: Tokens::new(text), syntax: None, repeated_bytes: 0 }.file()
+    Parser { tokens: Tokens::new(text), syntax: None, repeated_bytes: 0, indentation: 0 }.file()
 }
 
 struct Parser<'a> {
@@ -23,6 +23,8 @@ struct Parser<'a> {
     syntax: Option<Syntax>,
     /// What normalizing adds when it gives each range of an `extensions` statement all its options.
     repeated_bytes: usize,
+    /// The spaces that printing puts before the values of options.
+    indentation: usize,
 }
 
 impl Parser<'_> {
@@ -346,6 +348,10 @@ impl Parser<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, Error> {
+        self.indentation += 2 * depth;
+        if self.indentation > TOTAL_BYTES {
+            return Err(Error::Limit(format!("its options, indented, have more than {TOTAL_BYTES} bytes")));
+        }
         if self.tokens.take('{') {
             let (mut entries, depth) = (Vec::new(), deeper(depth)?);
             while !self.tokens.take('}') {

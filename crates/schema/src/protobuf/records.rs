@@ -2,19 +2,33 @@
 
 use std::io;
 
-use prost_reflect::prost::{DecodeError, Message as _};
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
+use prost_reflect::prost::Message as _;
+use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions};
 
 use super::pool::Pool;
+use super::scan::{scan, type_of_url, undecodable};
 use crate::Error;
 use crate::json::Json;
-use crate::limits::{DEPTH, PROTOBUF_JSON_BYTES, deeper};
+use crate::limits::{self, PROTOBUF_JSON_BYTES};
 
-/// Fields that the type does not have are skipped, as by every reader of Protobuf.
+/// What a record may take however small it is: enough for a type with all the fields that a schema has room for.
+const STEPS_MIN: usize = 100_000;
+
+pub(super) fn validate(pool: &Pool, name: &str, bytes: &[u8]) -> Result<(), Error> {
+    scan(pool, &pool.message(name)?, bytes).map(drop)
+}
+
 pub(super) fn read(pool: &Pool, name: &str, bytes: &[u8]) -> Result<Record, Error> {
     let kind = pool.message(name)?;
+    let (findings, steps) = (scan(pool, &kind, bytes)?, limits::record_steps(STEPS_MIN, bytes));
+    if findings.has_false_any {
+        return Err(Error::Invalid("its google.protobuf.Any is not Protobuf's".to_owned()));
+    }
+    if findings.steps > steps {
+        return Err(Error::Limit(format!("showing it as JSON takes more than {steps} steps")));
+    }
     let message = DynamicMessage::decode(kind.clone(), bytes).map_err(|error| undecodable(&kind, &error))?;
-    Record::checked(pool, message)
+    Ok(Record { message, has_maps: findings.has_maps })
 }
 
 pub(super) fn from_json(pool: &Pool, name: &str, json: &str) -> Result<Vec<u8>, Error> {
@@ -23,7 +37,9 @@ pub(super) fn from_json(pool: &Pool, name: &str, json: &str) -> Result<Vec<u8>, 
     Json::parse(json)?;
     let message = DynamicMessage::deserialize(kind.clone(), &mut serde_json::Deserializer::from_str(json))
         .map_err(|error| Error::Invalid(format!("it is no {}: {error}", kind.full_name())))?;
-    Ok(Record::checked(pool, message)?.message.encode_to_vec())
+    let bytes = message.encode_to_vec();
+    scan(pool, &kind, &bytes)?;
+    Ok(bytes)
 }
 
 /// A message that has its required fields and is not too deep.
@@ -33,12 +49,6 @@ pub(super) struct Record {
 }
 
 impl Record {
-    fn checked(pool: &Pool, message: DynamicMessage) -> Result<Self, Error> {
-        let mut has_maps = false;
-        check(pool, &message, 0, &mut has_maps)?;
-        Ok(Self { message, has_maps })
-    }
-
     /// With the fields that have their default values, as Confluent's tools print it.
     pub(super) fn to_json(&self) -> Result<String, Error> {
         let mut serializer = serde_json::Serializer::new(Bounded(Vec::new()));
@@ -59,57 +69,6 @@ impl Record {
         }
         Ok(text)
     }
-}
-
-fn undecodable(kind: &MessageDescriptor, error: &DecodeError) -> Error {
-    // prost tells the kind of an error in its text alone.
-    let text = error.to_string();
-    if text.contains("recursion limit") {
-        return Error::Limit(format!("it is nested more than {DEPTH} levels deep"));
-    }
-    let reason = text.trim_start_matches("failed to decode Protobuf message: ");
-    Error::Invalid(format!("it is no {}: {reason}", kind.full_name()))
-}
-
-fn check(pool: &Pool, message: &DynamicMessage, depth: usize, has_maps: &mut bool) -> Result<(), Error> {
-    let (kind, depth) = (message.descriptor(), deeper(depth)?);
-    if let Some(field) = pool.required(&kind).iter().find(|field| !message.has_field(field)) {
-        return Err(Error::Invalid(format!("it lacks the required field {}", field.full_name())));
-    }
-    // The library unpacks these when it prints them, and counts their depth anew each time.
-    if let Some(packed) = unpack(message)? {
-        check(pool, &packed, depth, has_maps)?;
-    }
-    for (_, value) in message.fields() {
-        *has_maps |= value.as_map().is_some_and(|map| map.len() > 1);
-        let items = value
-            .as_list()
-            .into_iter()
-            .flatten()
-            .chain(value.as_map().into_iter().flat_map(|map| map.values()));
-        for inner in items.chain([value]).filter_map(Value::as_message) {
-            check(pool, inner, depth, has_maps)?;
-        }
-    }
-    Ok(())
-}
-
-/// What is in it, if it is an `Any` of a known type.
-fn unpack(message: &DynamicMessage) -> Result<Option<DynamicMessage>, Error> {
-    let kind = message.descriptor();
-    if kind.full_name() != "google.protobuf.Any" {
-        return Ok(None);
-    }
-    let any: prost_reflect::prost_types::Any =
-        message.transcode_to().map_err(|error| undecodable(&kind, &error))?;
-    let Some(packed) = type_of_url(&kind, &any.type_url) else { return Ok(None) };
-    DynamicMessage::decode(packed.clone(), &*any.value)
-        .map(Some)
-        .map_err(|error| undecodable(&packed, &error))
-}
-
-fn type_of_url(any: &MessageDescriptor, url: &str) -> Option<MessageDescriptor> {
-    any.parent_pool().get_message_by_name(url.rsplit('/').next()?)
 }
 
 fn sort_maps(json: &mut Json, kind: &MessageDescriptor) {

@@ -279,6 +279,58 @@ fn records_of_proto2_have_groups_extensions_and_required_fields() {
 }
 
 #[test]
+fn a_wide_type_costs_nothing_to_validate_and_is_not_shown_without_end() {
+    let fields: String = (1..=2000).map(|number| format!("int32 f{number} = {number};")).collect();
+    let schema =
+        proto3(&format!("message M {{ repeated W all = 1; }} message W {{ oneof one {{ {fields} }} }}"));
+    let (messages, members) = (delimited(10, &[]).repeat(1000), delimited(10, &[8, 1].repeat(1000)));
+    for record in [messages, members] {
+        let body = [&[0], &record[..]].concat();
+        assert_eq!(schema.validate(&body), Ok(()));
+        assert!(matches!(schema.decode(&body), Err(Error::Limit(_))));
+    }
+}
+
+#[test]
+fn an_any_of_the_schemas_own_making_is_a_plain_message() {
+    let schema = proto3("package google.protobuf; message Any { string url = 1; repeated int32 value = 2; }");
+    let body =
+        [vec![0], delimited(10, b"/google.protobuf.Any"), delimited(18, &[10]), delimited(18, &[0])].concat();
+    assert_eq!(schema.validate(&body), Ok(()));
+    assert_eq!(schema.decode(&body).unwrap(), r#"{"url":"/google.protobuf.Any","value":[10,0]}"#);
+}
+
+#[test]
+fn validation_takes_the_bytes_that_the_library_takes() {
+    // The library overlooks the wire type of a map, so its number is one that no damage produces with another.
+    let schema = parse(
+        "message M { repeated sint32 a = 1; optional string b = 2; repeated M c = 3; map<int32, M> d = 1000;
+         repeated group G = 5 { optional fixed32 e = 1; } repeated fixed32 f = 6; }",
+    );
+    let kind = schema.pool(super::WellKnown::Special).unwrap().message("M").unwrap();
+    let sound = [
+        8, 1, 10, 2, 1, 2, 18, 1, b'a', 26, 2, 8, 1, 0xc2, 0x3e, 4, 8, 1, 18, 0, 43, 13, 0, 0, 0, 0, 44, 50,
+        4, 0, 0, 0, 0, 59, 60,
+    ];
+    assert_eq!(schema.validate(&[&[0], &sound[..]].concat()), Ok(()));
+    for (at, byte) in (0..sound.len()).flat_map(|at| (0..64).chain([0x80, 0xff]).map(move |byte| (at, byte)))
+    {
+        let mut bytes = sound;
+        bytes[at] = byte;
+        for bytes in [&bytes[..], &bytes[..=at]] {
+            let theirs = prost_reflect::DynamicMessage::decode(kind.clone(), bytes);
+            assert_eq!(schema.validate(&[&[0], bytes].concat()).is_ok(), theirs.is_ok(), "{bytes:?}");
+        }
+    }
+}
+
+#[test]
+fn a_text_that_would_be_mostly_indentation_is_refused() {
+    let text = format!("option a = {}{}{};", "[".repeat(DEPTH), "1,".repeat(50_000), "]".repeat(DEPTH));
+    assert!(matches!(refusal(&text), Error::Limit(reason) if reason.contains("indented")));
+}
+
+#[test]
 fn what_protoc_refuses_is_decoded_all_the_same() {
     let schema = proto3(
         "import 'missing.proto'; enum A { X = 1; } enum B { X = 0; Y = 0; } enum C {}

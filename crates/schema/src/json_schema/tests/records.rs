@@ -1,5 +1,3 @@
-use proptest::prelude::*;
-use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use serde_json::json;
 
 use super::*;
@@ -60,95 +58,94 @@ fn records_are_compact_json_both_ways() {
     assert!(schema.encode("{}").is_err() && schema.validate(b"1 2").is_err() && decode(b"\"\xff\"").is_err());
 }
 
-fn name() -> impl Strategy<Value = &'static str> {
-    prop::sample::select(&["a", "b", "ab"][..])
-}
-
-fn record() -> impl Strategy<Value = Value> {
-    let leaf = prop::sample::select(vec![
-        json!(null),
-        json!(true),
-        json!(1),
-        json!(2),
-        json!(1.5),
-        json!("a"),
-        json!("ab"),
-    ]);
-    leaf.prop_recursive(2, 8, 3, |inner| {
-        prop_oneof![
-            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
-            prop::collection::vec((name(), inner), 0..4).prop_map(Value::from_iter),
-        ]
-    })
-}
-
-fn rules() -> impl Strategy<Value = Value> {
-    let one_of = |keywords: &'static [&'static str]| prop::sample::select(keywords);
-    any::<bool>().prop_map(Value::from).prop_recursive(3, 24, 3, move |inner| {
-        let keyword = prop_oneof![
-            one_of(&["integer", "number", "string", "array", "object"])
-                .prop_map(|kind| ("type", json!(kind))),
-            (
-                one_of(&[
-                    "minimum",
-                    "exclusiveMaximum",
-                    "multipleOf",
-                    "maxLength",
-                    "minItems",
-                    "maxProperties",
-                    "maxContains"
-                ]),
-                1..3
-            )
-                .prop_map(|(keyword, bound)| (keyword, json!(bound))),
-            prop::sample::select(vec![
-                ("uniqueItems", json!(true)),
-                ("required", json!(["a"])),
-                ("enum", json!([1, "a", []])),
-                ("dependentRequired", json!({"a": ["b"]}))
-            ]),
-            (one_of(&["not", "if", "then", "else", "items", "contains", "propertyNames"]), inner.clone()),
-            (one_of(&["additionalProperties", "unevaluatedProperties", "unevaluatedItems"]), inner.clone()),
-            (
-                one_of(&["allOf", "anyOf", "oneOf", "prefixItems"]),
-                prop::collection::vec(inner.clone(), 1..3).prop_map(Value::from)
-            ),
-            (
-                one_of(&["properties", "patternProperties", "dependentSchemas"]),
-                (name(), inner).prop_map(|(name, rules)| json!({name: rules}))
-            ),
-        ];
-        prop::collection::vec(keyword, 1..5).prop_map(Value::from_iter)
-    })
+#[test]
+fn formats_are_checked_up_to_draft_7() {
+    for (format, fitting, unfit) in [
+        (
+            "date",
+            &["2024-02-29", "2000-02-29", "0001-12-31"][..],
+            &["1900-02-29", "2026-04-31", "2026-1-01", "2026-+1-01", "2026-01-011", "202ü-01-01"][..],
+        ),
+        (
+            "time",
+            &["23:59:60Z", "00:00:00.123456789-08:00"],
+            &["24:00:00Z", "12:00:00", "12:00:00.Z", "12:00:00+0100", "12:00:00+01:000"],
+        ),
+        (
+            "date-time",
+            &["2026-01-31T08:30:00+01:00", "2026-01-31t08:30:00.5z"],
+            &["2026-01-31 08:30:00Z", "2026-01-32T08:30:00Z", "2026-01-31T"],
+        ),
+        (
+            "email",
+            &["a.b+c@example.com", "\"a @b\"@[IPv6:::1]", "jörg@bücher.example"],
+            &["a", "@example.com", "a..b@example.com", "a b@example.com", "a@", "a@[b]"],
+        ),
+        ("hostname", &["a-1.example.com.", "localhost"], &["", "-a.example", "a_b", "a..b"]),
+        ("ipv4", &["192.0.2.1"], &["192.0.2", "192.0.2.256"]),
+        ("ipv6", &["::1"], &["1:::1"]),
+        (
+            "uri",
+            &["https://example.com/ü?a=%20#b", "urn:a:b"],
+            &["//example.com", "a/b:c", "a:b c", "a:%2", "a:#b#"],
+        ),
+        ("uri-reference", &["", "../a#b"], &["\\a"]),
+        ("uri-template", &["/a/{b}{?c,d}"], &["/{a", "a}", "{{a}}"]),
+        ("json-pointer", &["", "/a~0/~1"], &["a", "/~", "/~2"]),
+        ("relative-json-pointer", &["0", "10/a", "1#"], &["/a", "01", "1a"]),
+    ] {
+        let (old, new) =
+            (schema(&json!({"format": format})), schema(&json!({"$schema": V2019, "format": format})));
+        for text in fitting {
+            assert_eq!(validate(&old, &json!(text)), Ok(()), "{text}");
+        }
+        for text in unfit {
+            assert!(validate(&old, &json!(text)).is_err() && validate(&new, &json!(text)).is_ok(), "{text}");
+        }
+    }
 }
 
 #[test]
-fn boon_gives_the_same_verdicts() {
-    let config = ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
-    let cases = (prop::collection::vec(rules(), 8), prop::collection::vec(record(), 10));
-    let agreement = runner.run(&cases, |(all, records)| {
-        // One document for several, since boon is slow to start.
-        let properties: Value =
-            all.iter().enumerate().map(|(index, rules)| (index.to_string(), rules.clone())).collect();
-        let document = json!({"$schema": V2020, "properties": properties});
-        let (ours, mut theirs, mut compiler) =
-            (schema(&document), boon::Schemas::new(), boon::Compiler::new());
-        compiler.use_loader(Box::new(boon::SchemeUrlLoader::new()));
-        compiler.add_resource("mem://test/", document).unwrap();
-        let root = compiler.compile("mem://test/", &mut theirs).unwrap();
-        for record in records
-            .iter()
-            .flat_map(|record| (0..all.len()).map(move |index| json!({index.to_string(): record})))
-        {
-            prop_assert_eq!(
-                validate(&ours, &record).is_ok(),
-                theirs.validate(&record, root).is_ok(),
-                "{}",
-                record
-            );
-        }
-        Ok(())
-    });
-    agreement.unwrap();
+fn each_keyword_tells_records_apart() {
+    for case in [
+        r#"[{"type":"integer"}, 1.0, 1.5]"#,
+        r#"[{"exclusiveMaximum":2}, 1.5, 2]"#,
+        r#"[{"maxLength":1}, "ü", "ab"]"#,
+        r#"[{"minItems":1}, [1], []]"#,
+        r#"[{"maxProperties":1}, {"a":1}, {"a":1,"b":1}]"#,
+        r#"[{"uniqueItems":true}, [1,"1"], [1,1.0]]"#,
+        r#"[{"contains":{"const":1},"maxContains":1}, [1,2], [1,1]]"#,
+        r#"[{"contains":{"const":1}}, [2,1], [2]]"#,
+        r#"[{"prefixItems":[true],"items":false}, [1], [1,2]]"#,
+        r#"[{"not":{"const":1}}, 2, 1]"#,
+        r#"[{"oneOf":[{"minimum":1},{"minimum":2}]}, 1, 2]"#,
+        r#"[{"anyOf":[{"minimum":1},{"minimum":2}]}, 2, 0]"#,
+        r#"[{"if":{"const":1},"then":true,"else":false}, 1, 2]"#,
+        r#"[{"propertyNames":{"maxLength":1}}, {"a":1}, {"ab":1}]"#,
+        r#"[{"patternProperties":{"a":true},"additionalProperties":false}, {"ba":1}, {"b":1}]"#,
+        r#"[{"dependentRequired":{"a":["b"]}}, {"b":1}, {"a":1}]"#,
+        r#"[{"dependentSchemas":{"a":false}}, {"b":1}, {"a":1}]"#,
+        r#"[{"anyOf":[true,{"properties":{"a":{"const":1}}}],"unevaluatedProperties":false}, {"a":1}, {"a":2}]"#,
+        r#"[{"allOf":[{"prefixItems":[true]}],"contains":{"const":2},"unevaluatedItems":false}, [1,2], [1,2,3]]"#,
+    ] {
+        let [mut rules, fitting, unfit]: [Value; 3] = serde_json::from_str(case).unwrap();
+        rules["$schema"] = V2020.into();
+        let schema = schema(&rules);
+        assert_eq!(validate(&schema, &fitting), Ok(()), "{case}");
+        assert!(matches!(validate(&schema, &unfit), Err(Error::Invalid(_))), "{case}");
+    }
+}
+
+#[test]
+fn remembered_refusals_pay_for_their_paths() {
+    let to = |index: usize| json!({"$ref": format!("#/definitions/{index}")});
+    let mut definitions: Vec<_> = (1..=50).map(to).collect();
+    definitions.push(json!({"type": "object", "additionalProperties": to(50)}));
+    definitions.extend((0..1000).map(|_| to(0)));
+    let branches: Vec<_> = (51..definitions.len()).map(to).collect();
+    let definitions: Value =
+        definitions.into_iter().enumerate().map(|(index, rules)| (index.to_string(), rules)).collect();
+    let schema = schema(&json!({"anyOf": branches, "definitions": definitions}));
+    let record = (0..50).fold(json!(1), |inner, _| json!({"n".repeat(100): inner}));
+    assert!(matches!(validate(&schema, &record), Err(Error::Limit(_))));
 }
