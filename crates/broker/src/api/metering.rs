@@ -1,4 +1,11 @@
 //! Decides which requests count towards quotas, and measures the time that they take.
+//!
+//! 1. A request gets a `Meter` if a quota applies and its client is no broker. Without quotas that costs one atomic load.
+//! 2. Produced bytes are charged when the request arrives, fetched ones before the response is encoded, time after each poll, and partitions
+//!    around the request to the controller (`topics/mutations.rs`).
+//! 3. A client in debt has its connection muted (`ConnectionInfo::mute`), and `Call::spliced` writes what is left of that time into any
+//!    response. A consumer's mute is short: in more debt it gets no records, and waits for its turn in a `QuotaLine`. A change of quotas ends
+//!    all mutes, and forgives the debts whose rate has changed.
 
 use std::future::poll_fn;
 use std::pin::Pin;
