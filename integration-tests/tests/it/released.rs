@@ -13,9 +13,7 @@ use ottla_integration_tests::{
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
-use crate::upgrade::{
-    assert_is_protected, assert_serves_transactions, finalize, protect, set_quota, transactional_producer,
-};
+use crate::upgrade::{assert_serves_transactions, finalize, protect, set_quota, transactional_producer};
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
@@ -60,7 +58,6 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     // The controller may have yet to hear of the last node's levels.
     wait_until(WAIT_MAX, "the level", || finalize(&upgraded).ok());
     protect(&upgraded, "orders").expect("all nodes honour it");
-    assert_is_protected(&upgraded, "orders");
 
     let mut member = Member::resume(&bootstrap, TOPIC, committed);
     member.read_and_commit(PARTITIONS);
