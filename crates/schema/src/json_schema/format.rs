@@ -1,6 +1,6 @@
 //! The values of `format` that Confluent's serializers check. From draft 2019-09 on, a format is only a remark.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use core::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use super::model::Draft;
@@ -98,7 +98,7 @@ fn is_email(text: &str) -> bool {
     (is_quoted || user.split('.').all(is_word))
         && address.map_or_else(
             || is_hostname(host),
-            |address| address.trim_start_matches("IPv6:").parse::<std::net::IpAddr>().is_ok(),
+            |address| address.trim_start_matches("IPv6:").parse::<core::net::IpAddr>().is_ok(),
         )
 }
 
