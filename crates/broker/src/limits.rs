@@ -20,6 +20,10 @@ pub(crate) const REQUEST_INLINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// How many schemas of a batch's keys, and of its values, are looked up on the connection's own thread, and kept while it is checked.
 pub(crate) const BATCH_SCHEMAS_MAX: usize = 32;
 
+/// How long the records of one batch may be checked against their schemas. The work for each is limited, but a compressed batch may have
+/// millions. An ordinary one takes milliseconds.
+pub(crate) const BATCH_SCHEMAS_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// Most invalid records listed in the response to one request. Each takes a message, and a hundred of them may arrive in a few bytes.
 pub(crate) const RECORD_FAULTS_MAX: usize = 10_000;
 

@@ -39,8 +39,8 @@ use crate::disks::slow::{ReadTurn, write_turn};
 use crate::disks::syncs::SyncBatch;
 use crate::handler_response::HandlerResponse;
 use crate::limits::{
-    COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT, INLINE_EXPANSION,
-    RECORD_FAULTS_MAX, REQUEST_INLINE_BYTES_MAX,
+    BATCH_SCHEMAS_TIME_MAX, COMPRESSED_INLINE_BYTES_MAX, DECOMPRESSED_INLINE_BYTES, IDEMPOTENT_COMMIT_WAIT,
+    INLINE_EXPANSION, RECORD_FAULTS_MAX, REQUEST_INLINE_BYTES_MAX,
 };
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::topics::ServedTopic;
@@ -58,6 +58,10 @@ const SMALL_RESPONSE_PARTITIONS_MAX: usize = 16;
 /// Error text for a producer with acks=all whose request timed out before the commit.
 pub(super) const NOT_IN_TIME: &str =
     "the records were not on disk on every in-sync replica in time; they may still be committed";
+
+/// Error text for a batch that takes more than [`BATCH_SCHEMAS_TIME_MAX`].
+const TOO_COSTLY: &str =
+    "checking the records against their schemas took too long, and none was stored: send smaller batches";
 
 /// Outcome of the produce handler.
 pub(crate) enum ProduceReply {
@@ -346,11 +350,18 @@ impl ProduceProgress {
             Some(rules) => {
                 let (registry, is_caught_up) =
                     (state.registry.current().unwrap_or_default(), self.caught_up == Some(Ok(())));
+                let turn_ends = has_turn.then(|| Instant::now() + BATCH_SCHEMAS_TIME_MAX);
                 let mut inspector =
-                    Inspector::new(Lookup { registry, is_caught_up, has_turn, topic: &topic.name, rules });
+                    Inspector::new(Lookup { registry, is_caught_up, turn_ends, topic: &topic.name, rules });
                 let validated = batch.validate_with(&options, Some(&mut |record| inspector.inspect(record)));
                 match (inspector.lack, &self.caught_up) {
-                    (None, _) => state.metrics.schema_invalid_records.add(inspector.invalid_count),
+                    // A stalled machine may be the cause, so the refusal is not for good.
+                    (Some(Lack::Time), _) if validated.is_ok() => {
+                        return Ok(Err(Box::new(failed(ErrorCode::RequestTimedOut, Some(TOO_COSTLY)))));
+                    }
+                    (None | Some(Lack::Time), _) => {
+                        state.metrics.schema_invalid_records.add(inspector.invalid_count);
+                    }
                     (Some(Lack::Turn), _) => return Err(Obstacle::Check),
                     // All clients retry after this code, and know that nothing was appended.
                     (Some(Lack::Registry), Some(Err(why))) => {

@@ -4,6 +4,7 @@
 //! takes a turn. An id is refused only by a registry that has caught up since the request arrived, for another broker may just have given it.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use ottla_cluster::config::{NameStrategy, SchemaValidation};
 use ottla_cluster::controller::error_text;
@@ -20,6 +21,8 @@ pub(super) enum Lack {
     Turn,
     /// A registry that has caught up.
     Registry,
+    /// The turn is over.
+    Time,
 }
 
 /// Whether any batch of such a topic takes a turn.
@@ -41,7 +44,8 @@ pub(super) struct Inspector<'a> {
 pub(super) struct Lookup<'a> {
     pub registry: Registry,
     pub is_caught_up: bool,
-    pub has_turn: bool,
+    /// `None` on the connection's own thread.
+    pub turn_ends: Option<Instant>,
     pub topic: &'a str,
     pub rules: &'a SchemaValidation,
 }
@@ -86,7 +90,7 @@ impl<'a> Inspector<'a> {
             let (Some(part), Some(payload)) = (part, payload) else { continue };
             self.lack = match part.check(&self.lookup, record, payload) {
                 Ok(()) => continue,
-                Err(Fault::Invalid(text)) if self.lookup.has_turn => {
+                Err(Fault::Invalid(text)) if self.lookup.turn_ends.is_some() => {
                     self.invalid_count += 1;
                     return Err(error_text(&format!("the {} {text}", part.name)).to_string());
                 }
@@ -114,6 +118,7 @@ impl Part {
             None => self.look_up(lookup, id)?,
         };
         let Known { schema: Some(schema), record_name, .. } = &mut self.known[at] else { return Ok(()) };
+        lookup.check_time()?;
         let unfit = |error| Fault::Invalid(format!("does not fit its schema {id}: {error}"));
         if self.strategy != NameStrategy::Topic {
             let name = schema.record_name(&body).map_err(unfit)?.ok_or_else(|| {
@@ -139,8 +144,9 @@ impl Part {
     /// Adds a schema to the known ones, and returns its index.
     #[cold]
     fn look_up(&mut self, lookup: &Lookup<'_>, id: SchemaId) -> Result<usize, Fault> {
+        lookup.check_time()?;
         if self.known.len() == BATCH_SCHEMAS_MAX {
-            if !lookup.has_turn {
+            if lookup.turn_ends.is_none() {
                 return Err(Fault::Lack(Lack::Turn));
             }
             self.known.clear();
@@ -162,11 +168,54 @@ impl Part {
 }
 
 impl Lookup<'_> {
+    fn check_time(&self) -> Result<(), Fault> {
+        let is_over = self.turn_ends.is_some_and(|end| Instant::now() >= end);
+        if is_over { Err(Fault::Lack(Lack::Time)) } else { Ok(()) }
+    }
+
     fn not_in(&self, id: SchemaId, subject: &str) -> Fault {
         self.missing(format!("has the schema {id}, which is not registered under the subject {subject}"))
     }
 
     fn missing(&self, text: String) -> Fault {
         if self.is_caught_up { Fault::Invalid(text) } else { Fault::Lack(Lack::Registry) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use ottla_protocol::records::{Batch, Builder, Compression, DecompressLimit};
+
+    use super::*;
+
+    #[test]
+    fn nothing_is_parsed_or_decoded_after_the_end_of_the_turn() {
+        let mut registry = Registry::default();
+        let key = br#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
+        let value = br#"{"subject":"t-value","version":1,"id":1,"schema":"\"long\"","deleted":false}"#;
+        registry.apply(0, Some(key), Some(value)).unwrap();
+        let mut builder = Builder::new(Compression::None);
+        builder.append(0, None, Some(&SchemaId::Id(1).frame(b"\x02more")), &[]).unwrap();
+        let bytes = builder.finish().unwrap();
+        let batch = Batch::parse(&bytes).unwrap();
+        let mut records = batch.records(DecompressLimit::STORED).unwrap();
+        let unfit = records.next_record().unwrap().unwrap();
+
+        let value = Some(NameStrategy::Topic);
+        let rules = &SchemaValidation { key: None, value, context_prefix: String::new(), decodes: true };
+        for is_parsed in [false, true] {
+            let turn_ends = Some(Instant::now() + Duration::from_secs(86_400));
+            let lookup =
+                Lookup { registry: registry.clone(), is_caught_up: true, turn_ends, topic: "t", rules };
+            let mut inspector = Inspector::new(lookup);
+            if is_parsed {
+                assert!(inspector.inspect(&unfit).unwrap_err().contains("does not fit"));
+            }
+            inspector.lookup.turn_ends = Some(Instant::now());
+            assert_eq!((inspector.inspect(&unfit), inspector.lack), (Ok(()), Some(Lack::Time)));
+            assert_eq!(inspector.value.unwrap().known.len(), usize::from(is_parsed));
+        }
     }
 }
