@@ -1,5 +1,7 @@
 //! CreatePartitions: adds partitions to topics. They exist on this broker when the response is sent.
 
+use ottla_cluster::controller::protection_text;
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
@@ -27,12 +29,24 @@ pub(crate) async fn handle(
         error_message: EXCEEDED_TEXT,
         ..Default::default()
     };
+    // The schema registry cannot use several, and partitions cannot be removed.
+    let is_harmless = |topic: &CreatePartitionsTopic| {
+        topic.name.as_str() != ottla_registry::TOPIC || !image.is_protected(&topic.name) || added(topic) == 0
+    };
+    let protected = take_out(&mut request.topics, is_harmless, |topic| CreatePartitionsTopicResult {
+        error_code: ErrorCode::PolicyViolation.code(),
+        error_message: Some(
+            protection_text(&topic.name, "the schema registry needs it to have one partition").into(),
+        ),
+        name: topic.name,
+        ..Default::default()
+    });
     let refused = take_out(&mut request.topics, |topic| mutations.admit(&topic.name, added(topic)), refuse);
     let mut response = context.controller().decide(&request).await;
     for failed in response.results.iter().filter(|result| result.error_code != 0) {
         mutations.correct(&failed.name, 0);
     }
     mutations.throttle();
-    response.results.extend(refused);
+    response.results.extend(refused.into_iter().chain(protected));
     response
 }

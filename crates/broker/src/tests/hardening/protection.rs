@@ -1,6 +1,9 @@
 //! Topics that are protected from deletion.
 
 use ottla_protocol::generated::ErrorCode::{PolicyViolation, TopicDeletionDisabled};
+use ottla_protocol::generated::create_partitions::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
+};
 use ottla_storage::files::faulty::FaultyFiles;
 
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code};
@@ -16,5 +19,19 @@ async fn a_protected_topic_keeps_its_records_until_that_is_lifted() {
     broker.configure("t", "ottla.deletion.protection", "false").await;
     assert_eq!(broker.delete_records("t", -1).await, (NONE, 3));
     assert_eq!(broker.delete("t").await, NONE);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_protected_topics_only_the_registrys_gets_no_more_partitions() {
+    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    for (name, expected) in [("t", NONE), ("_schemas", code(PolicyViolation))] {
+        assert_eq!(broker.create(name, 1, &[("ottla.deletion.protection", "true")]).await, NONE);
+        let topic =
+            CreatePartitionsTopic { name: name.into(), count: 2, assignments: None, ..Default::default() };
+        let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
+        let response: CreatePartitionsResponse = broker.client.call(&request, 3).await.unwrap();
+        assert_eq!(response.results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [expected]);
+    }
     broker.stop().await;
 }
