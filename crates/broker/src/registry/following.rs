@@ -70,7 +70,10 @@ impl SchemaRegistry {
     /// What this broker has read, without waiting; `None` until it is loaded. From the first call on, it is kept up to date.
     pub(crate) fn current(self: &Arc<Self>) -> Option<Registry> {
         self.follow();
-        self.following.published().map(|followed| followed.registry.clone())
+        let topic_id = self.partitions.image().topic_by_name(TOPIC).map_or(Uuid::ZERO, |topic| topic.id);
+        // In a topic that was made anew, the same ids mean other schemas.
+        let followed = self.following.published().filter(|it| it.position.topic_id == topic_id);
+        followed.map(|followed| followed.registry.clone())
     }
 
     /// A state with all that any broker had acknowledged before this call. It is empty if there is no topic.

@@ -111,6 +111,10 @@ impl BoundRegistry {
             loop {
                 let (stream, peer) = listener.accept().await;
                 while connections.try_join_next().is_some() {}
+                if connections.len() >= connections_max {
+                    let why = format!("it has {connections_max} connections: the oldest is closed");
+                    server.registry.partitions.metrics.registry.refused("connections", &peer.ip(), &why);
+                }
                 // The id is that of no connection of Kafka's protocol.
                 connections
                     .spawn(server.clone().admit(stream, ConnectionInfo::new(0, peer, address, name.clone())));
@@ -203,10 +207,8 @@ impl Server {
         let (head, body) = request.into_parts();
         // Browsers send it with every change, also after DNS rebinding, and no page is ours.
         if !head.method.is_safe() && head.headers.contains_key(ORIGIN) {
-            return Err(Response::error(
-                40301,
-                "web pages may not change schemas: the request has the header Origin",
-            ));
+            let why = "web pages may not change schemas: the request has the header Origin";
+            return Err(self.refuse("origin", &connection.client(), 40301, why));
         }
         let header =
             |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
@@ -237,7 +239,7 @@ impl Server {
         let reservation = self.reserve(&key, announced.unwrap_or(usize::MAX).min(BODY_BYTES_MAX))?;
         let body = timeout(REGISTRY_RECEIVE_MAX, to_bytes(Body::new(body), BODY_BYTES_MAX)).await;
         let body = body
-            .map_err(|_| Response::error(408, "the body of the request has not arrived in time"))?
+            .map_err(|_| self.refuse("time", &key, 408, "the body of the request has not arrived in time"))?
             .map_err(|_| too_large())?;
         let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         Ok((

@@ -34,6 +34,8 @@ impl SchemaRegistry {
             match self.write_once(parsed, decided.take()).await {
                 Err(Unavailable::Unconfirmed) if may_repeat => is_unconfirmed = true,
                 Err(Unavailable::NoLeader) => {}
+                // The earlier attempt may have stored it.
+                Err(_) if is_unconfirmed => return Err(Unavailable::Unconfirmed),
                 outcome => return outcome,
             }
             if Instant::now() >= end {

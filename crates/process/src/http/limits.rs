@@ -82,6 +82,10 @@ pub struct LimitedStream {
 impl LimitedStream {
     /// Ready with an error when the connection has to be closed.
     fn poll_evicted(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        // A server may still write after a read has failed, and the receiver must not be polled again.
+        if self.evicted.is_terminated() {
+            return Poll::Ready(io::ErrorKind::ConnectionAborted.into());
+        }
         Pin::new(&mut self.evicted).poll(cx).map(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }
@@ -148,7 +152,7 @@ impl AsyncWrite for LimitedStream {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -176,5 +180,6 @@ mod tests {
         assert_eq!(limited.connections.lock().len(), 2, "a closed connection takes no place");
         let (_fourth, _d) = connected(&mut limited).await;
         assert_eq!(first.read_u8().await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+        assert_eq!(first.write_u8(0).await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
     }
 }

@@ -43,6 +43,23 @@ pub(crate) struct HttpSession(Mutex<Option<Proof>>);
 #[derive(Default)]
 pub(super) struct ProvenPasswords(Mutex<HashMap<Proof, Instant>>);
 
+/// Counts as a failed login when it is dropped with a reason. Otherwise a client could guess without a back-off, by leaving whenever the
+/// answer does not come at once.
+struct Attempt<'a> {
+    authentication: &'a Authentication,
+    connection: &'a ConnectionInfo,
+    user: &'a str,
+    failure: Option<&'static str>,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if let Some(why) = self.failure {
+            self.authentication.failed(self.connection, Mechanism::PLAIN, Some(self.user), why);
+        }
+    }
+}
+
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code panics while it holds a proof")
 }
@@ -133,18 +150,16 @@ impl Authentication {
                 );
                 verify_slices_are_equal(&given.stored_key, &it.stored_key).is_ok()
             };
+            let failure = Some("the client has left the schema registry before its password was checked");
+            let mut attempt = Attempt { authentication: self, connection, user: &user, failure };
             let turn = turns.acquire(connection.client()).await;
             // Many connections of one application begin together.
             if !self.proven.contains(&proof) && !turn.run_blocking(move || stored.iter().any(is_right)).await
             {
-                self.failed(
-                    connection,
-                    Mechanism::PLAIN,
-                    Some(&user),
-                    "wrong user or password at the schema registry",
-                );
+                attempt.failure = Some("wrong user or password at the schema registry");
                 return Err(HttpRefusal::Password);
             }
+            attempt.failure = None;
             self.proven.insert(proof.clone());
         }
         *locked(&session.0) = Some(proof);

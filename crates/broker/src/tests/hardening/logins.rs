@@ -61,7 +61,7 @@ async fn log_in(broker: &TestBroker, mechanism: SaslMechanism, user: &str, passw
     }
 }
 
-async fn give_password(broker: &TestBroker, user: &str, password: &str) {
+pub async fn give_password(broker: &TestBroker, user: &str, password: &str) {
     assert_eq!(change_password(broker, user, password).await, NONE);
 }
 

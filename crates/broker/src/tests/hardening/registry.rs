@@ -11,14 +11,18 @@ use ottla_registry::{GROUP, TOPIC};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_test_support::InTime as _;
 use ottla_transport::client::Client;
+use ottla_transport::server::ConnectionInfo;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::logins::give_password;
 use super::rights::{allow, disallow, log_in, started};
 use super::support::{DEADLINE, NONE, TestBroker, code, until};
+use crate::admission::work_queues::WorkQueue;
 use crate::clock::now_ms;
 use crate::metrics::exposition;
+use crate::security::authentication::{HttpRefusal, HttpSession};
 use crate::tests::signer::Signer;
 
 const LISTENER: &str = "ottla.registry.listener=127.0.0.1:0";
@@ -115,6 +119,18 @@ async fn the_first_write_creates_a_protected_topic_and_one_that_is_made_anew_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_ids_of_a_deleted_topic_are_not_served_while_its_successor_is_unread() {
+    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    broker.create(TOPIC, 1, &[]).await;
+    broker.produce(TOPIC, foreign("a", 7, "int"), -1).await;
+    assert_eq!(call(&broker.client, "GET /schemas/ids/7", "").await.0, 200);
+    assert_eq!(broker.delete(TOPIC).await, NONE);
+    broker.create(TOPIC, 2, &[]).await;
+    assert_eq!(call(&broker.client, "GET /schemas/ids/7", "").await.0, 500);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_taken_over_and_nothing_is_appended_behind_an_unread_record() {
     let broker = open(&[]).await;
     broker.create(TOPIC, 1, &[("retention.ms", "86400000")]).await;
@@ -179,6 +195,7 @@ async fn while_another_registry_is_in_its_group_ours_only_reads() {
 async fn web_pages_cannot_write_and_a_body_is_bounded() {
     let broker = open(&[]).await;
     assert_eq!(http(&broker, "DELETE /subjects/a", "Origin: http://pages.example\r\n", "").await.0, 403);
+    assert!(exposition::text(&broker.shell.metrics).contains("refusals_total{limit=\"origin\"} 1"));
     let large = " ".repeat(ottla_registry::BODY_BYTES_MAX + 1);
     assert_eq!(http(&broker, "POST /subjects/a/versions", "", &large).await.0, 413);
 
@@ -232,6 +249,38 @@ async fn a_subject_has_the_rights_of_its_topic_by_http_and_by_call_registry() {
     let as_admin = CallRegistryRequest { forwarded, ..request("DELETE /subjects/secret-value", "") };
     let refused: CallRegistryResponse = alice.call(&as_admin, 0).await.unwrap();
     assert_eq!(refused.error_code, code(ErrorCode::ClusterAuthorizationFailed));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_that_was_proven_ends_with_its_change() {
+    let broker = started(&[LISTENER, NO_DELAY, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256"]).await;
+    for (right, wrong) in [("one", "two"), ("two", "one")] {
+        give_password(&broker, "bob", right).await;
+        assert_eq!(http(&broker, "GET /subjects", &basic("bob", right), "").await.0, 200);
+        assert_eq!(http(&broker, "GET /subjects", &basic("bob", wrong), "").await.0, 401);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logins_that_are_abandoned_before_their_verdict_are_slowed_down_like_failed_ones() {
+    let broker = started(&[]).await;
+    let (state, address) = (broker.broker.state(), broker.broker.addresses()[1]);
+    let connection = ConnectionInfo::new(0, address, address, "SASL_PLAINTEXT".into());
+    let (session, image, no_turns) = (HttpSession::default(), state.image(), WorkQueue::new(0));
+    let header = basic("alice", "wrong");
+    let header = header.strip_prefix("Authorization: ");
+    let mut refusal = None;
+    for _ in 0..1_000 {
+        let login = state.authentication.log_in_by_http((&connection, &session), header, &image, &no_turns);
+        tokio::select! {
+            biased;
+            verdict = login => refusal = verdict.err(),
+            () = std::future::ready(()) => {}
+        }
+    }
+    assert!(matches!(refusal, Some(HttpRefusal::Busy(_))), "{refusal:?}");
     broker.stop().await;
 }
 
