@@ -183,22 +183,25 @@ struct GivenRecord {
     #[serde(default)]
     key: Option<Box<RawValue>>,
     value: Option<Box<RawValue>>,
+    #[serde(default, deserialize_with = "even_null")]
     key_decoded: Option<Box<RawValue>>,
+    #[serde(default, deserialize_with = "even_null")]
     value_decoded: Option<Box<RawValue>>,
     key_schema_id: Option<IgnoredAny>,
     value_schema_id: Option<IgnoredAny>,
-    #[serde(default, rename = "key_error")]
-    _key_error: Option<String>,
-    #[serde(default, rename = "value_error")]
-    _value_error: Option<String>,
+    key_error: Option<String>,
+    value_error: Option<String>,
     #[serde(default)]
     headers: Vec<GivenHeader>,
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
-    #[serde(default, rename = "offset")]
-    _offset: Option<i64>,
+    offset: Option<i64>,
     #[serde(default, rename = "transaction")]
     _transaction: Option<String>,
+}
+
+fn even_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(deserializer).map(Some)
 }
 
 /// A record to send.
@@ -240,6 +243,18 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<ParsedRecord, String>
     let given: GivenRecord = serde_json::from_slice(line).map_err(|error| format!("{NO_RECORD}: {error}"))?;
     let bytes = |part: Part, content: Option<Box<RawValue>>, beside: Option<Box<RawValue>>, has_id: bool| {
         if decoded.contains(&part) {
+            // A schema for strings or for any object would take the spelling of bytes for their content.
+            let error = if part == Part::Key { &given.key_error } else { &given.value_error };
+            let is_base64 = |json: &RawValue| {
+                json.get().starts_with('{') && serde_json::from_str::<GivenBytes>(json.get()).is_ok()
+            };
+            let was_read_as_bytes = given.offset.is_some() && !has_id && beside.is_none();
+            if error.is_some() || (was_read_as_bytes && content.as_deref().is_some_and(is_base64)) {
+                return Err(format!(
+                    "its {} is bytes that were not decoded: leave the line out, or send it without a schema",
+                    part.name()
+                ));
+            }
             // With an id, null is a record of the schema, and no tombstone.
             let json = beside.or(content).map(|json| json.get().into());
             return Ok(json.or_else(|| has_id.then(|| b"null".to_vec())));
@@ -322,11 +337,29 @@ mod tests {
         };
         assert_eq!(value(r#"{"key":"k","value":{"n":1.50}}"#).unwrap(), r#"{"n":1.50}"#);
         assert_eq!(value(r#"{"value":"bytes","value_decoded":[1]}"#).unwrap(), "[1]");
+        assert_eq!(value(r#"{"value":"bytes","value_decoded":null}"#).unwrap(), "null");
         assert_eq!(
             (value(r#"{"value":null}"#), value(r#"{"value":null,"value_schema_id":1}"#)),
             (None, Some("null".to_owned()))
         );
         assert!(parse(br#"{"value":"text","value_schema_id":1}"#).unwrap_err().contains("--schema"));
+    }
+
+    #[test]
+    fn bytes_that_were_not_decoded_are_never_taken_for_json() {
+        let parsed = |line: &str| parse_with(line.as_bytes(), &[Part::Value]);
+        for bytes in
+            [r#"{"value":"\u0000","value_error":"why"}"#, r#"{"offset":0,"value":{"base64":"/w=="}}"#]
+        {
+            assert!(parsed(bytes).unwrap_err().contains("not decoded"), "{bytes}");
+            assert!(parse(bytes.as_bytes()).is_ok(), "{bytes}");
+        }
+        for json in [
+            r#"{"value":{"base64":"/w=="}}"#,
+            r#"{"offset":0,"value":{"base64":"/w=="},"value_schema_id":1}"#,
+        ] {
+            assert_eq!(parsed(json).unwrap().value.unwrap(), br#"{"base64":"/w=="}"#);
+        }
     }
 
     #[test]

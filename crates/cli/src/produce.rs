@@ -303,7 +303,7 @@ async fn send_all(
                 break;
             }
             progress.add(lines.take_read_bytes());
-            let is_json = args.json || (!args.encoding.is_empty() && !args.tombstones);
+            let is_json = args.json || (args.encoding.has_value() && !args.tombstones);
             if is_json && !args.exact && lines.line().trim_ascii().is_empty() {
                 continue;
             }

@@ -275,34 +275,60 @@ impl Registry {
         version: Option<i32>,
         normalize: bool,
     ) -> Result<Verdict> {
+        // A wrong URL is "not found" as well, but without a registry's code.
+        let versions = self.versions(subject, false).await;
+        let is_new = matches!(versions, Err(RegistryError::Refused { code: 40401, .. }));
+        let path = format!("/compatibility/subjects/{}/versions", segment(subject)?);
+        let compare = |tail: String| self.compare(format!("{path}{tail}?normalize={normalize}"), source);
+        if let Some(version) = version {
+            return compare(format!("/{version}")).await;
+        }
+        if is_new {
+            // Such as the carriage return of a script from Windows. Registries only refuse it when it is registered.
+            if subject.contains(char::is_control) || subject == references::context(subject) {
+                return Err(RegistryError::Unusable(format!("{subject:?} cannot be the name of a subject")));
+            }
+            // Not every registry looks at a schema that it has nothing to compare with.
+            let schema = references::parse(self, source, references::context(subject)).await?;
+            schema.check_new().map_err(references::invalid)?;
+        }
+        match compare(String::new()).await {
+            Ok(Verdict::Compatible) | Err(RegistryError::Refused { status: 404 | 405, .. }) if is_new => {
+                Ok(Verdict::NewSubject)
+            }
+            // This registry compares with one version at a time.
+            Err(RegistryError::Refused { code: 404 | 405, .. }) => {
+                let versions = versions?;
+                let mut verdict = compare("/latest".to_owned()).await?;
+                if verdict == Verdict::Compatible
+                    && self.compatibility(Some(subject)).await?.level.ends_with("_TRANSITIVE")
+                {
+                    let mut older = versions.iter().rev().skip(1);
+                    while verdict == Verdict::Compatible
+                        && let Some(version) = older.next()
+                    {
+                        verdict = compare(format!("/{version}")).await?;
+                    }
+                }
+                Ok(verdict)
+            }
+            verdict => verdict,
+        }
+    }
+
+    async fn compare(&self, path: String, source: &Source) -> Result<Verdict> {
         #[derive(Deserialize)]
         struct Answer {
             is_compatible: bool,
             #[serde(default, deserialize_with = "or_default")]
             messages: Vec<String>,
         }
-        // A wrong URL is "not found" as well, but without a registry's code.
-        let is_new =
-            matches!(self.versions(subject, false).await, Err(RegistryError::Refused { code: 40401, .. }));
-        if is_new && version.is_none() {
-            let schema = references::parse(self, source, references::context(subject)).await?;
-            schema.check_new().map_err(references::invalid)?;
-            return Ok(Verdict::NewSubject);
-        }
-        let (mut path, body) =
-            (format!("/compatibility/subjects/{}/versions", segment(subject)?), source.body());
-        path.extend(version.map(|version| format!("/{version}")));
+        let body = source.body();
         // With `verbose`, an invalid schema would pass for an incompatible one.
-        let mut answer =
-            self.0.ask::<Answer>("POST", &format!("{path}?normalize={normalize}"), Some(&body)).await;
-        if version.is_none() && matches!(answer, Err(RegistryError::Refused { code: 404 | 405, .. })) {
-            path.push_str("/latest");
-            answer = self.0.ask("POST", &format!("{path}?normalize={normalize}"), Some(&body)).await;
-        }
-        if answer?.is_compatible {
+        if self.0.ask::<Answer>("POST", &path, Some(&body)).await?.is_compatible {
             return Ok(Verdict::Compatible);
         }
-        let path = format!("{path}?normalize={normalize}&verbose=true");
+        let path = format!("{path}&verbose=true");
         Ok(Verdict::Incompatible(self.0.ask::<Answer>("POST", &path, Some(&body)).await?.messages))
     }
 

@@ -40,6 +40,8 @@ impl Remote {
         let port = place.split('/').next().and_then(|host| host.rsplit(']').next()?.split_once(':'));
         if !["http", "https"].contains(&scheme.as_str())
             || rest.contains("://")
+            // The `@` is in the path, and what follows it is no host.
+            || login.and_then(|login| login.split(':').next()).is_some_and(|user| user.contains('/'))
             || place.contains(['?', '#', ','])
             || port.is_some_and(|(_, port)| port.parse::<u16>().is_err())
         {
@@ -130,9 +132,15 @@ mod tests {
             assert!(!format!("{remote:?}").contains("Basic"));
         }
         assert_eq!(Remote::parse("http://me@[::1]:8081").unwrap().user(), Some("me"));
-        for wrong in
-            ["db1:8081", "file:///hush", "http://", "http://me:hush", "http://a?hush", "http://a,http://b"]
-        {
+        for wrong in [
+            "db1:8081",
+            "file:///hush",
+            "http://",
+            "http://me:hush",
+            "http://a?hush",
+            "http://a/b@c",
+            "http://a,http://b",
+        ] {
             assert!(!Remote::parse(wrong).unwrap_err().contains("hush"), "{wrong}");
         }
     }

@@ -115,3 +115,31 @@ async fn other_requests_stand_in_for_those_that_a_registry_lacks() {
     );
     assert!(registry.check("other", &only.source, None, false).await.is_err(), "a wrong URL passes no check");
 }
+
+#[tokio::test]
+async fn no_check_passes_what_the_registry_would_refuse() {
+    let no_subject = json!({"error_code": 40401, "message": "no subject"});
+    let (registry, _) = serve(vec![
+        ("GET /subjects/all/versions?", 200, json!([1, 2, 3])),
+        ("GET /subjects/last/versions?", 200, json!([1, 2, 3])),
+        ("GET /subjects/", 404, no_subject),
+        ("GET /config/all", 200, json!({"compatibilityLevel": "FULL_TRANSITIVE"})),
+        ("GET /config/last", 200, json!({"compatibilityLevel": "FULL"})),
+        ("POST /compatibility/subjects/all/versions/1", 200, json!({"is_compatible": false})),
+        ("POST /compatibility/subjects/all/versions/", 200, json!({"is_compatible": true})),
+        ("POST /compatibility/subjects/last/versions/latest", 200, json!({"is_compatible": true})),
+        ("POST /compatibility/subjects/strict/versions?", 422, json!({"error_code": 42201, "message": "no"})),
+    ])
+    .await;
+    let source = Source { kind: SchemaType::Avro, text: record("A", "int"), references: Vec::new() };
+    for (subject, verdict) in [
+        ("all", Some(Verdict::Incompatible(Vec::new()))),
+        ("last", Some(Verdict::Compatible)),
+        ("new", Some(Verdict::NewSubject)),
+        ("strict", None),
+        ("all\r", None),
+        (":.eu:", None),
+    ] {
+        assert_eq!(registry.check(subject, &source, None, false).await.ok(), verdict, "{subject}");
+    }
+}

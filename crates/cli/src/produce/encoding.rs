@@ -64,8 +64,8 @@ impl Encoding {
         self.0.iter().map(|(part, _)| *part).collect()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub fn has_value(&self) -> bool {
+        self.0.iter().any(|(part, _)| *part == Part::Value)
     }
 
     /// What is null stays so.

@@ -92,6 +92,9 @@ fn json_becomes_records_and_json_again_and_nothing_is_lost() {
     let (code, output) = outcome(&broker, "consume t --from 2 --decode", "");
     assert!(code == 1 && output.starts_with("{\"base64\":\"AAAAAGM/\"}\nplain\n"), "{output}");
     assert!(output.contains("t-0 offset 2: the value is not decoded: schema 99"), "{output}");
+
+    let (_, output) = outcome(&broker, "produce t --key {} --key-schema t-key", "a\n\nb\n");
+    assert!(output.contains("3 records"), "an empty value without a schema is a record: {output}");
 }
 
 #[test]
