@@ -3,6 +3,7 @@
 #![warn(missing_docs)]
 
 pub mod acl;
+pub mod error_response;
 pub mod frame;
 pub mod generated;
 pub mod ids;
@@ -10,6 +11,7 @@ pub mod records;
 pub mod sasl;
 pub mod schema;
 pub mod settings;
+mod spelling;
 pub mod text;
 pub mod wire;
 

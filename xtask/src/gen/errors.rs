@@ -5,7 +5,7 @@ use super::names;
 use super::spec::{Field, Kind, Message, Struct, Type};
 
 /// The fields that hold an error code, each with the field of its text.
-const CODES: [(&str, &str); 3] = [
+pub const CODES: [(&str, &str); 3] = [
     ("ErrorCode", "ErrorMessage"),
     ("PartitionErrorCode", "ErrorMessage"),
     ("AcknowledgeErrorCode", "AcknowledgeErrorMessage"),
@@ -67,11 +67,15 @@ fn place(field: &Field) -> Option<String> {
     match (&field.ty, field.name.as_str()) {
         _ if field.array => None,
         (Type::Uuid, "TopicId") => Some(format!("subject.topic_id = {own};\n")),
-        (Type::Int32, "PartitionIndex" | "PartitionId" | "Partition" | "Index") => {
-            Some(format!("subject.partition = Some({own});\n"))
-        }
+        _ if is_partition_index(field) => Some(format!("subject.partition = Some({own});\n")),
         _ => None,
     }
+}
+
+/// Whether the field has one of the names that Kafka has for a partition's index.
+pub fn is_partition_index(field: &Field) -> bool {
+    let names = ["PartitionIndex", "PartitionId", "Partition", "Index"];
+    field.ty == Type::Int32 && names.contains(&field.name.as_str())
 }
 
 fn visit(message: &Message, s: &Struct, field: &Field) -> Option<String> {

@@ -16,7 +16,7 @@ pub fn root(spec: &Spec) -> String {
     line!(out, "#![allow(clippy::manual_range_contains, reason = \"all guards have the same form\")]");
     line!(out, "#![allow(clippy::large_enum_variant, clippy::too_many_lines, reason = \"generated\")]\n");
     let mut modules: Vec<String> = spec.apis.iter().map(|a| names::snake(&a.name)).collect();
-    modules.extend(["headers", "records", "schema"].map(str::to_owned));
+    modules.extend(["error_responses", "headers", "records", "schema"].map(str::to_owned));
     modules.sort();
     for module in modules {
         line!(out, "pub mod {module};");

@@ -15,8 +15,10 @@ macro_rules! line {
 
 mod docs;
 mod error_codes;
+mod error_responses;
 mod errors;
 mod index;
+mod named;
 mod names;
 mod parse;
 mod rust;
@@ -45,7 +47,7 @@ pub fn run(root: &Path, mode: Mode) -> Result<()> {
     let spec = load(&root.join("protocol-spec"))?;
     validate::spec(&spec)?;
     let mut files: BTreeMap<PathBuf, String> = BTreeMap::new();
-    for (path, text) in rust_files(&spec) {
+    for (path, text) in rust_files(&spec)? {
         files.insert(root.join("crates/protocol/src/generated").join(path), text);
     }
     format_all(root, &mut files)?;
@@ -83,7 +85,7 @@ pub fn run(root: &Path, mode: Mode) -> Result<()> {
     Ok(())
 }
 
-fn rust_files(spec: &Spec) -> Vec<(PathBuf, String)> {
+fn rust_files(spec: &Spec) -> Result<Vec<(PathBuf, String)>> {
     let mut out = Vec::new();
     for api in &spec.apis {
         let head = format!("{} ({}): {}", api.name, api.key, api.description);
@@ -102,7 +104,8 @@ fn rust_files(spec: &Spec) -> Vec<(PathBuf, String)> {
     out.extend(tables::files(spec));
     out.push(("records/mod.rs".into(), index::records(spec)));
     out.push(("mod.rs".into(), index::root(spec)));
-    out
+    out.push(("error_responses.rs".into(), error_responses::file(spec)?));
+    Ok(out)
 }
 
 fn load(directory: &Path) -> Result<Spec> {

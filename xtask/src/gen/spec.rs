@@ -106,6 +106,14 @@ pub struct Field {
     pub domain: Option<String>,
     /// Encoded in the classic form even in flexible versions (the client id of the request header).
     pub never_flexible: bool,
+    /// In an error response: what of the request it answers.
+    pub from: Option<String>,
+    /// In an error response: its value.
+    pub failed: Option<String>,
+    /// In an error response: the errors that this code has beside its entries.
+    pub only: Option<String>,
+    /// In an error response: the errors that this code leaves to its entries.
+    pub except: Option<String>,
     pub description: String,
 }
 
@@ -192,6 +200,8 @@ pub struct Api {
     pub advertised: MaybeRange,
     pub listeners: Vec<String>,
     pub latest_unstable: bool,
+    /// Its requests get no response.
+    pub unanswered: bool,
     pub description: String,
     pub request: Message,
     pub response: Message,

@@ -1,7 +1,7 @@
 //! Tests of the parser's errors, and of the conversion of names.
 
 use super::spec::{Kind, Range, Spec, Type};
-use super::{names, parse, validate};
+use super::{error_responses, names, parse, validate};
 
 const GOOD: &str = "# Says how it goes.
 api Weather key=1000 served=1 listeners=broker
@@ -58,6 +58,21 @@ fn what_is_refused() {
     assert!(refused("default=-1", "default=3000000000").contains("default 3000000000 does not fit"));
     assert!(refused("    Number int32 0+ default=-1 key\n", "").contains("there is no struct Day"));
     assert!(refused("Days []Day", "Place []Day").contains("Place is there twice"));
+}
+
+#[test]
+fn a_served_api_needs_an_error_response() {
+    let generate = |request: &str, response: &str| {
+        let text = GOOD.replace("  Days", &format!("{request}  Days")) + response;
+        let spec = Spec { apis: vec![parse::api(&text).unwrap()], ..Spec::default() };
+        error_responses::file(&spec).map_err(|error| format!("{error:#}"))
+    };
+    let results = "  Results []Forecast 0+\n    ErrorCode int16 0+\n";
+    assert!(generate("", results).is_ok());
+    let refused = |request, response: &str| generate(request, response).unwrap_err();
+    assert!(refused("", "  ErrorCode int16 0\n").contains("no place for an error in version 1"));
+    assert!(refused("  Hours []int32 0+\n", results).contains("which of Hours, Days it answers"));
+    assert!(refused("", &results.replacen("0+", "0+ from=Weeks", 1)).contains("has no array Weeks"));
 }
 
 #[test]

@@ -50,6 +50,7 @@ pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
 pub mod envelope;
+pub mod error_responses;
 pub mod explain_broker;
 pub mod explain_clients;
 pub mod explain_groups;
@@ -69,6 +70,7 @@ pub mod list_groups;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
 pub mod list_transactions;
+pub mod manage_faults;
 pub mod metadata;
 pub mod offset_commit;
 pub mod offset_delete;
@@ -296,6 +298,8 @@ pub enum ApiKey {
     ExplainBroker = 1016,
     /// Carries a request of the schema registry's REST API, with the rights of the connection's principal. Brokers also use it to forward writes to the leader of `_schemas`, and to read that topic there.
     CallRegistry = 1017,
+    /// Adds, lists and removes the rules by which brokers fail requests on purpose, and starts events, where `ottla.faults.enable` is set. Any broker takes it. Brokers also use it to count requests together.
+    ManageFaults = 1018,
 }
 
 impl ApiKey {
@@ -395,6 +399,7 @@ impl ApiKey {
         Self::CommitCopiedOffsets,
         Self::ExplainBroker,
         Self::CallRegistry,
+        Self::ManageFaults,
     ];
 
     /// The API with this key, if it is defined.
@@ -495,6 +500,7 @@ impl ApiKey {
             1015 => Self::CommitCopiedOffsets,
             1016 => Self::ExplainBroker,
             1017 => Self::CallRegistry,
+            1018 => Self::ManageFaults,
             _ => return None,
         })
     }
@@ -603,6 +609,7 @@ impl ApiKey {
             Self::CommitCopiedOffsets => "CommitCopiedOffsets",
             Self::ExplainBroker => "ExplainBroker",
             Self::CallRegistry => "CallRegistry",
+            Self::ManageFaults => "ManageFaults",
         }
     }
 
@@ -704,6 +711,7 @@ impl ApiKey {
             Self::CommitCopiedOffsets => Some((0, 0)),
             Self::ExplainBroker => Some((0, 0)),
             Self::CallRegistry => Some((0, 0)),
+            Self::ManageFaults => Some((0, 0)),
         }
     }
 
@@ -805,6 +813,7 @@ impl ApiKey {
             Self::CommitCopiedOffsets => Some((0, 0)),
             Self::ExplainBroker => Some((0, 0)),
             Self::CallRegistry => Some((0, 0)),
+            Self::ManageFaults => Some((0, 0)),
         }
     }
 
@@ -906,6 +915,7 @@ impl ApiKey {
             Self::CommitCopiedOffsets => (0, 0),
             Self::ExplainBroker => (0, 0),
             Self::CallRegistry => (0, 0),
+            Self::ManageFaults => (0, 0),
         }
     }
 
@@ -1007,6 +1017,7 @@ impl ApiKey {
             Self::CommitCopiedOffsets => Some(0),
             Self::ExplainBroker => Some(0),
             Self::CallRegistry => Some(0),
+            Self::ManageFaults => Some(0),
         }
     }
 

@@ -68,6 +68,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod manage_faults;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -240,6 +241,8 @@ pub static ALL: &[&Schema] = &[
     &list_partition_reassignments::LIST_PARTITION_REASSIGNMENTS_RESPONSE,
     &list_transactions::LIST_TRANSACTIONS_REQUEST,
     &list_transactions::LIST_TRANSACTIONS_RESPONSE,
+    &manage_faults::MANAGE_FAULTS_REQUEST,
+    &manage_faults::MANAGE_FAULTS_RESPONSE,
     &metadata::METADATA_REQUEST,
     &metadata::METADATA_RESPONSE,
     &offset_commit::OFFSET_COMMIT_REQUEST,
