@@ -1,5 +1,5 @@
 //! The image `ottla-kafka` in the place of apache/kafka: started by Testcontainers' module for Rust, and used by the commands of
-//! compose files. The module for Java is in `examples/junit`.
+//! compose files. The modules for Java, Go, Python and Node are in `examples`.
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -116,6 +116,28 @@ fn commands_of_compose_files_work_and_sigterm_stops_it_cleanly() {
     assert_eq!(docker(&["wait", &node.name]), "0");
     let log = Command::new("docker").args(["logs", &node.name]).output().unwrap().stderr;
     assert!(String::from_utf8_lossy(&log).trim_end().ends_with("stopped"));
+}
+
+#[test]
+fn confluents_start_creates_the_users_of_kafka_storage_and_refuses_a_zookeeper_elsewhere() {
+    if !engine::has(&[IMAGE]) {
+        return;
+    }
+    let start = |name: &str, zookeeper: &str| {
+        let zookeeper = format!("--env=KAFKA_ZOOKEEPER_CONNECT={zookeeper}:2181");
+        Node::start(name, &["--entrypoint=/etc/confluent/docker/run", &zookeeper])
+    };
+    let refused = start("zookeeper", "zookeeper");
+    assert_ne!(docker(&["wait", &refused.name]), "0");
+
+    let node = start("confluent", "localhost");
+    node.wait_until_it_says_ready();
+    assert!(node.ends_with(1, "kafka-storage format --feature a=1").contains("lacks the option --feature"));
+    let format = "kafka-storage format -t id --add-scram 'SCRAM-SHA-512=[name=ann,password=secret]'";
+    node.ends_with(0, &format!("echo \"{format}\" >>/etc/confluent/docker/configure"));
+    docker(&["restart", &node.name]);
+    let has_user = || node.exec("ottla user list | grep ann").status.success();
+    wait_until(PATIENCE, "the user", || has_user().then_some(()));
 }
 
 #[test]
