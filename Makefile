@@ -55,6 +55,7 @@ test-packages:
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
 	$(TIMED) "containers" 10 scripts/container-tests optional containers:: --skip containers::soak
 	$(TIMED) "examples with the image" 2 scripts/examples junit compose
+	$(TIMED) "Testcontainers for Go, Python and Node" 2 scripts/examples go python node
 
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
 	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
@@ -72,8 +73,9 @@ tour: setup ## write and read a text with every codec, with a kill -9 in between
 
 check: setup lints ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "format" 1 cargo fmt --all --check
-	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go 2>&1)
+	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go examples/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
+	CGO_ENABLED=0 $(TIMED) "lints of the example for Go" 1 .venv/go/bin/go -C examples/go vet
 	$(TIMED) "Python" 1 scripts/check-python
 	$(TIMED) "JavaScript" 1 scripts/check-javascript
 	$(TIMED) "generated files" 1 cargo xtask gen --check
@@ -90,7 +92,7 @@ lints: tools
 fix: setup ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
-	.venv/go/bin/gofmt -w integration-tests/clients/go
+	.venv/go/bin/gofmt -w integration-tests/clients/go examples/go
 	scripts/check-python --fix
 	scripts/check-javascript --fix
 
@@ -110,7 +112,7 @@ fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; 
 dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/
 	scripts/dist
 
-images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for apache/kafka
+images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for Kafka's images
 	scripts/images
 
 faults: setup ## test clusters of containers that are killed, paused, disconnected, wiped and filled up; needs Docker
