@@ -14,6 +14,9 @@ use crate::image::MetadataRecord;
 const PREFERRED: i8 = 0;
 /// `ElectionType` of an election in which records may be lost.
 const UNCLEAN: i8 = 1;
+/// Ottla's own `ElectionType`, which a broker sends for an event of ManageFaults. The next replica in sync leads; if there is none, the
+/// leader begins a new epoch. The message of each partition says which it was.
+pub const NEXT_IN_SYNC: i8 = i8::MAX;
 
 impl Controller<'_> {
     /// Elects leaders of the named partitions, or of all that need it.
@@ -21,6 +24,7 @@ impl Controller<'_> {
         let election = match request.election_type {
             PREFERRED => Election::Preferred,
             UNCLEAN => Election::Forced,
+            NEXT_IN_SYNC => Election::Next,
             _ => {
                 let error_code = ErrorCode::InvalidRequest.code();
                 let response = ElectLeadersResponse { error_code, ..ElectLeadersResponse::default() };
@@ -44,7 +48,11 @@ impl Controller<'_> {
                 if named.is_none() && matches!(elected, Err((ErrorCode::ElectionNotNeeded, _))) {
                     continue;
                 }
-                answers.push(answer(number, elected.map(|record| records.push(record))));
+                let said = elected.map(|(record, said)| {
+                    records.push(record);
+                    said
+                });
+                answers.push(answer(number, said));
             }
             if named.is_some() || !answers.is_empty() {
                 results.push(ReplicaElectionResult {
@@ -59,7 +67,12 @@ impl Controller<'_> {
         Outcome { records, response }
     }
 
-    fn elect(&mut self, topic: &str, number: i32, election: Election) -> Result<MetadataRecord, Refusal> {
+    fn elect(
+        &mut self,
+        topic: &str,
+        number: i32,
+        election: Election,
+    ) -> Result<(MetadataRecord, Option<Str>), Refusal> {
         let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
         let found = self.image.topic_by_name(topic);
         let image = found.ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
@@ -69,6 +82,7 @@ impl Controller<'_> {
         let is_preferred = partition.replicas.first() == Some(&partition.leader);
         let (needed, unavailable) = match election {
             Election::Preferred => (!is_preferred, ErrorCode::PreferredLeaderNotAvailable),
+            Election::Next => (true, ErrorCode::EligibleLeadersNotAvailable),
             Election::Clean | Election::Unclean | Election::Forced => {
                 (partition.leader == NO_LEADER, ErrorCode::EligibleLeadersNotAvailable)
             }
@@ -81,14 +95,28 @@ impl Controller<'_> {
         }
         let mut change = self.change_of(image, number, partition);
         change.set_election(election);
+        if election == Election::Next {
+            change.begin_epoch();
+        }
         let text = || format!("No eligible leader is available for {topic}-{number}");
-        let record = MetadataRecord::from(change.record().ok_or_else(|| (unavailable, text()))?);
+        let record = change.record().ok_or_else(|| (unavailable, text()))?;
+        let said =
+            (election == Election::Next).then(|| moved(topic, number, partition.leader.0, record.leader));
+        let record = MetadataRecord::from(record);
         self.apply_records(std::slice::from_ref(&record));
-        Ok(record)
+        Ok((record, said))
     }
 }
 
-fn answer(partition_id: i32, elected: Result<(), Refusal>) -> PartitionResult {
-    let (error_code, error_message) = elected.map_or_else(super::code_and_message, |()| (0, None));
+fn moved(topic: &str, number: i32, from: i32, to: i32) -> Str {
+    Str::from(if from == to {
+        format!("{topic}-{number} has no other replica in sync: broker {to} stays its leader, in a new epoch")
+    } else {
+        format!("the leader of {topic}-{number} has moved from broker {from} to broker {to}")
+    })
+}
+
+fn answer(partition_id: i32, elected: Result<Option<Str>, Refusal>) -> PartitionResult {
+    let (error_code, error_message) = elected.map_or_else(super::code_and_message, |said| (0, said));
     PartitionResult { partition_id, error_code, error_message, ..PartitionResult::default() }
 }

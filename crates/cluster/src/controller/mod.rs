@@ -48,6 +48,7 @@ pub use alter_copies::CopyAction;
 pub use alter_user_scram_credentials::describe_user_scram_credentials;
 pub use auto_create_topics::auto_create_request;
 pub use delete_topics::{UNKNOWN_TOPIC_ID, protection_text};
+pub use elect_leaders::NEXT_IN_SYNC;
 pub use internal_topics::InternalTopicSettings;
 pub use list_config_resources::list_config_resources;
 pub use list_partition_reassignments::list_partition_reassignments;

@@ -46,6 +46,8 @@ pub(super) enum Election {
     Clean,
     /// The first replica, if it is in the ISR; else as `Clean`.
     Preferred,
+    /// The replica in the ISR that follows the leader, round the list of replicas; else as `Clean`.
+    Next,
     /// As `Clean`, then from all other replicas: records may be lost.
     Unclean,
     /// As `Unclean`, then also on brokers that have lost the replica's directory: everything may be lost.
@@ -355,6 +357,10 @@ impl<'a> PartitionChange<'a> {
         let preferred = || replicas().next().filter(|id| self.may_lead(*id));
         let in_sync = match self.election {
             Election::Preferred => preferred().or_else(|| stays(self.partition.leader)),
+            Election::Next => {
+                let from_leader = replicas().skip_while(|id| *id != self.partition.leader);
+                from_leader.skip(1).chain(replicas()).find(|id| self.may_lead(*id))
+            }
             Election::Clean | Election::Unclean | Election::Forced => stays(self.partition.leader),
         };
         let in_sync = in_sync.or_else(|| replicas().find(|id| self.may_lead(*id)));
@@ -365,7 +371,7 @@ impl<'a> PartitionChange<'a> {
         let candidates = || self.isr.iter().copied().chain(self.last_eligible()).chain(replicas());
         let with_directory = || candidates().find(|id| self.can_lead(*id));
         let unclean = match self.election {
-            Election::Clean | Election::Preferred => None,
+            Election::Clean | Election::Preferred | Election::Next => None,
             Election::Unclean => with_directory(),
             Election::Forced => with_directory().or_else(|| replicas().find(live)),
         };

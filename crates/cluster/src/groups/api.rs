@@ -30,7 +30,7 @@ use super::members::{Protocol, protocols_of};
 use super::modern::TypeConfig;
 use super::streams_group::{StreamsConfig, StreamsHeartbeat};
 use super::sync::assigned_bytes;
-use super::{Refusal, ShareJob, ShareTask};
+use super::{Disturbance, Refusal, ShareJob, ShareTask};
 use crate::transactions::{Marker, Producer};
 
 /// The broker's settings for groups.
@@ -154,6 +154,8 @@ pub enum Request {
     DeleteOffsets(OffsetDeleteRequest),
     /// One group of DeleteGroups.
     DeleteGroup(Str),
+    /// An event of ManageFaults.
+    Disturb { group_id: Str, disturbance: Disturbance },
 }
 
 impl Request {
@@ -212,6 +214,8 @@ pub enum Reply {
     DeleteOffsets(OffsetDeleteResponse),
     /// To [`Request::DeleteGroup`].
     DeleteGroup(ErrorCode),
+    /// To [`Request::Disturb`]: a sentence about what has begun.
+    Disturbed(Result<String, Refusal>),
 }
 
 /// What the driver of groups has to do.

@@ -133,6 +133,8 @@ pub(super) enum Cause {
     TooSlow,
     /// Topics of a modern group were created, deleted or enlarged.
     TopicsChanged,
+    /// A test has asked for a rebalance.
+    Demanded,
     /// The group changed from the classic protocol to the consumer protocol.
     Upgraded,
     /// The group changed back.
@@ -148,7 +150,7 @@ impl Cause {
             Self::DidNotRejoin | Self::DidNotSync | Self::TooMany | Self::TooSlow => "removed",
             Self::Replaced(_) => "replaced",
             Self::Changed => "changed",
-            Self::Asked(_) | Self::LoadedTooMany | Self::TopicsChanged => "rebalancing",
+            Self::Asked(_) | Self::LoadedTooMany | Self::TopicsChanged | Self::Demanded => "rebalancing",
             Self::Upgraded | Self::Downgraded => "converted",
             Self::NotStored(_) => "not-stored",
         }
@@ -172,6 +174,7 @@ impl Cause {
             Self::LoadedTooMany => "the group was loaded with more members than are allowed".to_owned(),
             Self::TooSlow => format!("member {member} did not finish rebalancing in time"),
             Self::TopicsChanged => "the group's topics changed".to_owned(),
+            Self::Demanded => "a rebalance was asked for as a fault".to_owned(),
             Self::Upgraded => "the group changed to the consumer protocol".to_owned(),
             Self::Downgraded => "the group changed to the classic protocol".to_owned(),
         }
@@ -509,6 +512,7 @@ impl<T: GroupType> ModernGroup<T> {
             Change::Removed(id, Departure::SessionExpired) => (id, Cause::TimedOut),
             Change::Removed(id, Departure::TooSlow) => (id, Cause::TooSlow),
             Change::TopicsChanged => return history.note_group(cx, self.epoch, &Cause::TopicsChanged),
+            Change::Demanded => return history.note_group(cx, self.epoch, &Cause::Demanded),
             Change::Assigned => return self.tell_assigned(cx, history),
         };
         // A member that was removed is known only from its earlier events.

@@ -25,7 +25,7 @@ impl Group {
             return self.heartbeat_consumers(cx, request_id, request);
         }
         let code = match_kind!(&mut self.kind,
-            classic => classic.heartbeat_code(cx, request),
+            classic => classic.heartbeat_code(cx, &mut self.core, request),
             _ => ErrorCode::UnknownMemberId,
         );
         cx.reply(request_id, heartbeat_reply(code));
@@ -33,7 +33,12 @@ impl Group {
 }
 
 impl ClassicGroup {
-    fn heartbeat_code(&mut self, cx: &mut Context<'_>, request: &HeartbeatRequest) -> ErrorCode {
+    fn heartbeat_code(
+        &mut self,
+        cx: &mut Context<'_>,
+        core: &mut Core,
+        request: &HeartbeatRequest,
+    ) -> ErrorCode {
         if self.state == State::Dead {
             return ErrorCode::CoordinatorNotAvailable;
         }
@@ -43,6 +48,7 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return ErrorCode::IllegalGeneration;
         }
+        self.end_withholding(cx, core, &request.member_id);
         match self.state {
             State::Empty | State::Dead => ErrorCode::UnknownMemberId,
             State::PreparingRebalance => {

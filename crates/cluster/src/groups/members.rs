@@ -69,6 +69,8 @@ pub(super) struct Member {
     pub is_new: bool,
     /// Whether it was loaded from the log and has sent nothing since.
     pub is_unheard: bool,
+    /// Whether it is assigned nothing until it owns nothing: see `disturbance`.
+    pub must_release: bool,
     /// When its session ends, if the timer runs.
     pub deadline_ms: Option<i64>,
     /// Its place in the order of joining.
@@ -99,6 +101,7 @@ impl Member {
             syncing: None,
             is_new: false,
             is_unheard: false,
+            must_release: false,
             deadline_ms: None,
             order: 0,
         }

@@ -389,6 +389,9 @@ impl Machine for GroupShard {
             Request::DeleteGroup(_) => {
                 out.push(Action::Reply { request_id, reply: Reply::DeleteGroup(ErrorCode::GroupIdNotFound) });
             }
+            Request::Disturb { group_id, disturbance } => {
+                self.disturb(now, request_id, &group_id, &disturbance, out);
+            }
         }
         actions
     }

@@ -140,7 +140,7 @@ impl ClassicGroup {
             given.insert(part.member_id.as_str(), &part.assignment);
         }
         // Members that the leader omitted get an empty assignment; unknown members are ignored.
-        let assignments: Assignments = self
+        let mut assignments: Assignments = self
             .members
             .in_order()
             .map(|member| {
@@ -148,6 +148,7 @@ impl ClassicGroup {
                 (member.id.clone(), part.unwrap_or_default())
             })
             .collect();
+        let owners = if self.withhold(&mut assignments) { Owners::of(assignments.iter()) } else { owners };
         let record = group_metadata(self, core, Some(&assignments));
         let write = Write::Assignment { generation: self.generation, assignments, owners };
         self.assignment_store = Some(self.store(cx, core, record, write));

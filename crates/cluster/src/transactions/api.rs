@@ -77,6 +77,8 @@ pub enum Request {
         current: Option<Producer>,
         spare_id: Option<ProducerId>,
     },
+    /// An event of ManageFaults: [`Request::Init`] of a successor with the present owner and timeout, for an id that exists.
+    Fence { transactional_id: Str, spare_id: Option<ProducerId> },
     /// AddPartitionsToTxn and AddOffsetsToTxn. The driver has checked in its own metadata that the partitions exist. Answered by
     /// [`Reply::Done`].
     AddPartitions {
@@ -104,6 +106,7 @@ impl Request {
     pub const fn transactional_id(&self) -> &Str {
         match self {
             Self::Init { transactional_id, .. }
+            | Self::Fence { transactional_id, .. }
             | Self::AddPartitions { transactional_id, .. }
             | Self::Verify { transactional_id, .. }
             | Self::End { transactional_id, .. }

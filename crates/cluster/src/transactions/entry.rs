@@ -155,7 +155,11 @@ impl Entry {
         if self.held.len() >= HELD_REQUESTS_MAX {
             return cx.reply(request_id, CONCURRENT);
         }
-        let hold_ms = if matches!(request, Request::Init { .. }) { HOLD_INIT_MS } else { HOLD_MS };
+        let hold_ms = if matches!(request, Request::Init { .. } | Request::Fence { .. }) {
+            HOLD_INIT_MS
+        } else {
+            HOLD_MS
+        };
         self.held.push_back(Held { request_id, request, until_ms: cx.now.mono_ms + hold_ms });
     }
 

@@ -33,6 +33,10 @@ pub(super) fn decide(present: Option<&Transaction>, request: &Request, wall_ms: 
         (&Request::Init { ref owner, timeout_ms, current, spare_id, .. }, _) => {
             init(present, owner, timeout_ms, current, spare_id, wall_ms)
         }
+        (Request::Fence { .. }, None) => Err(Reply::Refused(ErrorCode::TransactionalIdNotFound)),
+        (&Request::Fence { spare_id, .. }, Some(present)) => {
+            init(Some(present), &present.owner, present.timeout_ms, None, spare_id, wall_ms)
+        }
         (Request::MarkersWritten { .. }, _) => Err(Reply::Done),
         (_, None) => Err(UNKNOWN_PRODUCER),
         (Request::AddPartitions { producer, partitions, version, .. }, Some(present)) => {

@@ -23,6 +23,8 @@ pub(in crate::groups) struct Member<T: GroupType> {
     pub(super) profile_bytes: usize,
     /// Whether its assignment may have items that it no longer wants.
     pub(super) has_resubscribed: bool,
+    /// Whether its next step is to revoke everything, whatever its target has.
+    pub(super) must_release: bool,
     /// Whether it has not reported its assigned items as its own since they changed or were loaded.
     pub(super) is_unconfirmed: bool,
 }
@@ -180,6 +182,7 @@ impl<T: GroupType> ModernGroup<T> {
             rebalance_due_ms: None,
             profile_bytes: 0,
             has_resubscribed: false,
+            must_release: false,
             is_unconfirmed: false,
         };
         self.members_bytes += member.held_bytes();

@@ -188,6 +188,8 @@ pub(super) enum Change {
     Resubscribed(Str),
     Removed(Str, Departure),
     TopicsChanged,
+    /// A test has asked for a rebalance.
+    Demanded,
     /// There is a new target assignment.
     Assigned,
 }

@@ -14,12 +14,13 @@ impl<T: GroupType> ModernGroup<T> {
     pub fn reconcile(&mut self, cx: &mut Context<'_>, id: &Str, owned: Option<&BTreeSet<T::Item>>) -> bool {
         let Some(member) = self.members.get_mut(id) else { return false };
         let has_resubscribed = std::mem::take(&mut member.has_resubscribed);
+        let must_release = std::mem::take(&mut member.must_release);
         let member = &self.members[id];
         let old = &member.current;
         let is_revoking = uses_any::<T>(owned, &old.revoking);
         // A member is ahead of the target if the log ends within the records of a target assignment.
         let stays = is_revoking || old.is_reconciled_to(self.target_epoch) || old.epoch > self.target_epoch;
-        if stays && !has_resubscribed {
+        if stays && !has_resubscribed && !must_release {
             return false;
         }
 
@@ -29,7 +30,7 @@ impl<T: GroupType> ModernGroup<T> {
         let keeps =
             |item: &T::Item| (stays || member.target.contains(item) || awaits_promotion(item)) && wants(item);
         let (assigned, mut revoking): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            old.assigned.clone().into_iter().partition(|(item, _)| keeps(item));
+            old.assigned.clone().into_iter().partition(|(item, _)| keeps(item) && !must_release);
         if is_revoking {
             revoking.extend(old.revoking.clone());
         }
@@ -70,6 +71,11 @@ impl<T: GroupType> ModernGroup<T> {
         self.set_current(id, new);
         self.time_revocation(cx, id);
         has_changed
+    }
+
+    /// Has every member revoke all of its items before it moves on towards its target.
+    pub fn release_all(&mut self) {
+        self.members.values_mut().for_each(|member| member.must_release = true);
     }
 
     /// Notes which items a member reports. Returns whether it is known to have learned its assignment: any reply may be lost.

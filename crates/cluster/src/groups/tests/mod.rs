@@ -5,6 +5,7 @@ mod consumer_groups;
 mod consumer_limits;
 mod conversion;
 mod copied;
+mod disturbance;
 mod expiry;
 mod explain;
 mod joining;
@@ -217,6 +218,11 @@ impl Script {
                 topics: words.list("of", ',').map(deleted).collect(),
             }),
             "delete" => Request::DeleteGroup(group_id),
+            "rebalance" => Request::Disturb { group_id, disturbance: Disturbance::Rebalance },
+            "expire-member" => {
+                let disturbance = Disturbance::ExpireMember(words.text("id").map(Str::from));
+                Request::Disturb { group_id, disturbance }
+            }
             _ => return None,
         })
     }

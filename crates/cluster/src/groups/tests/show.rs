@@ -52,6 +52,10 @@ pub(super) fn reply(reply: &Reply) -> String {
         Reply::ShareHeartbeat { .. } | Reply::ShareJob(_) => {
             unreachable!("share groups have scripts of their own")
         }
+        Reply::Disturbed(Ok(said)) => said.clone(),
+        Reply::Disturbed(Err(refusal)) => {
+            format!("{}: {}", refusal.code.name(), refusal.message.as_deref().unwrap_or_default())
+        }
         Reply::DeleteGroup(code) => format!("delete {}", code.name()),
     }
 }

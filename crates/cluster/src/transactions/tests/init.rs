@@ -144,3 +144,30 @@ fn a_producer_whose_id_has_expired_gets_a_new_one() {
         ",
     );
 }
+
+#[test]
+fn a_fence_on_demand_acts_as_a_successor_and_creates_no_id() {
+    for version in [1, 2] {
+        check(&format!(
+            "
+            > fence
+            #1 TRANSACTIONAL_ID_NOT_FOUND
+            > given 7/0 to=t-0 v={version}
+            > fence
+            store a PrepareAbort 7/1 t-0
+            mark abort 7/1 V2 coordinator=0 t-0
+            > markers
+            store a CompleteAbort 7/1
+            store a Empty 7/2
+            #2 7/2
+            > commit 7/0 v={version}
+            #3 PRODUCER_FENCED
+            > fence
+            store a Empty 7/3
+            #4 7/3
+            > init 7/2
+            #5 PRODUCER_FENCED
+            "
+        ));
+    }
+}

@@ -110,7 +110,7 @@ impl Script {
     fn run(&mut self, event: &str) -> Vec<String> {
         let (verb, words) = Words::parse(event);
         match verb {
-            "init" | "add" | "verify" | "commit" | "abort" => {
+            "init" | "fence" | "add" | "verify" | "commit" | "abort" => {
                 self.last_request_id += 1;
                 self.handle(self.last_request_id, request(verb, &words));
             }
@@ -233,6 +233,9 @@ fn request(verb: &str, words: &Words<'_>) -> Request {
     let transactional_id = Str::from(words.text("id").unwrap_or("a"));
     let spare_id = words.text("spare").map(|id| ProducerId(id.parse().unwrap()));
     let current = Some(words.subject).filter(|text| !text.is_empty()).map(producer);
+    if verb == "fence" {
+        return Request::Fence { transactional_id, spare_id };
+    }
     if verb == "init" {
         return Request::Init {
             transactional_id,

@@ -161,3 +161,23 @@ fn a_round_of_rebalancing_has_an_end_and_a_next_one() {
         "1000 partition(s) return to their preferred leader\n5 partition(s) return to their preferred leader",
     );
 }
+
+#[test]
+fn the_next_replica_in_sync_leads_on_demand_and_the_assignment_stays() {
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
+    let next = |c: &mut Cluster| c.elect(crate::controller::NEXT_IN_SYNC, Some(&[("a", 0)]));
+    next(&mut c);
+    c.isr("a", &[1, 2]);
+    next(&mut c);
+    c.isr("a", &[1]);
+    next(&mut c);
+    c.show();
+    c.check(
+        "elect a-0 NONE: the leader of a-0 has moved from broker 1 to broker 2
+        isr NONE
+        elect a-0 NONE: the leader of a-0 has moved from broker 2 to broker 1
+        isr NONE
+        elect a-0 NONE: a-0 has no other replica in sync: broker 1 stays its leader, in a new epoch
+        a-0 led by 1 in 3/5 of 1,2,3 isr 1",
+    );
+}
