@@ -321,6 +321,13 @@ impl Client {
         }
     }
 
+    /// A client of the same brokers with another id, and with connections of its own.
+    pub(crate) fn renamed(&self, client_id: &str) -> Client {
+        let client = self.shared.options.clone().client_id(client_id).unconnected();
+        *client.shared.cluster.lock().expect("no panic under this lock") = self.cluster();
+        client
+    }
+
     pub(crate) fn call_max(&self) -> Duration {
         self.shared.options.call_max
     }

@@ -105,8 +105,12 @@ struct Answer {
 
 /// Members choose their own id (KIP-1082).
 pub(crate) fn new_member_id() -> Str {
+    Str::from(random_uuid().to_string().as_str())
+}
+
+pub(crate) fn random_uuid() -> Uuid {
     let random = || u128::from(RandomState::new().hash_one(std::process::id()));
-    Str::from(Uuid((random() << 64 | random()).to_be_bytes()).to_string().as_str())
+    Uuid((random() << 64 | random()).to_be_bytes())
 }
 
 impl Heartbeats {

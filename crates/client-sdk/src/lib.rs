@@ -60,10 +60,11 @@ mod tls;
 pub use admin::{
     Acl, AclFilter, ActiveProducer, Admin, BudgetUsage, Cause, ClosedTopic, ClusterInfo, ConfigChange,
     ConfigEntry, ConfigSource, ConfigSynonym, DescribedGroup, DescribedTransaction, Election,
-    EligibleReplicas, ErrorFilter, Feature, Finding, FutureReplica, GroupEvent, GroupExplanation,
-    GroupListing, GroupMember, GroupType, ListedTransaction, LogDirectory, NewPartitions, NewTopic,
-    OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota, QuotaEntity, QuotaKey, QuotaName,
-    Reassignment, RegistryResponse, RememberedError, Report, Resource, ShareOffset, TopicWriter, User,
+    EligibleReplicas, ErrorFilter, Fault, FaultAction, FaultEvent, FaultRule, Feature, Finding,
+    FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
+    LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
+    QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError, Report, Resource,
+    ShareOffset, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

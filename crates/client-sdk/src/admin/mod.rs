@@ -5,6 +5,7 @@ mod configs;
 mod directories;
 mod explain;
 mod explain_broker;
+mod faults;
 pub(crate) mod findings;
 mod group_types;
 mod groups;
@@ -24,6 +25,7 @@ pub use configs::{ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym, Resour
 pub use directories::FutureReplica;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use explain_broker::{BudgetUsage, ClosedTopic, ErrorFilter, RememberedError, Report, TopicWriter};
+pub use faults::{Fault, FaultAction, FaultEvent, FaultRule};
 pub use findings::{Cause, Finding};
 pub use groups::{DescribedGroup, GroupListing, GroupMember, GroupType};
 pub use nodes::Feature;
