@@ -17,6 +17,7 @@ use ottla_dump::pcap::StreamFollower;
 use ottla_dump::printer::{Format, Printer};
 use ottla_dump::proxy::{Proxy, ProxyOptions};
 use ottla_dump::session::Sessions;
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::settings::typed::without_protocol;
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +69,7 @@ fn filter(args: FilterArgs) -> Result<Filter> {
         None => None,
         Some("any") => Some(ErrorFilter::Any),
         Some(text) => {
-            let code = Filter::error_code(text);
+            let code = ErrorCode::from_name(text);
             let advice = || format!("--error {text}: there is no such error; say any, a name or a code");
             Some(ErrorFilter::Code(code.with_context(advice)?))
         }

@@ -12,6 +12,7 @@ mod doctor;
 mod dump;
 mod errors;
 mod failure;
+mod fault;
 mod findings;
 mod group;
 mod habits;
@@ -40,6 +41,7 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use ottla_client_sdk::Fault;
 use ottla_protocol::text::printable;
 use tracing_subscriber::field::MakeExt as _;
 
@@ -103,7 +105,11 @@ fn run(options: Options) -> Result<ExitCode> {
             Command::Restore(args) => return copy::restore::run(args, &settings, &mut out).await,
             _ => {}
         }
-        let mut session = Session::start(&settings, out).await?;
+        let mut client = settings.client()?;
+        if let Command::Fault(_) = options.command {
+            client = client.client_id(Fault::CLIENT_ID);
+        }
+        let mut session = Session::start(&settings, client, out).await?;
         let code = against_cluster(options.command, &mut session).await;
         session.out.flush()?;
         code
@@ -126,6 +132,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::User(args) => user::run(args.command, session).await,
         Command::Acl(args) => acl::run(args.command, session).await,
         Command::Quota(args) => quota::run(args.command, session).await,
+        Command::Fault(args) => fault::run(args.command, session).await,
         Command::Security(args) => security::run(args.command, session).await,
         Command::Bench(args) => bench::run(args.command, session).await,
         Command::Console(args) => console::run(args, session).await,

@@ -18,6 +18,7 @@ use crate::copy::restore::RestoreArgs;
 use crate::doctor::DoctorArgs;
 use crate::dump::options::DumpArgs;
 use crate::errors::ErrorsArgs;
+use crate::fault::FaultArgs;
 use crate::group::GroupArgs;
 use crate::login::SecurityArgs;
 use crate::produce::ProduceArgs;
@@ -147,6 +148,8 @@ pub enum Command {
     Restore(RestoreArgs),
     /// Finds security gaps of a cluster
     Security(CheckArgs),
+    /// Makes brokers fail requests, rebalance groups, fence producers and move leaders, to test applications
+    Fault(FaultArgs),
     /// Measures throughput and latency
     Bench(BenchArgs),
     /// Serves a web page for the cluster, and prints its address

@@ -38,8 +38,7 @@ impl Session {
     ///
     /// # Errors
     /// When no broker answers in time, or the login fails.
-    pub async fn start(settings: &Settings, out: OutputWriter) -> Result<Session> {
-        let options = settings.client()?;
+    pub async fn start(settings: &Settings, options: ClientOptions, out: OutputWriter) -> Result<Session> {
         let client = connect(options.clone()).await?;
         Ok(Session {
             client,

@@ -194,6 +194,7 @@ fn every_subcommand_has_help_a_completion_and_a_manual_page() {
         "user",
         "acl",
         "quota",
+        "fault",
         "security",
         "bench",
         "health",

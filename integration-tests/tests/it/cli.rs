@@ -3,6 +3,7 @@
 mod cluster;
 mod consume;
 mod doctor;
+mod faults;
 mod findings;
 mod group_types;
 mod habits;

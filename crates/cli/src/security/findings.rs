@@ -65,6 +65,12 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
         let what = "clients without a login may do everything (super.users has User:ANONYMOUS)";
         say(Severity::Weak, format!("broker {id}"), what, "let brokers log in, and remove it");
     }
+    if value(settings, "ottla.faults.enable").trim().eq_ignore_ascii_case("true") {
+        let has_rights = !value(settings, "authorizer.class.name").is_empty();
+        let severity = if has_rights { Severity::Weak } else { Severity::Open };
+        let what = "whoever may alter the cluster can make requests fail on purpose (ottla.faults.enable)";
+        say(severity, format!("broker {id}"), what, "outside of tests, remove ottla.faults.enable");
+    }
     if believes_any_host(settings) {
         let what = "whoever has a certificate of the same authority can impersonate a node";
         let advice = "once certificates name hosts, set ssl.endpoint.identification.algorithm=https";
@@ -369,6 +375,15 @@ mod tests {
         let both = "PLAINTEXT://:1,SASL_SSL://:2,SASL_PLAINTEXT://:3";
         assert_eq!(of(":8081", both, &[]), [""; 0]);
         assert_eq!(of(":8081", both, &[("ottla.registry.security.listener", "sasl_plaintext")]), ["Open"]);
+    }
+
+    #[test]
+    fn faults_on_demand_are_found() {
+        let with = |value| found(&[&CLOSED[..], &[("ottla.faults.enable", value)]].concat());
+        assert!(
+            matches!(&with("true")[..], [one] if one.starts_with("Weak") && one.contains("faults.enable"))
+        );
+        assert_eq!(with("false"), [""; 0]);
     }
 
     #[test]
