@@ -12,11 +12,11 @@ use crate::tests::replicas::support::until;
 
 const PRODUCER: Producer = Producer { id: ProducerId(7), epoch: 0 };
 
-async fn ask(node: &Node, request: Request) -> Reply {
+pub async fn ask(node: &Node, request: Request) -> Reply {
     node.state.transactions.ask(&node.state.image(), request).ready().await
 }
 
-fn init() -> Request {
+pub fn init() -> Request {
     Request::Init {
         transactional_id: "x".into(),
         owner: "alice".into(),
@@ -37,7 +37,7 @@ fn add(topic: &str) -> Request {
 }
 
 /// The state of the id, once the node has loaded it.
-async fn loaded(node: &Node) -> Option<State> {
+pub async fn loaded(node: &Node) -> Option<State> {
     let state = || {
         let shard = node.state.transactions.shard_of(&node.state.image(), "x")?;
         shard.read(|machine| machine.describe("x").map(|view| view.state))
