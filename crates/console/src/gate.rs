@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
-use crate::guard::{self, Route};
+use crate::guard::{self, Policy, Rejection, Route};
 use crate::layout::{self, Frame};
 use crate::page::{Failure, Page};
 use crate::sessions::{Session, Sessions, is_same_secret, lock};
@@ -102,16 +102,12 @@ impl Gate {
         request: Request,
         progress: &mut Progress,
     ) -> Result<Response, Failure> {
-        let Console { admission, hosts, read_only, client, .. } = &self.console;
+        let Console { admission, hosts, is_trusted, read_only, client, .. } = &self.console;
         let (head, body) = request.into_parts();
         let changes = !matches!(head.method, Method::GET | Method::HEAD);
-        let route = guard::check(&head.headers, peer, changes, &self.console)?;
-        // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
-        if route.is_proxied && hosts.is_empty() && matches!(admission, Admission::Open) {
-            return Err(Failure::forbidden(
-                "This console has no login, so it answers a proxy only if ottla.console.hosts has the proxy's name.",
-            ));
-        }
+        let policy =
+            Policy { hosts, is_trusted: is_trusted(peer), is_open: matches!(admission, Admission::Open) };
+        let route = guard::check(&head.headers, peer, changes, &policy)?;
         let go_to = |path: &str| Ok(Redirect::to(&format!("{base}{path}")).into_response());
         let Some(path) = below(self.console.base, head.uri.path()) else {
             return go_to("/");
@@ -139,7 +135,9 @@ impl Gate {
             (Admission::Open, None) if changes => return Err(stale_form()),
             (Admission::Open, None) => self.begin(Session::new(client.clone(), None), route, path, progress),
             (Admission::Login { .. }, None) if path != "/login" => return go_to("/login"),
-            (Admission::Login { .. }, None) if !route.is_private => return Err(login::not_private(peer)),
+            (Admission::Login { .. }, None) if !route.is_private => {
+                return Err(Rejection::not_private(peer).into());
+            }
             (Admission::Login { passwords, takes_bearer }, None) => {
                 let login = login::Form { base, passwords, takes_bearer: *takes_bearer };
                 if !changes {
@@ -168,7 +166,7 @@ impl Gate {
             return Err(stale_form());
         }
         if form.get("password").is_some() && !route.is_private {
-            return Err(login::not_private(peer));
+            return Err(Rejection::not_private(peer).into());
         }
         if logs_out {
             self.sessions.remove(&session);

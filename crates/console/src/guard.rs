@@ -1,50 +1,85 @@
 //! What the headers of a request say about where it comes from, and the headers that restrict what a browser does with a response.
+//! A broker's other routes that change something pass these checks, too.
 
 use std::net::IpAddr;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 
-use crate::Console;
-use crate::page::Failure;
-
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// How a request has reached the console.
+/// Why a request is not answered.
+#[derive(Debug)]
+pub struct Rejection {
+    /// The status of the response.
+    pub status: StatusCode,
+    /// A few words.
+    pub title: &'static str,
+    /// Whole sentences.
+    pub text: String,
+}
+
+impl Rejection {
+    fn forbidden(text: impl Into<String>) -> Rejection {
+        Rejection { status: StatusCode::FORBIDDEN, title: "Not allowed", text: text.into() }
+    }
+
+    /// For a password from `peer` on a route that is not private.
+    pub fn not_private(peer: IpAddr) -> Rejection {
+        Rejection::forbidden(format!(
+            "No password is taken over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own. This request comes from {peer}: a broker trusts a proxy or a published port there only if ottla.console.trusted.proxies names it."
+        ))
+    }
+}
+
+/// The ways by which requests may come.
+#[derive(Debug)]
+pub struct Policy<'a> {
+    /// Host names besides `localhost` and IP addresses.
+    pub hosts: &'a [String],
+    /// Whether the peer is a proxy, or the forwarder of a published port, to which the operator entrusts passwords.
+    pub is_trusted: bool,
+    /// Whether requests need no login.
+    pub is_open: bool,
+}
+
+/// How a request has come.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Route {
+pub struct Route {
     /// The port in `Host`, or 0.
     pub port: u16,
     /// Through a proxy that ends TLS, on this machine or trusted.
     pub is_https: bool,
-    /// Whether a proxy says that it has passed it on.
-    pub is_proxied: bool,
     /// Whether nobody on the network can have read it.
     pub is_private: bool,
 }
 
 /// Refuses requests that another site has caused, except that it may link to a page.
-pub(crate) fn check(
+///
+/// # Errors
+/// The request comes from another site, or under a name or through a proxy that `policy` does not know.
+pub fn check(
     headers: &HeaderMap,
     peer: IpAddr,
     changes: bool,
-    console: &Console,
-) -> Result<Route, Failure> {
+    policy: &Policy<'_>,
+) -> Result<Route, Rejection> {
     let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = header("host").and_then(|host| host.parse::<Authority>().ok());
     let Some(host) = host.filter(|host| !host.as_str().contains('@')) else {
-        return Err(Failure::bad_request("The request names no host."));
+        let text = "The request names no host.".to_owned();
+        return Err(Rejection { status: StatusCode::BAD_REQUEST, title: "Unknown host", text });
     };
     let name = host.host();
     let ip = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>().ok();
     let is_localhost = name.eq_ignore_ascii_case("localhost");
     // Whoever owns any other name can point it here, and is then the same origin to a browser.
-    if ip.is_none() && !is_localhost && !console.hosts.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+    if ip.is_none() && !is_localhost && !policy.hosts.iter().any(|known| known.eq_ignore_ascii_case(name)) {
         let text = format!(
-            "The console does not answer to the name {name}. Use localhost or an IP address; a broker also takes the names in ottla.console.hosts."
+            "This server does not answer to the name {name}. Use localhost or an IP address; a broker also takes the names in ottla.console.hosts."
         );
-        return Err(Failure::new(StatusCode::FORBIDDEN, "Unknown host", text));
+        return Err(Rejection { status: StatusCode::FORBIDDEN, title: "Unknown host", text });
     }
 
     // Another port of this host counts as "same-site", and its requests carry our cookie.
@@ -59,10 +94,10 @@ pub(crate) fn check(
     });
     let follows_link = !changes && header("sec-fetch-dest") == Some("document");
     if !(is_own_origin && (is_own_site || follows_link)) {
-        return Err(Failure::forbidden("The request comes from another site."));
+        return Err(Rejection::forbidden("The request comes from another site."));
     }
 
-    let (is_near, is_trusted) = (peer.is_loopback(), (console.is_trusted)(peer));
+    let (is_near, is_trusted) = (peer.is_loopback(), policy.is_trusted);
     // In a list, the first proxy is the one that the browser has reached.
     let first = |name| header(name).and_then(|list| list.split(',').next());
     let standard = || first("forwarded")?.split(';').find_map(|pair| pair.trim().strip_prefix("proto="));
@@ -70,13 +105,19 @@ pub(crate) fn check(
     let is_https = (is_near || is_trusted) && scheme.trim_matches([' ', '"']).eq_ignore_ascii_case("https");
     let is_proxied =
         ["forwarded", "x-forwarded-for", "x-forwarded-proto"].iter().any(|name| headers.contains_key(*name));
+    // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
+    if is_proxied && policy.hosts.is_empty() && policy.is_open {
+        return Err(Rejection::forbidden(
+            "There is no login here, so a proxy is answered only if ottla.console.hosts has the proxy's name.",
+        ));
+    }
     let names_loopback = is_localhost || ip.is_some_and(|ip| ip.to_canonical().is_loopback());
     let is_private = is_https || names_loopback && (is_trusted || is_near && !is_proxied);
-    Ok(Route { port: host.port_u16().unwrap_or(0), is_https, is_proxied, is_private })
+    Ok(Route { port: host.port_u16().unwrap_or(0), is_https, is_private })
 }
 
 /// Adds the headers that every response has.
-pub(crate) fn restrict(headers: &mut HeaderMap) {
+pub fn restrict(headers: &mut HeaderMap) {
     for (name, value) in [
         ("content-security-policy", POLICY),
         ("x-frame-options", "DENY"),

@@ -10,7 +10,7 @@ mod errors;
 mod format;
 mod gate;
 mod groups;
-mod guard;
+pub mod guard;
 mod history;
 mod icons;
 mod layout;

@@ -1,7 +1,5 @@
 //! The login form. The cluster checks what is entered; the console only keeps it for the visitor's connections.
 
-use std::net::IpAddr;
-
 use axum::http::StatusCode;
 use maud::html;
 use ottla_client_sdk::{ClientOptions, OAuthLogin, SaslLogin, SaslMechanism};
@@ -73,10 +71,4 @@ impl Form<'_> {
 pub(crate) fn needs_token() -> Failure {
     let text = "Open the whole address that \"ottla console\" has printed, with its token.";
     Failure::new(StatusCode::UNAUTHORIZED, "Token needed", text)
-}
-
-pub(crate) fn not_private(peer: IpAddr) -> Failure {
-    Failure::forbidden(format!(
-        "The console takes no password over plain HTTP from another machine. Use an SSH tunnel to localhost, a proxy with TLS that sends X-Forwarded-Proto, or \"ottla console\" on your own. This request comes from {peer}: a broker trusts a proxy or a published port there only if ottla.console.trusted.proxies names it."
-    ))
 }

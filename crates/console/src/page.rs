@@ -11,6 +11,7 @@ use ottla_admin::schemas::RegistryError;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Error, ErrorCode};
 
+use crate::guard::Rejection;
 use crate::icons::Icon;
 use crate::visit::Visit;
 
@@ -100,6 +101,12 @@ pub(crate) struct Failure {
     status: StatusCode,
     title: &'static str,
     text: String,
+}
+
+impl From<Rejection> for Failure {
+    fn from(Rejection { status, title, text }: Rejection) -> Failure {
+        Failure { status, title, text }
+    }
 }
 
 impl Failure {

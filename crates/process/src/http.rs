@@ -6,7 +6,7 @@ mod mount;
 mod scrapes;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -31,7 +31,7 @@ use crate::config::HttpListener;
 use crate::health::{Health, SERVER, SLOW_AFTER, STUCK_AFTER};
 use crate::metrics::Format;
 pub use limits::{LimitedListener, LimitedStream};
-use mount::Mount;
+use mount::Mounts;
 use scrapes::ScrapeResponses;
 
 /// How long a scrape waits for the previous one: less than Prometheus waits for a response.
@@ -42,7 +42,7 @@ const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(5);
 pub struct HttpServer {
     address: SocketAddr,
     task: JoinHandle<()>,
-    mount: Arc<OnceLock<Mount>>,
+    mounts: Arc<Mounts>,
 }
 
 /// The listener's address cannot be bound.
@@ -97,10 +97,10 @@ pub async fn start(listener: HttpListener, content: Content) -> Result<Option<Ht
     };
     let address = bound.local_addr().map_err(|error| BindError { address, error })?;
     let shared = Shared { content, scraping: Arc::default() };
-    let mount = Arc::new(OnceLock::new());
-    let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mount.clone()));
+    let mounts = Arc::new(Mounts::default());
+    let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mounts.clone()));
     let task = tokio::spawn(serve(limits::LimitedListener::new(bound), routes));
-    Ok(Some(HttpServer { address, task, mount }))
+    Ok(Some(HttpServer { address, task, mounts }))
 }
 
 /// Serves HTTP/1 only. `axum::serve` adds HTTP/2 whenever another program of the same build uses it, and then the limit of connections
@@ -127,11 +127,8 @@ impl HttpServer {
 
     /// From now on `routes` answer for `path` and everything below it, on a thread of their own. They see whole paths, and the peer as
     /// `ConnectInfo<SocketAddr>`.
-    ///
-    /// # Panics
-    /// When it is called again.
     pub fn mount(&self, path: &'static str, routes: Router) {
-        assert!(self.mount.set(Mount::new(path, routes)).is_ok(), "routes are mounted once");
+        self.mounts.add(path, routes);
     }
 
     /// Closes the listener and its connections.
@@ -293,6 +290,8 @@ mod tests {
             held.lock().unwrap().recv_timeout(Duration::from_secs(60)).unwrap();
             peer.ip().to_string()
         };
+        server.mount("/other", Router::new().fallback(async || "other"));
+        assert_eq!(get(&server, "/other").await.1, "other");
         server.mount("/more", Router::new().fallback(blocks));
         let probe = async {
             timeout(Duration::from_secs(60), inside.notified()).await.unwrap();

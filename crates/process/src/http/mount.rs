@@ -1,7 +1,7 @@
 //! Routes that a process adds to the HTTP listener while it runs. They work on a thread of their own, which starts with their first
 //! request: whatever they compute delays neither probes and heartbeats nor clients.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -14,21 +14,24 @@ use tower_service::Service as _;
 /// An overflow would end the process, and unoptimized handlers have large frames. Only what is used takes memory.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Routes for a path and everything below it.
-#[derive(Debug)]
-pub(super) struct Mount {
-    path: &'static str,
-    routes: Router,
+/// Routes, each for a path and everything below it.
+#[derive(Debug, Default)]
+pub(super) struct Mounts {
+    /// A leaf.
+    routes: Mutex<Vec<(&'static str, Router)>>,
     runtime: OnceLock<Runtime>,
 }
 
-impl Mount {
-    pub(super) fn new(path: &'static str, routes: Router) -> Mount {
-        Mount { path, routes, runtime: OnceLock::new() }
+impl Mounts {
+    pub(super) fn add(&self, path: &'static str, routes: Router) {
+        self.routes.lock().expect("no panic under this lock").push((path, routes));
     }
 
-    fn covers(&self, path: &str) -> bool {
-        path.strip_prefix(self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    fn routes_for(&self, path: &str) -> Option<Router> {
+        let covers =
+            |base| path.strip_prefix(base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let all = self.routes.lock().expect("no panic under this lock");
+        all.iter().find(|(base, _)| covers(*base)).map(|(_, routes)| routes.clone())
     }
 
     /// Only the control runtime's one thread calls this, so that no second runtime is built.
@@ -43,7 +46,7 @@ impl Mount {
     }
 }
 
-impl Drop for Mount {
+impl Drop for Mounts {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -52,14 +55,13 @@ impl Drop for Mount {
 }
 
 /// Answers a request that none of the listener's own routes is for.
-pub(super) async fn answer(State(mount): State<Arc<OnceLock<Mount>>>, request: Request) -> Response {
-    let Some(mount) = mount.get().filter(|mount| mount.covers(request.uri().path())) else {
+pub(super) async fn answer(State(mounts): State<Arc<Mounts>>, request: Request) -> Response {
+    let Some(mut routes) = mounts.routes_for(request.uri().path()) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let Ok(runtime) = mount.runtime() else {
+    let Ok(runtime) = mounts.runtime() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "no thread could be started\n").into_response();
     };
-    let mut routes = mount.routes.clone();
     // A router is always ready.
     let work = AbortOnDropHandle::new(runtime.spawn(async move { routes.call(request).await }));
     match work.await {
