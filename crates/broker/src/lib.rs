@@ -5,6 +5,8 @@ mod startup;
 
 mod api;
 
+mod faults;
+
 mod registry;
 
 mod share;
@@ -42,4 +44,6 @@ mod tests;
 
 #[doc(hidden)]
 pub use startup::embedded::Embedded;
+#[doc(hidden)]
+pub use startup::faults::{FaultCall, FaultControl};
 pub use startup::process::main;

@@ -216,6 +216,24 @@ pub(crate) const PEER_BATCH_BYTES: usize = REQUEST_BYTES_INLINE_MAX / 2;
 /// Such requests that are not answered yet, on one connection. What comes meanwhile goes out together.
 pub(crate) const PEER_REQUESTS_MAX: usize = 32;
 
+/// Rules of faults, spent ones included. Each request that one matches sends them all to every broker.
+pub(crate) const FAULT_RULES_MAX: usize = 100;
+
+/// A topic, group or id in such a rule.
+pub(crate) const FAULT_NAME_BYTES_MAX: usize = 1024;
+
+/// Longer than any client waits by default.
+pub(crate) const FAULT_DELAY_MAX: Duration = Duration::from_secs(600);
+
+/// Additions and counts that are recognized when they are sent again.
+pub(crate) const FAULT_DECISIONS_MAX: usize = 64;
+
+/// How often a change of the rules begins anew because another broker has newer ones.
+pub(crate) const FAULT_CONFLICTS_MAX: usize = 16;
+
+/// How long a change of the rules waits for a broker that hangs. Below [`PEER_ANSWER_MAX`].
+pub(crate) const FAULT_COPY_WAIT_MAX: Duration = Duration::from_secs(4);
+
 /// Connections for verifications to one broker. A coordinator may hold a verification while it writes markers, and the responses behind it
 /// on the connection wait, too.
 pub(crate) const VERIFICATION_CONNECTIONS: i64 = 4;
@@ -453,6 +471,15 @@ pub(crate) const REGISTRY_RECEIVE_MAX: Duration = Duration::from_secs(30);
 /// The head of a request to the registry, with its token. Bodies up to this size are not counted in [`REGISTRY_BODIES_BYTES_MAX`].
 pub(crate) const REGISTRY_HEAD_BYTES_MAX: usize = 64 << 10;
 
+/// The body of a request to `/faults`.
+pub(crate) const FAULT_BODY_BYTES_MAX: usize = 64 << 10;
+
+/// How long a call about faults by HTTP or of an embedding program is repeated: less than the HTTP listener lets a connection be silent.
+pub(crate) const FAULT_CALL_MAX: Duration = Duration::from_secs(15);
+
+/// The pause before it is repeated.
+pub(crate) const FAULT_CALL_PAUSE: Duration = Duration::from_millis(50);
+
 /// Memory for the bodies of the registry's requests and responses.
 pub(crate) const REGISTRY_BODIES_BYTES_MAX: usize = 512 << 20;
 
@@ -466,3 +493,7 @@ pub(crate) const PROVEN_PASSWORDS_MAX: usize = 10_000;
 pub(crate) fn descriptor_capacity() -> usize {
     (ottla_process::runner::descriptors_max() / DESCRIPTOR_SHARE).clamp(64, 100_000)
 }
+
+/// How long an event of ManageFaults waits for its coordinator, and the pause between its attempts.
+pub(crate) const FAULT_EVENT_WAIT_MAX: Duration = Duration::from_secs(5);
+pub(crate) const FAULT_EVENT_PAUSE: Duration = Duration::from_millis(50);

@@ -169,7 +169,6 @@ pub struct Coordinator {
     #[cfg(test)]
     pub(crate) local_node: Arc<crate::raft::local_node::LocalNode>,
     /// Ends the thread at any point.
-    #[cfg(test)]
     killed: CancellationToken,
     thread: Option<JoinHandle<Result<(), RequestError>>>,
 }
@@ -209,7 +208,6 @@ impl Coordinator {
                 server_slot,
                 stop,
                 runtime: runtime_handle,
-                #[cfg(test)]
                 killed,
                 thread,
             },
@@ -238,12 +236,15 @@ impl Coordinator {
         self.join()
     }
 
-    /// Ends the thread as if the process were killed: no handover, and nothing is closed.
-    #[cfg(test)]
-    pub(crate) fn kill(mut self) {
+    /// Ends the thread as if the process were killed: no handover, and nothing is closed. Blocks.
+    ///
+    /// # Panics
+    /// The thread had panicked.
+    pub fn kill(mut self) {
         self.killed.cancel();
         let ended = self.thread.take().map(JoinHandle::join);
-        assert!(ended.is_some_and(|ended| ended.is_ok()), "it panicked");
+        self.driver.local_node.abandon();
+        assert!(ended.is_some_and(|ended| ended.is_ok()), "the coordinator's thread panicked");
     }
 
     fn join(&mut self) -> Result<(), RequestError> {

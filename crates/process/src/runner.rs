@@ -155,7 +155,7 @@ pub fn watch_panics() {
 /// The cause, if the reason is a fatal error.
 pub fn outcome(reason: Reason) -> anyhow::Result<()> {
     match reason {
-        Reason::Signal(_) | Reason::Embedder { .. } => Ok(()),
+        Reason::Signal(_) | Reason::Embedder { .. } | Reason::Killed => Ok(()),
         Reason::Fatal(cause) => Err(anyhow::anyhow!(cause)),
     }
 }

@@ -24,6 +24,8 @@ pub enum Reason {
         /// Whether other brokers are to lead first.
         hand_over: bool,
     },
+    /// The program in which the node is embedded ends it as SIGKILL would.
+    Killed,
     /// A fatal error, with the cause. The process ends with exit code 1.
     Fatal(String),
 }

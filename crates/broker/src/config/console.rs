@@ -1,5 +1,6 @@
 //! The settings of the web console.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ottla_protocol::acl::Hosts;
@@ -20,6 +21,14 @@ pub(crate) struct ConsoleConfig {
     pub trusted_proxies: Vec<Hosts>,
     pub read_only: bool,
     pub authorities: Option<PathBuf>,
+}
+
+impl ConsoleConfig {
+    /// Whether the peer is a trusted proxy.
+    pub(crate) fn trusts(&self, address: IpAddr) -> bool {
+        let peer = Hosts::Network { address, bits: if address.is_ipv4() { 32 } else { 128 } };
+        self.trusted_proxies.iter().any(|network| network.contains(peer))
+    }
 }
 
 pub(super) fn read(

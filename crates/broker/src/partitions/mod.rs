@@ -86,4 +86,10 @@ impl Partitions {
         self.logs.close(&self.topics.partitions(), broker_epoch);
         self.observer.outbox.clear();
     }
+
+    /// Lets go of the logs as they are, so that the next start recovers them.
+    pub(crate) fn abandon(&self) {
+        self.observer.syncs.stop();
+        self.observer.outbox.clear();
+    }
 }

@@ -28,6 +28,7 @@ use crate::config::BrokerConfig;
 use crate::config::effective::{DynamicConfig, warn_of_ignored};
 use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
+use crate::faults::Faults;
 use crate::limits::{
     DRAIN_MAX, EARLY_EXPIRY_PERIOD, FETCH_SESSIONS_BYTES_MAX, FETCH_SESSIONS_SWEEP_PERIOD,
     OBSERVATION_SWEEP_PERIOD, OBSERVATIONS_BYTES_MAX, QUOTA_SWEEP_PERIOD, SHARE_STATE_SWEEP_PERIOD,
@@ -63,6 +64,7 @@ use crate::share::high_watermarks::HighWatermarks;
 use crate::share::jobs::ShareJobs;
 use crate::share::persister::Persister;
 use crate::shell::Shell;
+use crate::startup::faults::FaultControl;
 use crate::startup::joining::{BoundListeners, check_place, credentials, join};
 use crate::startup::metrics_sources;
 use crate::startup::{first_users, wanted_topics};
@@ -81,7 +83,7 @@ pub(crate) struct Broker {
     heartbeats: Heartbeats,
     tasks: Vec<JoinHandle<()>>,
     stop: CancellationToken,
-    _metadata_lock: Option<LockedDirectory>,
+    metadata_lock: Option<LockedDirectory>,
 }
 
 impl Broker {
@@ -280,6 +282,7 @@ impl Broker {
             reachable::withdraw(&handle, &image, me).await;
             return Err(refused);
         }
+        state.faults.catch_up().await;
         // Listeners that were added at run time have to serve, too.
         state.security.applied(image.index()).await;
         first_users::make(&config.first_users, state.controller.images(), &handle).await?;
@@ -303,8 +306,13 @@ impl Broker {
             heartbeats,
             tasks,
             stop,
-            _metadata_lock: joined.metadata_lock,
+            metadata_lock: joined.metadata_lock,
         })
+    }
+
+    /// `main` is the runtime on which it was started.
+    pub(super) fn fault_control(&self, main: &tokio::runtime::Handle) -> FaultControl {
+        FaultControl::new(&self.state, main)
     }
 
     /// The addresses that it listens on, in the order of the configured listeners.
@@ -344,7 +352,37 @@ impl Broker {
     }
 
     /// [`Broker::stop`] without handing leadership over: after a fatal error, or if no other broker could take it.
-    pub(crate) async fn stop_at_once(self) {
+    pub(crate) async fn stop_at_once(mut self) {
+        let (state, lifecycle, coordinator) =
+            (self.state.clone(), self.lifecycle.clone(), self.coordinator.take());
+        let _metadata_lock = self.end_tasks().await;
+        let closed = tokio::task::spawn_blocking(move || state.partitions.close(lifecycle.epoch()));
+        closed.await.expect("closing the logs does not panic");
+        if let Some(coordinator) = coordinator {
+            let stopped = tokio::task::spawn_blocking(move || coordinator.stop());
+            if let Err(error) = stopped.await.expect("the stop of the coordinator does not panic") {
+                tracing::error!(%error, "the embedded coordinator did not shut down cleanly");
+            }
+        }
+    }
+
+    /// Ends as by SIGKILL, in a process that lives on: connections drop without their responses, no node is told, and no log is closed.
+    pub(crate) async fn kill(mut self) {
+        self.server.abort();
+        if let Some(coordinator) = self.coordinator.take() {
+            tokio::task::spawn_blocking(move || coordinator.kill())
+                .await
+                .expect("the coordinator does not panic");
+        }
+        let partitions = self.state.partitions.clone();
+        let _metadata_lock = self.end_tasks().await;
+        tokio::task::spawn_blocking(move || partitions.abandon())
+            .await
+            .expect("ending the syncs does not panic");
+    }
+
+    /// Returns the lock of the metadata's directory, which has to outlast the coordinator.
+    async fn end_tasks(self) -> Option<LockedDirectory> {
         self.heartbeats.stop().await;
         self.stop.cancel();
         self.state.groups.stop();
@@ -365,15 +403,7 @@ impl Broker {
         self.state.transactions.stopped().await;
         self.state.share_states.stopped().await;
         self.state.authorization.audit.end_period();
-        let (state, epoch, coordinator) = (self.state, self.lifecycle.epoch(), self.coordinator);
-        let closed = tokio::task::spawn_blocking(move || state.partitions.close(epoch));
-        closed.await.expect("closing the logs does not panic");
-        if let Some(coordinator) = coordinator {
-            let stopped = tokio::task::spawn_blocking(move || coordinator.stop());
-            if let Err(error) = stopped.await.expect("the stop of the coordinator does not panic") {
-                tracing::error!(%error, "the embedded coordinator did not shut down cleanly");
-            }
-        }
+        self.metadata_lock
     }
 }
 
@@ -446,6 +476,7 @@ pub(crate) fn assemble(
         SchemaRegistry::new(partitions.clone(), controller.clone(), groups.clone(), peers.clone(), audit, id);
     let state = State {
         registry,
+        faults: Faults::new(partitions.clone(), peers.clone()),
         share_jobs: ShareJobs {
             partitions: partitions.clone(),
             groups: groups.clone(),

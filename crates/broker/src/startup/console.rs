@@ -7,7 +7,6 @@ use anyhow::Context as _;
 use ottla_console::{Admission, Client, Console, Tls};
 use ottla_process::config::Mechanism;
 use ottla_process::http::HttpServer;
-use ottla_protocol::acl::Hosts;
 
 use crate::config::{BrokerConfig, SecurityProtocol};
 
@@ -73,7 +72,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
         let takes_bearer = sasl.mechanisms.contains(&Mechanism::OAuthBearer);
         Admission::Login { passwords: passwords.collect(), takes_bearer }
     });
-    let proxies = settings.trusted_proxies.clone();
+    let trusting = settings.clone();
     Some(Console {
         client,
         registry: None,
@@ -81,10 +80,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
         admission,
         base: PATH,
         hosts: settings.hosts.clone(),
-        is_trusted: Box::new(move |address| {
-            let peer = Hosts::Network { address, bits: if address.is_ipv4() { 32 } else { 128 } };
-            proxies.iter().any(|network| network.contains(peer))
-        }),
+        is_trusted: Box::new(move |address| trusting.trusts(address)),
         read_only: settings.read_only,
     })
 }

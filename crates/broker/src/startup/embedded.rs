@@ -12,6 +12,8 @@ use ottla_process::shutdown::Reason;
 
 use crate::config::{BrokerConfig, StaticSettings};
 use crate::shell::Shell;
+use crate::startup::broker::Broker;
+use crate::startup::faults::FaultControl;
 use crate::startup::process::{main_runtime, run_broker};
 
 /// Not one for each core, since many such brokers run at once.
@@ -24,7 +26,8 @@ pub struct Embedded {
     shell: Shell,
     thread: JoinHandle<anyhow::Result<()>>,
     /// `None` once the broker has been seen ready. In a mutex only so that this type is `Sync`.
-    ready: Option<std::sync::Mutex<Receiver<()>>>,
+    ready: Option<std::sync::Mutex<Receiver<FaultControl>>>,
+    faults: Option<FaultControl>,
 }
 
 impl Embedded {
@@ -42,7 +45,8 @@ impl Embedded {
             let shell = Shell::new(control.handle().clone());
             created.send(shell.clone()).context("nobody waits for this broker")?;
             // The receiver is gone if the broker is being stopped already.
-            let done = control.block_on(run_broker(config, &main, &shell, move |_| _ = serves.send(())));
+            let ready = |broker: &Broker| _ = serves.send(broker.fault_control(main.handle()));
+            let done = control.block_on(run_broker(config, &main, &shell, ready));
             main.shutdown_timeout(RUNTIME_STOP_MAX);
             control.shutdown_timeout(RUNTIME_STOP_MAX);
             done
@@ -50,7 +54,7 @@ impl Embedded {
         let thread = std::thread::Builder::new().name("ottla-control".to_owned()).spawn(run);
         let thread = thread.map_err(|error| format!("starting a thread: {error}"))?;
         match creation.recv() {
-            Ok(shell) => Ok(Embedded { shell, thread, ready: Some(ready.into()) }),
+            Ok(shell) => Ok(Embedded { shell, thread, ready: Some(ready.into()), faults: None }),
             Err(_) => Err(ended(thread).expect_err("the thread ends early only with an error")),
         }
     }
@@ -63,7 +67,7 @@ impl Embedded {
         let Some(ready) = self.ready.take() else { return Ok(self) };
         let waited = ready.into_inner().expect("it is never locked").recv_timeout(limit);
         let why = match waited {
-            Ok(()) => return Ok(self),
+            Ok(faults) => return Ok(Embedded { faults: Some(faults), ..self }),
             Err(RecvTimeoutError::Timeout) => {
                 format!("not ready after {limit:?}: {}", self.shell.health.state())
             }
@@ -79,9 +83,20 @@ impl Embedded {
         self.shell.registry_address.get().copied()
     }
 
+    /// Manages faults, once the broker is ready.
+    #[must_use]
+    pub fn fault_control(&self) -> Option<FaultControl> {
+        self.faults.clone()
+    }
+
     /// Begins to stop the broker; with `hand_over`, other brokers lead first.
     pub fn request_stop(&self, hand_over: bool) {
         self.shell.shutdown.request(Reason::Embedder { hand_over });
+    }
+
+    /// Begins to end the broker as SIGKILL would.
+    pub fn request_kill(&self) {
+        self.shell.shutdown.request(Reason::Killed);
     }
 
     /// Waits until the broker has stopped.

@@ -17,6 +17,7 @@
 pub(crate) mod broker;
 pub(crate) mod console;
 pub(crate) mod embedded;
+pub(crate) mod faults;
 pub(crate) mod first_users;
 pub(crate) mod joining;
 pub(crate) mod mending;

@@ -4,7 +4,6 @@
 //! and one thread writes the log output. Threads for blocking work, and one for the console, are started on demand.
 
 use std::io::Write as _;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ use crate::metrics::exposition;
 use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use crate::startup::options::{Command, Options};
-use crate::startup::{console, mending};
+use crate::startup::{console, faults, mending};
 use ottla_process::health;
 use ottla_process::health::State;
 use ottla_process::shutdown::{Reason, listen_for_signals};
@@ -135,8 +134,11 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     if let Some(http) = &http {
         tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
     }
-    let ready = |bound: &[SocketAddr]| {
-        console::mount(&config, http.as_ref(), bound);
+    let ready = |broker: &Broker| {
+        console::mount(&config, http.as_ref(), broker.addresses());
+        if let Some(http) = &http {
+            faults::http::mount(http, broker.fault_control(main.handle()));
+        }
         tracing::info!(took_ms = started.elapsed().as_millis(), "ready");
     };
     let done = run_broker(config.clone(), main, &shell, ready).await;
@@ -148,12 +150,12 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
     done
 }
 
-/// Starts the broker on the main runtime, calls `ready` with the addresses of its listeners, waits for a stop request, and stops it.
+/// Starts the broker on the main runtime, calls `ready` when it serves, waits for a stop request, and stops it.
 pub(super) async fn run_broker(
     config: BrokerConfig,
     main: &Runtime,
     shell: &Shell,
-    ready: impl FnOnce(&[SocketAddr]),
+    ready: impl FnOnce(&Broker),
 ) -> anyhow::Result<()> {
     let mut starting = main.spawn(Broker::start(config, shell.clone()));
     // Both branches are cancel-safe: the task continues until it is aborted.
@@ -166,12 +168,13 @@ pub(super) async fn run_broker(
         }
     };
     shell.health.set_started();
-    ready(broker.addresses());
+    ready(&broker);
     let reason = shell.shutdown.requested().await;
     shell.health.set(State::Stopping);
     let stopped = match &reason {
         Reason::Signal(_) | Reason::Embedder { hand_over: true } => main.spawn(broker.stop()).await,
         Reason::Embedder { hand_over: false } => main.spawn(broker.stop_at_once()).await,
+        Reason::Killed => main.spawn(broker.kill()).await,
         Reason::Fatal(_) => {
             broker.resign().await;
             // The timeout runs on the control runtime: a disk that hangs may block all threads of the main one.

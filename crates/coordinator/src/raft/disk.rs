@@ -57,6 +57,8 @@ pub(crate) enum DiskRequest {
     Committed(i64),
     /// Close the log cleanly.
     Close(oneshot::Sender<Result<(), String>>),
+    /// End without closing the log. The sender is dropped when nothing is written any more.
+    Abandon(mpsc::Sender<()>),
 }
 
 /// State that can be read without a request to the thread.
@@ -195,6 +197,14 @@ impl DiskHandle {
         }
     }
 
+    /// Ends the thread without closing the log. Blocks until nothing is written any more.
+    pub(crate) fn abandon(&self) {
+        let (ends, ended) = mpsc::channel();
+        // Both fail when the thread has ended, which is the aim.
+        self.send(DiskRequest::Abandon(ends)).ok();
+        ended.recv().ok();
+    }
+
     /// Sends a request without waiting for an answer.
     pub(crate) fn send(&self, request: DiskRequest) -> io::Result<()> {
         match &self.requests {
@@ -289,6 +299,7 @@ impl Disk {
                 drop(reply.send(closed));
                 return false;
             }
+            DiskRequest::Abandon(_ended) => return false,
         }
         true
     }

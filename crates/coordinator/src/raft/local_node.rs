@@ -201,6 +201,14 @@ impl LocalNode {
         self.state().running = None;
     }
 
+    /// [`LocalNode::close`] for a node that was killed, whose disk is still open. Blocks.
+    pub(crate) fn abandon(&self) {
+        let running = self.state().running.take();
+        if let Some((_, disk)) = running {
+            disk.abandon();
+        }
+    }
+
     /// The running node, for messages that are not addressed to a particular voter.
     pub(crate) fn raft(&self) -> Option<Raft> {
         self.state().running.as_ref().map(|(raft, _)| raft.clone())

@@ -51,6 +51,8 @@ struct Shared {
     /// The connections' tasks.
     tasks: TaskTracker,
     shutdown: CancellationToken,
+    /// Cancelled before `shutdown` if pending replies are not to be sent.
+    aborted: CancellationToken,
 }
 
 /// A listener's name, and its TLS settings if it has any.
@@ -83,6 +85,7 @@ impl Server {
             acceptors: TaskTracker::new(),
             tasks: TaskTracker::new(),
             shutdown,
+            aborted: CancellationToken::new(),
         });
         let supervisor = tokio::spawn(supervise(shared.clone()));
         let server = Server { shared, acceptors: Mutex::default(), supervisor };
@@ -168,6 +171,13 @@ impl Server {
         self.shared.registry.unmute_all();
     }
 
+    /// Cancels the shutdown token and closes all connections without their pending replies, as the end of the process would.
+    pub fn abort(&self) {
+        self.shared.aborted.cancel();
+        self.shared.registry.send(Command::Stop, |_| true);
+        self.shared.shutdown.cancel();
+    }
+
     /// Waits until the shutdown token is cancelled and all connections have ended. After the cancellation no new requests are read,
     /// and pending replies have until `drain_max`. Nothing of the server runs after this returns.
     pub async fn join(self) {
@@ -183,7 +193,9 @@ async fn supervise(shared: Arc<Shared>) {
     shared.acceptors.close();
     shared.acceptors.wait().await;
     // No connection is admitted from here on, so this reaches all of them.
-    shared.registry.send(Command::Drain, |_| true);
+    shared
+        .registry
+        .send(if shared.aborted.is_cancelled() { Command::Stop } else { Command::Drain }, |_| true);
     shared.tasks.close();
     if tokio::time::timeout(shared.options.drain_max, shared.tasks.wait()).await.is_err() {
         shared.registry.send(Command::Stop, |_| true);

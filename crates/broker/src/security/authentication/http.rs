@@ -23,7 +23,7 @@ type Proof = Vec<u8>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HttpRefusal {
     #[error(
-        "this registry needs a login: HTTP Basic with a user of the cluster, or a bearer token if the cluster takes those"
+        "this needs a login: HTTP Basic with a user of the cluster, or a bearer token if the cluster takes those"
     )]
     Missing,
     #[error("the user or the password is wrong")]
@@ -79,6 +79,12 @@ impl ProvenPasswords {
 }
 
 impl Authentication {
+    /// A listener that has logins now: `preferred` if that has.
+    pub(crate) fn listener_with_logins(&self, preferred: &str) -> Option<String> {
+        let listeners = self.listeners.read().expect("no code panics while it holds the listeners");
+        listeners.keys().min_by_key(|name| (*name != preferred, *name)).cloned()
+    }
+
     /// The user that `header` proves, by the logins of the connection's listener; if that has none, by SCRAM passwords. These are hashed
     /// in `turns`.
     pub(crate) async fn log_in_by_http(
@@ -150,13 +156,13 @@ impl Authentication {
                 );
                 verify_slices_are_equal(&given.stored_key, &it.stored_key).is_ok()
             };
-            let failure = Some("the client has left the schema registry before its password was checked");
+            let failure = Some("the client has left before its password was checked by HTTP");
             let mut attempt = Attempt { authentication: self, connection, user: &user, failure };
             let turn = turns.acquire(connection.client()).await;
             // Many connections of one application begin together.
             if !self.proven.contains(&proof) && !turn.run_blocking(move || stored.iter().any(is_right)).await
             {
-                attempt.failure = Some("wrong user or password at the schema registry");
+                attempt.failure = Some("wrong user or password by HTTP");
                 return Err(HttpRefusal::Password);
             }
             attempt.failure = None;
@@ -186,7 +192,7 @@ impl Authentication {
             Ok(StepResult::InvalidToken { why, user }) => (why, user),
             Ok(StepResult::Continue { .. }) | Err(_) => (MALFORMED, None),
         };
-        let reason = format!("invalid token at the schema registry: {why}");
+        let reason = format!("invalid token by HTTP: {why}");
         self.failed(connection, Mechanism::OAuthBearer, user.as_deref(), &reason);
         Err(HttpRefusal::Token(why))
     }

@@ -128,6 +128,25 @@ impl Authorization {
         })
     }
 
+    /// Whether a client that has no connection of Kafka's protocol has the right Alter on the cluster. A denial is logged.
+    #[must_use]
+    pub(crate) fn may_alter_cluster(
+        &self,
+        client: &ClientIdentity,
+        api: ApiKey,
+        image: &MetadataImage,
+    ) -> bool {
+        let Some(rules) = &self.rules else { return true };
+        let (operation, kind) = (Operation::Alter, ResourceType::Cluster);
+        let who = Requester { principal: &client.principal, host: &client.host };
+        let may = rules.super_users.contains(who.principal)
+            || rules.allows(image.acls(), &who, operation, kind, CLUSTER_NAME);
+        if !may {
+            self.audit.denied(client, api, &Denied::new(operation, kind, CLUSTER_NAME));
+        }
+        may
+    }
+
     /// Whether the connection's client may send this request between brokers. That needs a right. If no rule decides it, the client has to
     /// identify itself as brokers do. Clients with a SCRAM login or a token, which brokers never use, or with a certificate of an authority
     /// that was set at run time are always refused: more people may create such users than know how brokers log in.

@@ -1,0 +1,91 @@
+//! The ways to faults on demand beside Kafka's protocol: JSON on the HTTP listener, and calls of the program that embeds the broker.
+
+pub(super) mod http;
+mod json;
+
+use std::sync::{Arc, Weak, mpsc};
+
+use ottla_process::random;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::manage_faults::{
+    FaultEvent, FaultRule, ManageFaultsRequest, ManageFaultsResponse,
+};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+
+use crate::api::faults::manage;
+use crate::api::state::State;
+use crate::faults::{ADD, CLEAR, EVENT, LIST, REMOVE};
+use crate::limits::{FAULT_CALL_MAX, FAULT_CALL_PAUSE};
+
+/// What is to be done about faults.
+#[derive(Clone, Debug)]
+pub enum FaultCall {
+    /// Lists the rules.
+    List,
+    /// Adds a rule.
+    Add(Box<FaultRule>),
+    /// Removes the rule with this id.
+    Remove(i64),
+    /// Removes all rules.
+    Clear,
+    /// Starts an event.
+    Start(FaultEvent),
+}
+
+/// Manages the faults of a broker's cluster, without a check of rights. It does not keep the broker alive.
+#[derive(Clone, Debug)]
+pub struct FaultControl {
+    state: Weak<State>,
+    main: Handle,
+}
+
+impl FaultControl {
+    pub(super) fn new(state: &Arc<State>, main: &Handle) -> FaultControl {
+        FaultControl { state: Arc::downgrade(state), main: main.clone() }
+    }
+
+    /// Blocks, but on no runtime. `None` if the broker has ended.
+    #[must_use]
+    pub fn call_blocking(&self, call: FaultCall) -> Option<ManageFaultsResponse> {
+        let (answer, answered) = mpsc::channel();
+        let response = carry_out(self.state.clone(), call);
+        self.main.spawn(async move { answer.send(response.await) });
+        answered.recv().ok()?
+    }
+
+    /// On the main runtime, where the tasks belong that this may start.
+    async fn call(&self, call: FaultCall) -> Option<ManageFaultsResponse> {
+        self.main.spawn(carry_out(self.state.clone(), call)).await.ok()?
+    }
+}
+
+/// Like a client, this sits out the change of a coordinator, and the time until a dead broker is fenced.
+async fn carry_out(state: Weak<State>, call: FaultCall) -> Option<ManageFaultsResponse> {
+    let of = |operation| ManageFaultsRequest { operation, ..Default::default() };
+    let request = match call {
+        FaultCall::List => of(LIST),
+        FaultCall::Add(rule) => ManageFaultsRequest { token: random::id(), rule: Some(*rule), ..of(ADD) },
+        FaultCall::Remove(id) => ManageFaultsRequest { rule_ids: vec![id], ..of(REMOVE) },
+        FaultCall::Clear => of(CLEAR),
+        FaultCall::Start(event) => ManageFaultsRequest { event: Some(event), ..of(EVENT) },
+    };
+    let deadline = Instant::now() + FAULT_CALL_MAX;
+    loop {
+        let response = manage(&state.upgrade()?, request.clone()).await;
+        if !is_transient(code_of(&response)) || Instant::now() >= deadline {
+            return Some(response);
+        }
+        sleep(FAULT_CALL_PAUSE).await;
+    }
+}
+
+fn code_of(response: &ManageFaultsResponse) -> ErrorCode {
+    ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+fn is_transient(code: ErrorCode) -> bool {
+    let is_an_answer =
+        matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::EligibleLeadersNotAvailable);
+    code == ErrorCode::BrokerNotAvailable || code.is_retriable() && !is_an_answer
+}
