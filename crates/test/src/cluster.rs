@@ -1,7 +1,8 @@
-//! Three nodes that a test can stop and start.
+//! Three nodes that a test can stop, kill and start.
 
-use crate::Error;
+use crate::faults::Faults;
 use crate::node::{Node, Port, Voter};
+use crate::{Error, Fault, FaultGuard};
 
 const IDS: [i32; 3] = [1, 2, 3];
 /// So many nodes must run for the cluster to decide anything.
@@ -16,6 +17,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     address: String,
     registry_url: String,
+    faults: Faults,
 }
 
 impl Cluster {
@@ -36,11 +38,13 @@ impl Cluster {
         let voters: Vec<_> =
             IDS.iter().zip(&ports).map(|(id, port)| format!("{id}@{}", port.address)).collect();
         let settings = [DEFAULTS, settings].concat();
-        let node = |(id, port)| Node::new(id, Some(Voter { port, voters: voters.join(",") }), &settings);
+        let faults = Faults::default();
+        let node =
+            |(id, port)| Node::new(id, Some(Voter { port, voters: voters.join(",") }), &settings, &faults);
         let nodes = IDS.into_iter().zip(ports).map(node).collect::<Result<Vec<_>, _>>()?;
         let address = nodes.iter().map(Node::address).collect::<Vec<_>>().join(",");
         let registry_url = nodes.iter().map(Node::registry_url).collect::<Vec<_>>().join(",");
-        let mut cluster = Cluster { nodes, address, registry_url };
+        let mut cluster = Cluster { nodes, address, registry_url, faults };
         cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
         cluster.nodes.iter_mut().try_for_each(Node::wait_until_ready)?;
         Ok(cluster)
@@ -66,7 +70,16 @@ impl Cluster {
         self.node(id)?.stop(hand_over)
     }
 
-    /// Starts a stopped node with its address and data, and returns when it serves; its replicas may still be catching up. A node cannot
+    /// Ends a node as SIGKILL does: its connections drop, the others have to notice that it is gone, and its next start recovers its logs.
+    /// Its port refuses connections when this returns. Does nothing if the node is stopped.
+    ///
+    /// # Errors
+    /// As [`Cluster::stop_node`].
+    pub fn kill_node(&mut self, id: i32) -> Result<(), Error> {
+        self.node(id)?.kill()
+    }
+
+    /// Starts a stopped or killed node with its address and data, and returns when it serves; its replicas may still be catching up. A node cannot
     /// serve alone: if both others are stopped, this returns immediately, and the next start waits for both nodes. Does nothing if the node
     /// is running.
     ///
@@ -78,6 +91,47 @@ impl Cluster {
             self.nodes.iter_mut().try_for_each(Node::wait_until_ready)?;
         }
         Ok(())
+    }
+
+    /// [`Broker::fault`](crate::Broker::fault) for all nodes together.
+    ///
+    /// # Errors
+    /// As there, or no node runs.
+    #[allow(clippy::needless_pass_by_value, reason = "a fault is built in place")]
+    pub fn fault(&self, fault: Fault) -> Result<FaultGuard, Error> {
+        self.faults.add(&fault)
+    }
+
+    /// [`Broker::rebalance`](crate::Broker::rebalance) for all nodes together.
+    ///
+    /// # Errors
+    /// As there, or no node runs.
+    pub fn rebalance(&self, group: &str) -> Result<Vec<String>, Error> {
+        self.faults.rebalance(group)
+    }
+
+    /// [`Broker::expire_member`](crate::Broker::expire_member) for all nodes together.
+    ///
+    /// # Errors
+    /// As there, or no node runs.
+    pub fn expire_member(&self, group: &str, member: Option<&str>) -> Result<Vec<String>, Error> {
+        self.faults.expire_member(group, member)
+    }
+
+    /// [`Broker::fence`](crate::Broker::fence) for all nodes together.
+    ///
+    /// # Errors
+    /// As there, or no node runs.
+    pub fn fence(&self, transactional_id: &str) -> Result<Vec<String>, Error> {
+        self.faults.fence(transactional_id)
+    }
+
+    /// Makes another replica in sync the leader of a partition, or with `None` of each partition of the topic.
+    ///
+    /// # Errors
+    /// There is no such partition, or no node runs.
+    pub fn move_leader(&self, topic: &str, partition: Option<i32>) -> Result<Vec<String>, Error> {
+        self.faults.move_leader(topic, partition)
     }
 
     fn node(&mut self, id: i32) -> Result<&mut Node, Error> {

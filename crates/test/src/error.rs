@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why a broker did not start, or had failed. The text says what is wrong.
+/// Why a broker did not start, had failed, or has refused a fault. The text says what is wrong.
 pub struct Error(pub(crate) String);
 
 impl fmt::Display for Error {

@@ -12,9 +12,21 @@
 //! The process is left as it is: no signal handler, panic hook or logger is installed, no limit is changed, and `KAFKA_*` variables are not
 //! read. To see the brokers' log, install a global subscriber of `tracing`.
 //!
+//! # Faults
+//!
+//! ```
+//! use ottla_test::{Broker, ErrorCode, Fault};
+//!
+//! let broker = Broker::start()?;
+//! let fault = broker.fault(Fault::error(ErrorCode::NotEnoughReplicas).api("produce").times(2))?;
+//! // The code under test runs here.
+//! assert_eq!(fault.hits()?, 0);
+//! # Ok::<(), ottla_test::Error>(())
+//! ```
+//!
 //! # Settings
 //!
-//! Settings have Kafka's names. Unlike in the program `ottla-broker`, an unknown one is an error, groups rebalance without delay,
+//! Settings have Kafka's names. Unlike in the program `ottla-broker`, an unknown one is an error, faults are on, groups rebalance without delay,
 //! and each internal topic has one partition. Those that say who and where a node is (`node.id`, `listeners`, `log.dirs` and the like)
 //! cannot be set.
 #![warn(missing_docs, unreachable_pub)]
@@ -22,8 +34,11 @@
 mod broker;
 mod cluster;
 mod error;
+mod faults;
 mod node;
 
 pub use broker::Broker;
 pub use cluster::Cluster;
 pub use error::Error;
+pub use faults::FaultGuard;
+pub use ottla_client_sdk::{ErrorCode, Fault};

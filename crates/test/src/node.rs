@@ -9,11 +9,12 @@ use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
 use crate::Error;
+use crate::faults::Faults;
 
 /// A start takes milliseconds, but tests also run on overloaded machines.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// Groups form without waiting, and an internal topic is a single log.
+/// Faults are on, groups form without waiting, and an internal topic is a single log.
 const DEFAULTS: &[(&str, &str)] = &[
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.heartbeat.interval.ms", "500"),
@@ -27,6 +28,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
+    ("ottla.faults.enable", "true"),
     ("share.coordinator.state.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
 ];
@@ -86,13 +88,19 @@ pub(crate) struct Node {
     _registry_port: Port,
     settings: Vec<String>,
     broker: Option<Embedded>,
+    faults: Faults,
     _voter: Option<Voter>,
     _directory: TempDir,
 }
 
 impl Node {
     /// A node that is not running yet.
-    pub(crate) fn new(id: i32, voter: Option<Voter>, wanted: &[(&str, &str)]) -> Result<Node, Error> {
+    pub(crate) fn new(
+        id: i32,
+        voter: Option<Voter>,
+        wanted: &[(&str, &str)],
+        faults: &Faults,
+    ) -> Result<Node, Error> {
         if let Some((key, _)) = wanted.iter().find(|(key, _)| RESERVED.contains(&key.trim())) {
             return Err(Error(format!("{key} is chosen by ottla-test: leave it out")));
         }
@@ -129,6 +137,7 @@ impl Node {
             _registry_port,
             settings,
             broker: None,
+            faults: faults.clone(),
             _voter: voter,
             _directory: directory,
         })
@@ -159,12 +168,24 @@ impl Node {
     pub(crate) fn wait_until_ready(&mut self) -> Result<(), Error> {
         let ready = self.broker.take().map(|broker| broker.ready(START_MAX)).transpose();
         self.broker = ready.map_err(|why| self.error("cannot start", &why))?;
+        if let Some(control) = self.broker.as_ref().and_then(Embedded::fault_control) {
+            self.faults.join(self.id, control);
+        }
         Ok(())
     }
 
     pub(crate) fn stop(&mut self, hand_over: bool) -> Result<(), Error> {
+        self.end(|broker| broker.request_stop(hand_over))
+    }
+
+    pub(crate) fn kill(&mut self) -> Result<(), Error> {
+        self.end(Embedded::request_kill)
+    }
+
+    fn end(&mut self, request: impl FnOnce(&Embedded)) -> Result<(), Error> {
         let Some(broker) = self.broker.take() else { return Ok(()) };
-        broker.request_stop(hand_over);
+        self.faults.leave(self.id);
+        request(&broker);
         broker.join().map_err(|why| self.error("had failed", &why))
     }
 

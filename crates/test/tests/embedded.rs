@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ottla_client_sdk::{Client, NewTopic, QuotaEntity, QuotaKey, Record, StartAt};
-use ottla_test::{Broker, Cluster};
+use ottla_test::{Broker, Cluster, ErrorCode, Fault};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -89,6 +89,62 @@ async fn records_outlast_the_stop_of_each_node_and_of_all() {
     assert_eq!(cluster.stop_node(0).unwrap_err().to_string(), "there is no node 0: the nodes are 1, 2 and 3");
 }
 
+#[tokio::test]
+async fn a_fault_holds_until_its_guard_is_dropped() {
+    let broker = Broker::start().unwrap();
+    let fault = broker.fault(Fault::error(ErrorCode::NotEnoughReplicas).api("produce").times(2)).unwrap();
+    write(broker.address(), "a").await;
+    assert_eq!((fault.hits().unwrap(), fault.remove().unwrap()), (2, 2));
+
+    let fault = broker.fault(Fault::error(ErrorCode::TopicAuthorizationFailed).api("produce")).unwrap();
+    let client = Client::connect(broker.address()).await.unwrap();
+    let producer = client.producer().start().await.unwrap();
+    let refused = producer.send(Record::to("t").value("b")).await.unwrap().await.unwrap_err();
+    assert_eq!(refused.code(), Some(ErrorCode::TopicAuthorizationFailed));
+    drop(fault);
+    assert_eq!(client.admin().list_faults().await.unwrap(), []);
+    write(broker.address(), "c").await;
+    assert_eq!(read(broker.address(), 2).await, ["a", "c"]);
+}
+
+#[test]
+fn faults_that_cannot_be_are_refused_in_words() {
+    let broker = Broker::start().unwrap();
+    let off = Broker::start_with(&[("ottla.faults.enable", "false")]).unwrap();
+    for (error, expected) in [
+        (broker.fault(Fault::disconnect().api("prodcue")).err(), "prodcue"),
+        (broker.rebalance("nobody").err(), "nobody"),
+        (broker.expire_member("nobody", None).err(), "nobody"),
+        (broker.fence("nobody").err(), "nobody"),
+        (broker.move_leader("nothing", None).err(), "nothing"),
+        (off.fault(Fault::disconnect()).err(), "ottla.faults.enable"),
+    ] {
+        let error = error.unwrap().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    let fault = broker.fault(Fault::disconnect()).unwrap();
+    drop(broker);
+    assert!(fault.hits().unwrap_err().to_string().starts_with("the rule is gone"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_outlast_the_kill_of_a_node_and_of_all() {
+    let mut cluster = Cluster::start().unwrap();
+    let address = cluster.address().to_owned();
+    write(&address, "a").await;
+    let fault = cluster.fault(Fault::lose_response().api("produce").times(1)).unwrap();
+    cluster.kill_node(1).unwrap();
+    assert!(TcpStream::connect(address.split(',').next().unwrap()).is_err());
+    write(&address, "b").await;
+    assert_eq!(fault.hits().unwrap(), 1);
+    [1, 2, 3].into_iter().for_each(|id| cluster.kill_node(id).unwrap());
+    [1, 2, 3].into_iter().for_each(|id| cluster.start_node(id).unwrap());
+    assert_eq!(read(&address, 2).await, ["a", "b"]);
+    let successor = cluster.fault(Fault::disconnect()).unwrap();
+    drop(fault);
+    assert_eq!(successor.remove().unwrap(), 0);
+}
+
 #[test]
 fn bad_settings_are_refused_by_name() {
     for (key, value, expected) in [
@@ -119,6 +175,12 @@ fn traces() -> String {
     )
 }
 
+/// How many nodes have marked their directory as closed in order.
+fn clean_stops() -> usize {
+    let directories = std::fs::read_dir(std::env::temp_dir()).unwrap().map(|entry| entry.unwrap().path());
+    directories.filter(|directory| directory.join(".kafka_cleanshutdown").exists()).count()
+}
+
 #[test]
 fn the_process_is_left_as_it_was() {
     const INSIDE: &str = "OTTLA_TEST_INSIDE";
@@ -144,7 +206,12 @@ fn the_process_is_left_as_it_was() {
         });
     }
     cluster.stop_node(1).unwrap();
+    assert_eq!(clean_stops(), 1);
     cluster.start_node(1).unwrap();
+    let fault = cluster.fault(Fault::disconnect()).unwrap();
+    cluster.kill_node(2).unwrap();
+    assert_eq!(clean_stops(), 0);
+    drop(fault);
     assert_ne!(traces(), before);
     drop((broker, cluster));
     // The system lists a thread for a moment after it has been joined.

@@ -155,7 +155,7 @@ const TABLE: &[Row] = &[
         words: &[],
     },
     Row { package: "ottla-test-support", imports: &[], never: &[], words: &[] },
-    Row { package: "ottla-test", imports: &["ottla-broker"], never: &[], words: &[] },
+    Row { package: "ottla-test", imports: &["ottla-broker", "ottla-client-sdk"], never: &[], words: &[] },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
     Row { package: "testcontainers", imports: &[], never: &[], words: &[] },
     Row { package: "xtask", imports: &[], never: &[], words: &[] },
