@@ -140,6 +140,30 @@ def test_a_failed_start_says_why_and_leaves_nothing(
     assert remains(temporary) == []
 
 
+def test_a_cluster_outlasts_the_end_of_a_node_and_leaves_nothing(temporary: Path) -> None:
+    with ottla.Cluster() as cluster:
+        write(cluster.bootstrap_servers)
+        assert cluster.move_leader("orders", 0)
+        with cluster.fault("error", "NOT_ENOUGH_REPLICAS", api="produce", times=2) as fault:
+            cluster.kill_node(1)
+            write(cluster.bootstrap_servers)
+        assert fault.hits == 2
+        assert "stopping" not in cluster.log()
+        cluster.start_node(1)
+        cluster.stop_node(2)
+        assert "stopping" in cluster.log()
+        write(cluster.bootstrap_servers)
+        with pytest.raises(ValueError, match="there is no node 0"):
+            cluster.kill_node(0)
+    assert remains(temporary) == []
+
+
+def test_nodes_that_were_started_again_end_with_their_owner(temporary: Path) -> None:
+    code = "import os, ottla; c = ottla.Cluster(); c.kill_node(1); c.start_node(1); os.kill(os.getpid(), 9)"
+    assert subprocess.run([sys.executable, "-c", code]).returncode == -signal.SIGKILL
+    wait_until(lambda: not remains(temporary))
+
+
 def test_a_broker_that_is_never_stopped_ends_with_python(temporary: Path) -> None:
     ended = subprocess.run([sys.executable, "-Xdev", "-c", "import ottla; ottla.Broker()"], capture_output=True)
     assert (ended.returncode, ended.stderr, remains(temporary)) == (0, b"", [])

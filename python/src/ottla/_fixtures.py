@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from ottla import Broker
+from ottla import Broker, Cluster
 
 
 @pytest.fixture
 def ottla_settings() -> Mapping[str, object]:
-    """The settings of `ottla_broker`, with Kafka's names. Override or parametrize this fixture to set some."""
+    """The settings of `ottla_broker` and `ottla_cluster`, with Kafka's names. Override or parametrize it."""
     return {}
 
 
@@ -20,3 +20,11 @@ def ottla_broker(request: pytest.FixtureRequest, ottla_settings: Mapping[str, ob
         yield broker
     # pytest shows it if the test has failed.
     request.node.add_report_section("teardown", "ottla-broker", broker.log())
+
+
+@pytest.fixture
+def ottla_cluster(request: pytest.FixtureRequest, ottla_settings: Mapping[str, object]) -> Iterator[Cluster]:
+    """An empty Kafka-compatible cluster of three nodes for this test alone, which it can stop, kill and start."""
+    with Cluster(ottla_settings) as cluster:
+        yield cluster
+    request.node.add_report_section("teardown", "ottla-cluster", cluster.log())
