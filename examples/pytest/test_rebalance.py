@@ -1,0 +1,42 @@
+import time
+
+import pytest
+from confluent_kafka import Consumer, Producer
+
+import ottla
+
+
+@pytest.mark.parametrize(("mended", "shipped"), [(False, [b"milk"]), (True, [b"tea", b"milk"])])
+def test_orders_are_shipped_together(ottla_broker: ottla.Broker, mended: bool, shipped: list[bytes]) -> None:
+    address = {"bootstrap.servers": ottla_broker.bootstrap_servers}
+    producer = Producer(address)
+    producer.produce("orders", b"tea")
+    assert producer.flush(30) == 0
+
+    parcel: list[object] = []
+    settings = {"auto.offset.reset": "earliest", "enable.auto.commit": False, "heartbeat.interval.ms": 100}
+    consumer = Consumer({**address, **settings, "group.id": "shipping"})
+    # The partition may go to another member, so unfinished work is dropped.
+    consumer.subscribe(["orders"], on_revoke=lambda *_: parcel.clear())
+    deadline = time.monotonic() + 30
+
+    def work() -> None:
+        assert time.monotonic() < deadline
+        if record := consumer.poll(0.1):
+            parcel.append(record.value())
+            if not mended:
+                consumer.commit(asynchronous=False)  # The bug: the order is not shipped yet.
+
+    while not parcel:
+        work()
+    ottla_broker.rebalance("shipping")
+    while parcel:
+        work()
+    producer.produce("orders", b"milk")
+    while b"milk" not in parcel:
+        work()
+
+    assert parcel == shipped
+    if mended:
+        consumer.commit(asynchronous=False)
+    consumer.close()
