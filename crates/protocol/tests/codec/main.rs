@@ -6,6 +6,7 @@
 )]
 
 mod corpus;
+mod error_responses;
 mod filler;
 mod oracle;
 mod sessions;

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 /// The bytes it wrote and how many it left unread, or what it said.
 type Outcome = Result<(Bytes, usize), String>;
 
-/// What the other implementation makes of the message; `None` where it does not know the version.
-fn recode(schema: &Schema, version: i16, message: &Bytes) -> Option<Outcome> {
+/// The other implementation's API, if it knows the message in this version.
+fn known(schema: &Schema, version: i16) -> Option<ApiKey> {
     let api = ApiKey::try_from(schema.key?).ok()?;
     let known = api.valid_versions();
     // Its list of versions is ahead of some of its messages.
@@ -23,9 +23,20 @@ fn recode(schema: &Schema, version: i16, message: &Bytes) -> Option<Outcome> {
         "OffsetCommitRequest" | "OffsetCommitResponse" | "OffsetFetchRequest" | "OffsetFetchResponse" => 10,
         _ => i16::MAX,
     };
-    if version < known.min || version > known.max || version >= missing {
-        return None;
-    }
+    (version >= known.min && version <= known.max && version < missing).then_some(api)
+}
+
+/// The response as the other implementation reads it, to its last byte; `None` where it does not know the version.
+pub fn response_text(schema: &Schema, version: i16, response: &Bytes) -> Option<String> {
+    let mut from = response.clone();
+    let decoded = ResponseKind::decode(known(schema, version)?, &mut from, version);
+    assert!(decoded.is_ok() && from.is_empty(), "{} {version}: {decoded:?}", schema.name);
+    Some(format!("{decoded:?}"))
+}
+
+/// What the other implementation makes of the message; `None` where it does not know the version.
+fn recode(schema: &Schema, version: i16, message: &Bytes) -> Option<Outcome> {
+    let api = known(schema, version)?;
     let mut from = message.clone();
     let mut to = BytesMut::new();
     let result = match schema.kind {

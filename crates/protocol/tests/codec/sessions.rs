@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::{ApiKey, RequestHeader, ResponseHeader};
 use ottla_protocol::schema::{self, Kind};
 use ottla_protocol::wire::{Message, Reader};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 /// One frame of a recording: connection u16, direction u8, length u32, bytes.
 struct Recorded {
@@ -43,35 +43,49 @@ fn recode(kind: Kind, api: ApiKey, version: i16, body: Bytes) {
     assert!(again == body, "{what}: \n{body:?}\n{again:?}");
 }
 
-/// Replays one recording; gives how many requests and responses of each API and version it has.
-fn replay(recording: Bytes) -> BTreeMap<(ApiKey, i16), (usize, usize)> {
-    let mut open: HashMap<(u16, i32), (ApiKey, i16)> = HashMap::new();
-    let mut counts: BTreeMap<(ApiKey, i16), (usize, usize)> = BTreeMap::new();
-    for Recorded { connection, is_response, frame } in recorded(recording) {
+/// A request without its header, and the response if one was recorded.
+pub struct Exchange {
+    pub api: ApiKey,
+    pub version: i16,
+    pub request: Bytes,
+    pub response: Option<Bytes>,
+}
+
+/// The exchanges of one recording, in the order of the requests.
+pub fn exchanges(name: &str) -> Vec<Exchange> {
+    let path = format!("{}/tests/fixtures/sessions/{name}.frames", env!("CARGO_MANIFEST_DIR"));
+    let mut open: HashMap<(u16, i32), usize> = HashMap::new();
+    let mut out: Vec<Exchange> = Vec::new();
+    for Recorded { connection, is_response, frame } in recorded(Bytes::from(std::fs::read(path).unwrap())) {
         if is_response {
             let correlation_id = i32::from_be_bytes(*frame.first_chunk().unwrap());
-            let (api, version) = open.remove(&(connection, correlation_id)).expect("a request before it");
-            let (_, size) = header::<ResponseHeader>(&frame, api.response_header_version(version));
-            recode(Kind::Response, api, version, frame.slice(size..));
-            counts.entry((api, version)).or_default().1 += 1;
+            let exchange = &mut out[open.remove(&(connection, correlation_id)).expect("a request before it")];
+            let (_, size) =
+                header::<ResponseHeader>(&frame, exchange.api.response_header_version(exchange.version));
+            exchange.response = Some(frame.slice(size..));
         } else {
             let key = i16::from_be_bytes([frame[0], frame[1]]);
             let version = i16::from_be_bytes([frame[2], frame[3]]);
             let api = ApiKey::from_i16(key).unwrap_or_else(|| panic!("key {key} is not defined"));
             let (header, size) = header::<RequestHeader>(&frame, api.request_header_version(version));
-            recode(Kind::Request, api, version, frame.slice(size..));
-            open.insert((connection, header.correlation_id), (api, version));
-            counts.entry((api, version)).or_default().0 += 1;
+            open.insert((connection, header.correlation_id), out.len());
+            out.push(Exchange { api, version, request: frame.slice(size..), response: None });
         }
     }
-    counts
+    out
 }
 
 fn check(name: &str, frames_expected: usize) {
-    let path = format!("{}/tests/fixtures/sessions/{name}.frames", env!("CARGO_MANIFEST_DIR"));
-    let counts = replay(Bytes::from(std::fs::read(path).unwrap()));
-    let frames: usize = counts.values().map(|(requests, responses)| requests + responses).sum();
-    println!("{name}: {frames} frames, {} APIs and versions", counts.len());
+    let (mut frames, mut seen) = (0, BTreeSet::new());
+    for Exchange { api, version, request, response } in exchanges(name) {
+        seen.insert((api, version));
+        frames += 1 + usize::from(response.is_some());
+        recode(Kind::Request, api, version, request);
+        if let Some(response) = response {
+            recode(Kind::Response, api, version, response);
+        }
+    }
+    println!("{name}: {frames} frames, {} APIs and versions", seen.len());
     assert_eq!(frames, frames_expected, "frames of {name}");
 }
 
