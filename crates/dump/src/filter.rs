@@ -37,16 +37,7 @@ impl Filter {
     /// The key of an API, given by its name (in any case) or its number.
     #[must_use]
     pub fn api_key(text: &str) -> Option<i16> {
-        let named = |api: &&ApiKey| api.name().eq_ignore_ascii_case(text);
-        text.parse().ok().or_else(|| ApiKey::ALL.iter().find(named).map(|api| api.code()))
-    }
-
-    /// An error code, given by its name (in any case) or its number.
-    #[must_use]
-    pub fn error_code(text: &str) -> Option<ErrorCode> {
-        let named = |code: &&ErrorCode| code.name().eq_ignore_ascii_case(text);
-        let numbered = text.parse().ok().and_then(ErrorCode::from_code);
-        numbered.or_else(|| ErrorCode::ALL.iter().find(named).copied())
+        text.parse().ok().or_else(|| ApiKey::from_name(text).map(ApiKey::code))
     }
 
     /// Whether the frame is shown. For a response, `request` says whether its request was.
