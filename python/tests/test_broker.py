@@ -148,10 +148,10 @@ def test_a_cluster_outlasts_the_end_of_a_node_and_leaves_nothing(temporary: Path
             cluster.kill_node(1)
             write(cluster.bootstrap_servers)
         assert fault.hits == 2
-        assert "stopping" not in cluster.log()
+        assert "SIGTERM" not in cluster.log()
         cluster.start_node(1)
         cluster.stop_node(2)
-        assert "stopping" in cluster.log()
+        assert "SIGTERM" in cluster.log()
         write(cluster.bootstrap_servers)
         with pytest.raises(ValueError, match="there is no node 0"):
             cluster.kill_node(0)
