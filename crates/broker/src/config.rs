@@ -88,6 +88,8 @@ pub(crate) struct BrokerConfig {
     pub metadata_log_dir: PathBuf,
     /// `auto.create.topics.enable`.
     pub auto_create_topics_enable: bool,
+    /// `ottla.faults.enable`.
+    pub faults_enable: bool,
     /// `socket.*`.
     pub socket: SocketConfig,
     /// `connections.max.idle.ms`; `None` (negative) for no limit.
@@ -209,6 +211,7 @@ impl BrokerConfig {
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
             log_dirs,
             auto_create_topics_enable: r.boolean("auto.create.topics.enable"),
+            faults_enable: r.boolean("ottla.faults.enable"),
             socket,
             connections_idle_max: r.limit("connections.max.idle.ms").map(Duration::from_millis),
             queued_max_request_bytes: queued_max_request_bytes(&r, socket.request_max_bytes)?,

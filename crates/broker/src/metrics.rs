@@ -183,6 +183,8 @@ pub(crate) struct Metrics {
     pub registry: registry::RegistryMetrics,
     /// Errors that found no room in the memory of errors, or had to leave it early.
     pub errors_forgotten: Counter,
+    /// Times that a rule of `ottla fault` has hit a request to this broker.
+    pub fault_hits: Counter,
     /// Transactions that this broker coordinates.
     pub transactions: TransactionMetrics,
     /// Changes of the partitions that this broker leads.
@@ -220,6 +222,7 @@ impl Metrics {
             fdatasync: LatencyHistogram::default(),
             fetched_bytes: Counter::new(),
             errors_forgotten: Counter::new(),
+            fault_hits: Counter::new(),
             cleaner: CleanerMetrics::default(),
             group_rebalances: Counter::new(),
             group_load: LatencyHistogram::default(),

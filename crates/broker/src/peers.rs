@@ -68,6 +68,11 @@ impl Peers {
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 
+    /// Waits for `future`, but not beyond the stop.
+    pub(crate) async fn until_stop(&self, future: impl Future) {
+        self.stop.run_until_cancelled(future).await;
+    }
+
     /// Ends all tasks without waiting for other brokers. Markers that are not written yet are left to the next coordinator.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();

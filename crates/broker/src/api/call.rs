@@ -7,7 +7,7 @@ use std::time::Instant;
 use ottla_partition::PartitionKey;
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::ids::Uuid;
-use ottla_protocol::wire::{Message, ResponseError, Subject, Writer};
+use ottla_protocol::wire::{Message, ResponseError, Str, Subject, Writer};
 use ottla_storage::log::LogSlice;
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
 use ottla_transport::server::{Answer, Body, ConnectionInfo, Reply, ReplyFrame, Splice};
@@ -41,6 +41,21 @@ pub(crate) struct Call {
     pub state: Arc<State>,
     /// `None` if no quota applies.
     pub meter: Option<Arc<Meter>>,
+    pub injected: Option<Box<InjectedError>>,
+}
+
+/// The error that a rule of faults gives to partitions of a Fetch.
+pub(crate) struct InjectedError {
+    /// `None` for all.
+    pub topic: Option<Str>,
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+impl InjectedError {
+    pub(crate) fn hits(&self, topic: &str) -> bool {
+        self.topic.as_deref().is_none_or(|own| own == topic)
+    }
 }
 
 impl Call {
@@ -65,6 +80,7 @@ impl Call {
             is_probe: false,
             state,
             meter: None,
+            injected: None,
         }
     }
 
@@ -207,7 +223,9 @@ impl Call {
                 |key: &PartitionKey| subject.partition == Some(key.index) && *key.topic == *subject.topic;
             self.reasons.iter().find(|(key, of, _)| *of == code && is_it(key)).map(|(.., text)| &**text)
         });
-        let (reason, patience_ms) = match reasons::lack_of_room(self, code, &subject) {
+        let injected = self.injected.as_ref().filter(|it| it.code == code && it.hits(subject.topic));
+        let known = injected.map(|it| &*it.message).or_else(|| reasons::lack_of_room(self, code, &subject));
+        let (reason, patience_ms) = match known {
             Some(reason) => (message.unwrap_or(reason).into(), 0),
             None => (
                 reasons::reason(self, code, &ResponseError { subject, message, ..error }),

@@ -10,7 +10,8 @@ use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader};
 use ottla_protocol::wire::Reader;
 use ottla_transport::server::{ConnectionInfo, Failure, Reply, Service};
 
-use crate::api::call::Call;
+use crate::api::call::{Call, InjectedError};
+use crate::api::faults::injection;
 use crate::api::metering;
 use crate::api::request::{RawRequest, STALE};
 use crate::api::security::sasl_authenticate;
@@ -35,21 +36,55 @@ impl Dispatch {
         Arc::new(Self { state })
     }
 
-    fn reply(&self, connection: &Arc<ConnectionInfo>, frame: Bytes, received: Instant) -> Reply {
-        self.dispatch(connection, frame, received).unwrap_or_else(|reason| Reply::Close(reason.into()))
+    pub(super) fn of(state: &Arc<State>) -> Self {
+        Self { state: state.clone() }
+    }
+
+    /// Carries a request out, whatever rules of faults there are.
+    pub(super) fn serve(
+        &self,
+        connection: &Arc<ConnectionInfo>,
+        frame: Bytes,
+        received: Instant,
+        injected: Option<Box<InjectedError>>,
+    ) -> Reply {
+        // Some messages of a login have no header: their first bytes are no API key.
+        let is_long = takes_long(&frame, self.state.partitions.topics.partition_count())
+            && !self.state.authentication.is_bare(connection);
+        match is_long {
+            true => self.reply_blocking(connection.clone(), frame, received, injected),
+            false => self.reply(connection, frame, received, injected),
+        }
+    }
+
+    fn reply(
+        &self,
+        connection: &Arc<ConnectionInfo>,
+        frame: Bytes,
+        received: Instant,
+        injected: Option<Box<InjectedError>>,
+    ) -> Reply {
+        self.dispatch(connection, frame, received, injected)
+            .unwrap_or_else(|reason| Reply::Close(reason.into()))
     }
 
     /// Runs a long request on a blocking thread when it is the client's turn, so that this worker's other connections are served meanwhile.
     /// A small request may have a large response, so it also waits while memory is short. A large one holds memory already and must not
     /// wait.
-    fn reply_blocking(&self, connection: Arc<ConnectionInfo>, frame: Bytes, received: Instant) -> Reply {
+    fn reply_blocking(
+        &self,
+        connection: Arc<ConnectionInfo>,
+        frame: Bytes,
+        received: Instant,
+        injected: Option<Box<InjectedError>>,
+    ) -> Reply {
         let (state, client) = (self.state.clone(), connection.client());
-        let dispatch = Self { state: self.state.clone() };
+        let dispatch = Self::of(&self.state);
         let is_small = frame.len() <= REQUEST_BYTES_INLINE_MAX;
         Reply::hold(async move {
             let is_hindered = || is_small && connection.is_memory_short();
             let permit = state.work_queues.requests.acquire_unless(&client, is_hindered).await;
-            permit.run_blocking(move || dispatch.reply(&connection, frame, received)).await
+            permit.run_blocking(move || dispatch.reply(&connection, frame, received, injected)).await
         })
     }
 
@@ -58,6 +93,7 @@ impl Dispatch {
         connection: &Arc<ConnectionInfo>,
         frame: Bytes,
         received: Instant,
+        injected: Option<Box<InjectedError>>,
     ) -> Result<Reply, String> {
         if self.state.authentication.is_bare(connection) {
             return Ok(sasl_authenticate::handle_bare(&self.state, frame, connection));
@@ -72,6 +108,7 @@ impl Dispatch {
             .check()
             .map_err(|error| closing(Some(key), invalid, format!("invalid request header: {error}")))?;
         let mut call = Call::new(self.state.clone(), connection.clone(), key, &header, received);
+        call.injected = injected;
         let closing = |name, reason| {
             let client_id = cut(header.client_id.as_deref().unwrap_or_default());
             self.closing(Sender { client_id, ..Sender::of(connection) }, Some(key), name, reason)
@@ -154,17 +191,16 @@ impl Service for Dispatch {
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {
         let received = Instant::now();
-        // Some messages of a login have no header: their first bytes are no API key.
-        let is_long = takes_long(&frame, self.state.partitions.topics.partition_count())
-            && !self.state.authentication.is_bare(connection);
-        match is_long {
-            true => self.reply_blocking(connection.clone(), frame, received),
-            false => self.reply(connection, frame, received),
+        if self.state.faults.is_armed()
+            && let Some(reply) = injection::intercept(&self.state, connection, &frame, received)
+        {
+            return reply;
         }
+        self.serve(connection, frame, received, None)
     }
 }
 
-fn key_and_version(frame: &Bytes) -> Result<(ApiKey, i16), String> {
+pub(super) fn key_and_version(frame: &Bytes) -> Result<(ApiKey, i16), String> {
     let Some((&[a, b, c, d], _)) = frame.split_first_chunk::<4>() else {
         return Err(format!("a request of {} bytes is too short for a header", frame.len()));
     };

@@ -28,11 +28,18 @@ pub(super) fn meter(
     client_id: Option<&str>,
 ) -> Option<Arc<Meter>> {
     let meter = state.quotas.meter(connection, client_id, kind)?;
-    // The right alone is not enough: super users have it, and without logins everybody. Nor is the API, since brokers also produce and list
-    // offsets, on connections that a mute would close to their other requests.
-    let is_broker = client_id.is_some_and(is_id_of_broker)
-        && state.authorization.is_broker(connection, key, || state.image());
-    (!is_broker).then_some(meter)
+    (!is_from_broker(state, connection, key, client_id)).then_some(meter)
+}
+
+/// The right alone is not enough: super users have it, and without logins everybody. Nor is the API, since brokers also produce and list
+/// offsets, on connections that a mute would close to their other requests.
+pub(super) fn is_from_broker(
+    state: &State,
+    connection: &ConnectionInfo,
+    key: ApiKey,
+    client_id: Option<&str>,
+) -> bool {
+    client_id.is_some_and(is_id_of_broker) && state.authorization.is_broker(connection, key, || state.image())
 }
 
 /// Brokers call themselves `broker-ID-PURPOSE`.

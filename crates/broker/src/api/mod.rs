@@ -3,6 +3,7 @@
 pub(crate) mod call;
 pub(crate) mod cluster;
 pub(crate) mod dispatch;
+pub(crate) mod faults;
 pub(crate) mod groups;
 pub(crate) mod guard;
 pub(crate) mod guards;

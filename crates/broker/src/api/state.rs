@@ -11,6 +11,7 @@ use crate::api::old_clients::OldClients;
 use crate::api::records::early_batches::EarlyBatches;
 use crate::api::records::fetch_sessions::FetchSessions;
 use crate::config::BrokerConfig;
+use crate::faults::Faults;
 use crate::membership::controller_client::ControllerClient;
 use crate::membership::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
@@ -90,6 +91,8 @@ pub(crate) struct State {
     /// Ids for idempotent and transactional producers.
     pub producer_ids: ProducerIds,
     pub registry: Arc<SchemaRegistry>,
+    /// The rules by which requests fail on purpose.
+    pub faults: Arc<Faults>,
     /// Id of the cluster.
     pub cluster_id: String,
 }

@@ -15,7 +15,6 @@ use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReas
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
 use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
 use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
-use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
@@ -25,7 +24,7 @@ use ottla_transport::server::Reply;
 
 use super::call::Call;
 use super::request::{RawRequest, hold_next_requests};
-use super::{cluster, groups, records, security, share_groups, share_state, topics, transactions};
+use super::{cluster, faults, groups, records, security, share_groups, share_state, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
@@ -154,7 +153,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::SaslAuthenticate, &[], LARGE, security::sasl_authenticate::serve),
     row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.later(topics::create_partitions::handle)),
     row(ApiKey::DeleteGroups, &[(Group, Delete)], LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
-    row(ApiKey::ElectLeaders, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<ElectLeadersRequest>()),
+    row(ApiKey::ElectLeaders, &[(Cluster, Alter)], LARGE, |raw| raw.later(topics::elect_leaders::handle)),
     row(ApiKey::IncrementalAlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
         LARGE, |raw| raw.later(topics::incremental_alter_configs::handle)),
     row(ApiKey::AlterPartitionReassignments, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterPartitionReassignmentsRequest>()),
@@ -204,6 +203,7 @@ const TABLE: &[Api] = &[
     // What takes long in it takes turns in the registry.
     row(ApiKey::CallRegistry, &[(Topic, Describe), (Topic, Write), (Topic, Delete), (Topic, AlterConfigs),
         (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),
+    row(ApiKey::ManageFaults, &[(Cluster, Alter), (Cluster, ClusterAction)], LARGE, faults::serve),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
     // As with Produce, its time is that of a checksum and a write.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.

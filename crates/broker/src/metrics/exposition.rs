@@ -46,6 +46,8 @@ impl Collector for BrokerCollector {
         self.0.refusals.encode(e)?;
         let help = "Errors that `ottla errors` does not show, since too many different ones came";
         counter(e, "errors_forgotten", help, self.0.errors_forgotten.get())?;
+        let help = "Times that a rule of `ottla fault` has hit a request to this broker";
+        counter(e, "fault_hits", help, self.0.fault_hits.get())?;
         logs(e, &self.0)?;
         cleaner(e, &self.0.cleaner)?;
         log_sizes(e, &self.0)?;

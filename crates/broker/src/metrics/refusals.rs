@@ -22,11 +22,12 @@ pub(crate) enum BudgetKind {
     FetchSessions,
     WaitingFetches,
     QuotaBuckets,
+    FaultRules,
 }
 
 impl BudgetKind {
     /// In the order of the variants.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::TransactionalIds,
         Self::OpenTransactions,
         Self::Groups,
@@ -36,6 +37,7 @@ impl BudgetKind {
         Self::FetchSessions,
         Self::WaitingFetches,
         Self::QuotaBuckets,
+        Self::FaultRules,
     ];
 
     const fn label(self) -> &'static str {
@@ -49,6 +51,7 @@ impl BudgetKind {
             Self::FetchSessions => "fetch_sessions",
             Self::WaitingFetches => "waiting_fetches",
             Self::QuotaBuckets => "quota_buckets",
+            Self::FaultRules => "fault_rules",
         }
     }
 }

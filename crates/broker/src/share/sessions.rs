@@ -166,6 +166,11 @@ impl ShareSessions {
         ended.map(|(_, session)| session.member.clone()).collect()
     }
 
+    /// What the session of a group's member fetches; nothing if it has none.
+    pub(crate) fn partitions_of(&self, member: &(Str, Str)) -> Arc<BTreeSet<PartitionId>> {
+        self.lock().get(member).map(|session| session.partitions.clone()).unwrap_or_default()
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.lock().len()
     }

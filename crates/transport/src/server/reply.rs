@@ -135,6 +135,11 @@ impl ReplyFrame {
         ReplyFrame { head, splices }
     }
 
+    /// Response header and message, without the bodies of the splices.
+    pub fn head(&self) -> &Bytes {
+        &self.head
+    }
+
     /// Bytes on the wire after the length prefix.
     pub fn len_bytes(&self) -> u64 {
         self.head.len() as u64 + self.splices.iter().map(|splice| splice.body.len_bytes()).sum::<u64>()

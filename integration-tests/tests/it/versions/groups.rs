@@ -14,6 +14,7 @@ use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsResponse};
+use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
@@ -263,6 +264,12 @@ fn shown(fixture: &mut Fixture) {
         |_| CallRegistryRequest { method: "GET".into(), path: "/subjects".into(), ..Default::default() },
         |version, reply: CallRegistryResponse| {
             assert_eq!((reply.error_code, reply.status), (0, 501), "{version}")
+        },
+    );
+    fixture.each(
+        |_| ManageFaultsRequest::default(),
+        |version, reply: ManageFaultsResponse| {
+            assert_eq!(reply.error_code, ErrorCode::PolicyViolation.code(), "{version}")
         },
     );
     fixture.each(

@@ -371,7 +371,10 @@ impl Fetch {
             let topic = match &last {
                 Some((name, topic)) if **name == wanted.topic => topic,
                 Some(_) | None => {
-                    let topic = find_topic(state, &image, self.access.as_deref(), &wanted.topic);
+                    let topic = match injected_error(call, &image, &wanted.topic) {
+                        Some(code) => Err(code),
+                        None => find_topic(state, &image, self.access.as_deref(), &wanted.topic),
+                    };
                     &last.insert((&wanted.topic, topic)).1
                 }
             };
@@ -678,6 +681,15 @@ pub(super) fn find_topic(
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     state.partitions.served(known)
+}
+
+fn injected_error(call: &Call, image: &MetadataImage, topic: &TopicRef) -> Option<ErrorCode> {
+    let injected = call.injected.as_ref()?;
+    let name = match topic {
+        TopicRef::Name(name) => name.as_str(),
+        TopicRef::Id(id) => image.topic_by_id(id).map_or("", |topic| &topic.name),
+    };
+    injected.hits(name).then_some(injected.code)
 }
 
 fn fetch_refused(call: &Call, code: ErrorCode) -> Reply {

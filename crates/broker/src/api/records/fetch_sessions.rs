@@ -206,6 +206,14 @@ impl FetchSessions {
         }
     }
 
+    /// What a session fetches; nothing if there is no such session.
+    pub(crate) fn partitions_of(&self, id: i32) -> Vec<(TopicRef, i32)> {
+        let Some(session) = self.lock().sessions.get(&id).map(|(session, _)| session.clone()) else {
+            return Vec::new();
+        };
+        session.lock().partitions.iter().map(|wanted| (wanted.topic.clone(), wanted.index)).collect()
+    }
+
     /// Number of sessions.
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {

@@ -13,6 +13,7 @@ mod directories;
 pub mod directory_moves;
 mod disks;
 mod errors;
+pub mod faults;
 mod fetch_sessions;
 mod gates;
 mod group_keys;

@@ -2,6 +2,7 @@
 //! the one is refused in Kafka's words wherever the answer has room for it, and learns nothing of what exists; the other is not refused.
 //! Where the row names several, whoever lacks one of them is told of that one.
 
+mod injected;
 mod requests;
 mod share_groups;
 mod unguarded;
@@ -60,6 +61,7 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::Fetch, (Cluster, ClusterAction)),
     (ApiKey::FindCoordinator, (TransactionalId, Describe)),
     (ApiKey::FindCoordinator, (Cluster, ClusterAction)),
+    (ApiKey::ManageFaults, (Cluster, ClusterAction)),
     (ApiKey::Metadata, (Topic, Create)),
     (ApiKey::Metadata, (Cluster, Create)),
     (ApiKey::Metadata, (Cluster, Describe)),
@@ -97,6 +99,8 @@ struct Matrix<'a> {
     client: Client,
     /// Who has the rights of each API's row while it is asked; `None` for a client that never has any.
     allowed: Option<&'a str>,
+    /// Whether each request meets an injected error, and no rights are tried.
+    injects: bool,
     there: Target,
     tried: BTreeSet<(ApiKey, i16)>,
     /// By which codes a version was refused to whom the row gives all rights but that one.
@@ -120,6 +124,9 @@ impl Matrix<'_> {
         request: impl Fn(i16, &Target) -> Q,
     ) {
         let api = Q::KEY.and_then(ApiKey::from_i16).unwrap();
+        if self.injects {
+            return self.inject::<Q, R>(api, request).await;
+        }
         let (first, last) = api.served_versions().unwrap();
         if let Some(user) = self.allowed {
             self.miss_each::<Q, R>(user, api, &request).await;
@@ -223,7 +230,7 @@ async fn walk(broker: &TestBroker, user: &str, is_allowed: bool) {
     let client = log_in(broker, user).await;
     let there = Target { name: THERE.into(), id: broker.topic_id(THERE).await };
     let (tried, missed) = (BTreeSet::new(), BTreeMap::new());
-    let mut matrix = Matrix { broker, client, allowed, there, tried, missed };
+    let mut matrix = Matrix { broker, client, allowed, injects: false, there, tried, missed };
     requests::ask_about_clients(&mut matrix).await;
     share_groups::ask(&mut matrix).await;
     requests::ask(&mut matrix).await;

@@ -5,6 +5,8 @@ mod cluster;
 mod copies;
 mod directory_moves;
 mod failover;
+mod fault_events;
+mod faults;
 mod group_types;
 mod groups;
 mod handlers;

@@ -134,6 +134,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
         OneOf(&["durable", "replicated"]),
         Honoured("Default of the topic key of the same name."),
     ),
+    Key::new("ottla.faults.enable", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether the broker takes faults on demand (ottla fault), which make requests fail on purpose. Only for tests. All brokers of a cluster need it.")),
     Key::new(
         "ottla.first.users",
         Password,

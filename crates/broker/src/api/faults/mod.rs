@@ -1,0 +1,49 @@
+//! Faults on demand: the handler of ManageFaults, an API of Ottla's own, and what the rules do to requests.
+
+mod events;
+pub(super) mod injection;
+mod matching;
+mod split;
+
+use std::sync::Arc;
+
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
+use ottla_protocol::ids::BrokerId;
+use ottla_transport::server::Reply;
+
+use crate::api::guard::{Guarded as _, Verdict};
+use crate::api::request::{RawRequest, decode};
+use crate::api::state::State;
+use crate::faults::{self, EVENT, refusal};
+use crate::handler_response::HandlerResponse;
+
+pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
+    let RawRequest { state, mut call, connection, reader, rights, .. } = raw;
+    let mut request: ManageFaultsRequest = decode(reader, call.version)?;
+    if request.forwarded {
+        if !state.authorization.may_replicate(connection, call.key, || state.image()) {
+            let why = "only brokers forward this request";
+            return Ok(call.reply(&refusal(ErrorCode::ClusterAuthorizationFailed, why)));
+        }
+        // The broker that has the client remembers its error.
+        call.is_probe = true;
+    } else if let Some(access) = state.authorization.access(connection, call.key, rights, || state.image())
+        && let Verdict::Refused(response) = request.guard(&access, call.version)
+    {
+        return Ok(call.reply(&response));
+    }
+    let state = state.clone();
+    Ok(call.answer(HandlerResponse::Later(Box::pin(async move { manage(&state, request).await }))))
+}
+
+/// Does what the request asks for, in the whole cluster. The caller has checked its client's rights.
+pub(crate) async fn manage(state: &Arc<State>, request: ManageFaultsRequest) -> ManageFaultsResponse {
+    if !state.faults.is_on() {
+        faults::off(&[BrokerId(state.config.node_id)])
+    } else if request.operation == EVENT {
+        events::start(state, &request).await
+    } else {
+        state.faults.manage(request).await
+    }
+}
