@@ -11,6 +11,8 @@ test("an order arrives", { timeout: 120_000 }, async (t) => {
   const consumer = kafka.consumer({ groupId: "kitchen", maxWaitTimeInMs: 100 });
   const clients = [admin, producer, consumer];
   t.after(() => Promise.all(clients.map((client) => client.disconnect())).finally(() => container.stop()));
+  // This version of the module returns before the broker serves, whatever its wait strategy is.
+  await container.exec(["sh", "-c", "until /ottla-broker health; do sleep 0.1; done"]);
   await Promise.all(clients.map((client) => client.connect()));
 
   await admin.createTopics({ topics: [{ topic: "orders" }] });

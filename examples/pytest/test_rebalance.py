@@ -1,4 +1,5 @@
 import time
+from threading import Event
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -14,10 +15,15 @@ def test_orders_are_shipped_together(ottla_broker: ottla.Broker, mended: bool, s
     assert producer.flush(30) == 0
 
     parcel: list[object] = []
+    revoked = Event()
+
+    def drop_work(*_: object) -> None:
+        parcel.clear()  # The partition may go to another member.
+        revoked.set()
+
     settings = {"auto.offset.reset": "earliest", "enable.auto.commit": False, "heartbeat.interval.ms": 100}
     consumer = Consumer({**address, **settings, "group.id": "shipping"})
-    # The partition may go to another member, so unfinished work is dropped.
-    consumer.subscribe(["orders"], on_revoke=lambda *_: parcel.clear())
+    consumer.subscribe(["orders"], on_revoke=drop_work)
     deadline = time.monotonic() + 30
 
     def work() -> None:
@@ -30,7 +36,7 @@ def test_orders_are_shipped_together(ottla_broker: ottla.Broker, mended: bool, s
     while not parcel:
         work()
     ottla_broker.rebalance("shipping")
-    while parcel:
+    while not revoked.is_set():
         work()
     producer.produce("orders", b"milk")
     while b"milk" not in parcel:
