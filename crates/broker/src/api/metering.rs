@@ -43,7 +43,7 @@ pub(super) fn is_from_broker(
 }
 
 /// Brokers call themselves `broker-ID-PURPOSE`.
-fn is_id_of_broker(client_id: &str) -> bool {
+pub(super) fn is_id_of_broker(client_id: &str) -> bool {
     let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
     parts.is_some_and(|(id, _purpose)| id.parse::<u32>().is_ok())
 }

@@ -11,7 +11,7 @@ use ottla_protocol::wire::{Reader, Str};
 use ottla_transport::server::ConnectionInfo;
 
 use crate::api::dispatch::key_and_version;
-use crate::api::metering::is_from_broker;
+use crate::api::metering::{is_from_broker, is_id_of_broker};
 use crate::api::records::fetch_sessions::TopicRef;
 use crate::api::request::decode;
 use crate::api::state::State;
@@ -20,7 +20,7 @@ use crate::limits::DECODED_BYTES_MAX;
 
 /// The client id of whoever manages faults (`Fault::CLIENT_ID` in the client crate).
 const MANAGING_CLIENT_ID: &str = "ottla-faults";
-/// What that client sends before it gets to ManageFaults.
+/// What that client sends before it gets to ManageFaults. Brokers send these before a login has shown who they are.
 const CONNECTING: [ApiKey; 4] =
     [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::Metadata];
 
@@ -52,7 +52,7 @@ impl Matched {
         let client_id = header.client_id.as_deref().unwrap_or_default();
         let rules = state.faults.candidates(api, client_id);
         if rules.is_empty()
-            || client_id == MANAGING_CLIENT_ID && CONNECTING.contains(&api)
+            || CONNECTING.contains(&api) && (client_id == MANAGING_CLIENT_ID || is_id_of_broker(client_id))
             || is_from_broker(state, connection, api, Some(client_id))
             || state.authentication.refusal(connection, api).is_some()
         {

@@ -23,6 +23,7 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_test_support::InTime as _;
 use ottla_transport::client::{Client, ClientError, ClientOptions, RawConnection};
 
+use crate::tests::hardening::faults;
 use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, code, until};
 
 const SECURED: [&str; 4] = [
@@ -301,6 +302,19 @@ async fn a_user_who_fails_often_gets_slow_and_is_still_let_in() {
     let before = Instant::now();
     assert_eq!(log_in(&broker, PLAIN, "bob", "builder").await, "let in, 1 broker");
     assert!(before.elapsed() >= ottla_process::login_backoff::LOGIN_SPACING, "{:?}", before.elapsed());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_log_in_whatever_rules_of_faults_there_are() {
+    let broker = started(&[&AMONG_BROKERS[..], &["ottla.faults.enable=true"]].concat()).await;
+    faults::add(&broker.client, faults::error(ErrorCode::SaslAuthenticationFailed)).await;
+    for (client_id, is_let_in) in [("app", false), ("broker-2-faults", true)] {
+        let login = SaslLogin { mechanism: PLAIN, user: "broker".to_owned(), password: "x".to_owned() };
+        let (login, client_id) = (Some(login), Some(client_id.to_owned()));
+        let options = ClientOptions { login, client_id, ..ClientOptions::default() };
+        assert_eq!(Client::connect_with(broker.broker.addresses()[1], options).await.is_ok(), is_let_in);
+    }
     broker.stop().await;
 }
 
