@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_protocol::error_response::Request;
+use ottla_protocol::generated::produce::ProduceRequest;
 use ottla_protocol::generated::{ApiKey, ErrorCode, ResponseHeader};
 use ottla_protocol::wire::{Reader, Str, Subject, Writer};
 use ottla_transport::limits::RESPONSE_BYTES_MAX;
@@ -15,6 +16,7 @@ use super::matching::Matched;
 use super::split::{Failure, Split, split};
 use crate::api::call::{Call, InjectedError};
 use crate::api::dispatch::Dispatch;
+use crate::api::records::produce;
 use crate::api::state::State;
 use crate::faults::rule::{Action, Rule};
 use crate::limits::RESPONSE_ERRORS_MAX;
@@ -99,8 +101,12 @@ impl Injection {
         let closing = (!request.has_response()).then(|| format!("{}: {message}", code.name()));
         let topic = topic.as_deref();
         let id = topic.and_then(|topic| Some(call.state.image().topic_by_name(topic)?.id));
-        let split = split(&self.request, &Failure { topic, id, code, message: &message });
-        if let Some(Split { rest, complete }) = split {
+        let failure = Failure { topic, id, code, message: &message };
+        let produced = request.get::<ProduceRequest>().into_iter().flat_map(|produce| &produce.topic_data);
+        for refused in produced.filter(|it| failure.hits(&it.name, it.topic_id)) {
+            produce::note_injected(&call.state, refused, call.version, code);
+        }
+        if let Some(Split { rest, complete }) = split(&self.request, &failure) {
             let frame = [&self.request.frame[..self.request.body_at], &rest].concat();
             let reply = self.serve(frame.into(), None);
             if let Some(reason) = closing {

@@ -19,6 +19,13 @@ pub(super) struct Failure<'a> {
     pub message: &'a str,
 }
 
+impl Failure<'_> {
+    /// For a topic that a request names by either.
+    pub(super) fn hits(&self, name: &str, id: Uuid) -> bool {
+        self.topic.is_none_or(|topic| topic == name) || Some(id) == self.id
+    }
+}
+
 pub(super) struct Split {
     /// The body of the request without that topic.
     pub rest: Bytes,
@@ -28,8 +35,8 @@ pub(super) struct Split {
 
 /// `None` if the request fails as a whole: it names no other topic, or its API is not one that answers each topic by itself.
 pub(super) fn split(request: &Matched, failure: &Failure<'_>) -> Option<Split> {
-    let is_called = |name: &str| failure.topic.is_none_or(|topic| topic == name);
-    let is = |name: &str, id: Uuid| is_called(name) || Some(id) == failure.id;
+    let is = |name: &str, id: Uuid| failure.hits(name, id);
+    let is_called = |name: &str| is(name, Uuid::ZERO);
     macro_rules! lists {
         ($module:ident: $request:ident.$asked:ident, $response:ident.$answered:ident, $fails:expr) => {
             by_lists(
@@ -46,6 +53,8 @@ pub(super) fn split(request: &Matched, failure: &Failure<'_>) -> Option<Split> {
         ApiKey::Metadata if request.version() == 0 && request.named.topics.iter().all(|it| is_called(it)) => {
             None
         }
+        // No topic could carry the error.
+        ApiKey::Metadata if request.named.topics.is_empty() && request.named.topic_ids.is_empty() => None,
         // That is an error of the whole response (KIP-1102).
         ApiKey::Metadata if failure.code == ErrorCode::RebootstrapRequired => None,
         // Also without other topics, since clients ignore a response that names no brokers.

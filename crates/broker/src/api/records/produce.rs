@@ -483,6 +483,16 @@ fn note_refused(partition: &Partition, records: &Records, answer: &PartitionProd
     }
 }
 
+/// [`note_refused`] for the batches of a topic that a rule of faults has kept from the handler.
+pub(crate) fn note_injected(state: &State, topic: &TopicProduceData, version: i16, code: ErrorCode) {
+    let (known, now_ms) = (find_topic(state, &state.image(), topic, version), now_ms());
+    for data in &topic.partition_data {
+        if let Ok((_, partition)) = find_partition(state, &known, topic, data, now_ms) {
+            note_refused(partition, &data.records, &failed(code, None), now_ms);
+        }
+    }
+}
+
 /// Response for an appended batch. With acks=all also the commit to wait for, and the batch's producer.
 type AppendedPartition = (PartitionProduceResponse, Option<(PendingCommit, ProducerId)>);
 

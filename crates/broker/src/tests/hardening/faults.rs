@@ -18,7 +18,7 @@ use crate::faults::{ADD, CLEAR, LIST};
 use crate::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
 use crate::metrics::refusals::BudgetKind;
 use crate::tests::hardening::errors;
-use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until, versions_for};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until, versions_for};
 
 const INJECTED: ErrorCode = ErrorCode::NotEnoughReplicas;
 
@@ -119,8 +119,38 @@ async fn an_error_hits_its_topic_so_many_times_and_says_where_it_comes_from() {
     broker.stop().await;
 }
 
+/// A partition takes any sequence from a producer that it does not know, and would never miss the refused batch.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_closes_after_the_earlier_responses_and_before_the_later_requests() {
+async fn no_batch_of_a_new_producer_overtakes_one_that_got_an_error() {
+    let broker = with_topics().await;
+    for (topic, named) in [("a", Some("a".into())), ("b", None)] {
+        let rule = FaultRule { api: Some("produce".into()), topic: named, times: 1, ..error(INJECTED) };
+        add(&broker.client, rule).await;
+        let mut told = Vec::new();
+        for sequence in [0, 1, 0, 1] {
+            told.push(broker.produce(topic, numbered(sequence), -1).await);
+        }
+        let behind = code(ErrorCode::NotLeaderOrFollower);
+        assert_eq!(told, [(code(INJECTED), -1), (behind, -1), (NONE, 0), (NONE, 1)], "{topic}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_of_all_topics_fails_as_a_whole_or_is_not_hit() {
+    let broker = with_topics().await;
+    add(&broker.client, FaultRule { api: Some("metadata".into()), ..error(INJECTED) }).await;
+    let request = MetadataRequest { topics: None, ..Default::default() };
+    for (version, expected) in [(12, (NONE, true)), (13, (code(INJECTED), false))] {
+        let response: MetadataResponse = broker.client.call(&request, version).await.unwrap();
+        assert_eq!((response.error_code, !response.topics.is_empty()), expected, "{version}");
+    }
+    assert_eq!(manage(&broker.client, LIST).await, [1]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_closes_after_the_earlier_responses() {
     let broker = with_topics().await;
     let (to_a, to_b) = (records(&broker, &["a"], -1).await, records(&broker, &["b"], -1).await);
     for (action, expected) in [("disconnect", [0, 1]), ("lose-response", [1, 2])] {
