@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use ottla_protocol::error_response::Request;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
 use ottla_protocol::generated::manage_faults::FaultRule;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::wire::Message;
+use ottla_protocol::wire::{Message, Reader};
 
 use super::{Matrix, THERE, Target, requests, share_groups};
 use crate::faults::CLEAR;
@@ -41,7 +42,13 @@ impl Matrix<'_> {
         assert_eq!(added.error_code != NONE, NOT_OF_CLIENTS.contains(&api), "{}: {added:?}", api.name());
         let (first, last) = api.served_versions().unwrap();
         for version in (first..=last).filter(|_| added.error_code == NONE) {
-            let reply = self.client.call(&request(version, &self.there), version).await;
+            let request = request(version, &self.there);
+            // Such as Metadata for all topics. Another request has to stand for this version then.
+            if !Request::read(api, version, Reader::new(request.encode(version).unwrap())).unwrap().can_fail()
+            {
+                continue;
+            }
+            let reply = self.client.call(&request, version).await;
             let reply: R = reply.unwrap_or_else(|error| panic!("{} {version}: {error}", api.name()));
             let mut codes = BTreeSet::new();
             reply.error_codes(&mut |code| codes.extend((code != NONE).then_some(code)));
