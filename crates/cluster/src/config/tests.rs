@@ -35,7 +35,7 @@ fn every_key_of_kafka_is_there_once() {
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
-/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and seventeen of Ottla's own.
+/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and eighteen of Ottla's own.
 const BROKER_COUNT: usize = 386;
 
 #[test]
