@@ -71,9 +71,10 @@ fn page(root: &Path, name: &str) -> Result<String> {
         for path in names.iter().filter(|_| is_public(&item.vis)) {
             let name = path.rsplit("::").next().unwrap_or(path).to_owned();
             match path.strip_prefix("ottla_").and_then(|path| path.split_once("::")) {
-                Some((of, _)) => {
-                    others.entry(root.join("crates").join(of).join("src")).or_default().insert(name)
-                }
+                Some((of, _)) => others
+                    .entry(root.join("crates").join(of.replace('_', "-")).join("src"))
+                    .or_default()
+                    .insert(name),
                 None => page.exported.insert(name),
             };
         }
