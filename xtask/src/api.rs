@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use proc_macro2::{Span, TokenStream, TokenTree};
@@ -59,37 +59,49 @@ struct Page {
     entries: BTreeMap<String, Entry>,
 }
 
-fn page(root: &Path, name: &str) -> Result<String> {
-    let directory = root.join("crates").join(name).join("src");
-    let mut page = Page { exported: BTreeSet::new(), entries: BTreeMap::new() };
-    let mut others: BTreeMap<PathBuf, BTreeSet<String>> = BTreeMap::new();
-    let lib = fs::read_to_string(directory.join("lib.rs"))?;
-    for item in syn::parse_file(&lib)?.items {
-        let Item::Use(item) = item else { continue };
-        let mut names = Vec::new();
-        leaves(&item.tree, String::new(), &mut names);
-        for path in names.iter().filter(|_| is_public(&item.vis)) {
-            let name = path.rsplit("::").next().unwrap_or(path).to_owned();
-            match path.strip_prefix("ottla_").and_then(|path| path.split_once("::")) {
-                Some((of, _)) => others
-                    .entry(root.join("crates").join(of.replace('_', "-")).join("src"))
-                    .or_default()
-                    .insert(name),
-                None => page.exported.insert(name),
-            };
+/// The names that a crate exports, each with the crate that defines it.
+fn exports(root: &Path, of: &str) -> Result<BTreeMap<String, String>> {
+    let lib = root.join("crates").join(of).join("src/lib.rs");
+    let mut paths = Vec::new();
+    for item in syn::parse_file(&fs::read_to_string(&lib).with_context(|| lib.display().to_string())?)?.items
+    {
+        if let Item::Use(item) = item
+            && is_public(&item.vis)
+        {
+            leaves(&item.tree, String::new(), &mut paths);
         }
     }
-    page.add_all(&directory)?;
-    for (directory, names) in others {
-        let mut other = Page { exported: names, entries: BTreeMap::new() };
-        other.add_all(&directory)?;
-        page.entries.append(&mut other.entries);
+    let mut homes = BTreeMap::new();
+    for path in paths {
+        let name = path.rsplit("::").next().unwrap_or(&path).to_owned();
+        let home = match path.strip_prefix("ottla_").and_then(|path| path.split_once("::")) {
+            Some((other, _)) => {
+                let other = other.replace('_', "-");
+                exports(root, &other)?.remove(&name).unwrap_or(other)
+            }
+            None => of.to_owned(),
+        };
+        homes.insert(name, home);
+    }
+    Ok(homes)
+}
+
+fn page(root: &Path, name: &str) -> Result<String> {
+    let mut by_home: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (export, home) in exports(root, name)? {
+        by_home.entry(home).or_default().insert(export);
+    }
+    let mut entries = BTreeMap::new();
+    for (home, exported) in by_home {
+        let mut page = Page { exported, entries: BTreeMap::new() };
+        page.add_all(&root.join("crates").join(home).join("src"))?;
+        entries.append(&mut page.entries);
     }
     let mut out = format!(
         "# What programs see of ottla-{name}. Written by `make gen`, checked by `make check`.\n\
          # What the last release has (released-api.txt) stays until the major version rises (before 1.0: the minor one).\n"
     );
-    for entry in page.entries.values() {
+    for entry in entries.values() {
         out += &format!("\n{}\n", entry.title);
         entry.lines.iter().for_each(|line| out += &format!("    {line}\n"));
     }
