@@ -40,7 +40,10 @@ async fn registry(uri: Uri) -> (StatusCode, String) {
         ["config", _] => json!({"compatibilityLevel": "FULL"}),
         ["mode", _] => json!({"mode": "READONLY"}),
         _ => {
-            return (StatusCode::NOT_FOUND, json!({"error_code": 40402, "message": "None such."}).to_string());
+            return (
+                StatusCode::NOT_FOUND,
+                json!({"error_code": 40402, "message": "None such."}).to_string(),
+            );
         }
     };
     (StatusCode::OK, body.to_string())
