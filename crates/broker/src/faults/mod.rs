@@ -75,6 +75,11 @@ impl Faults {
         self.partitions.config.faults_enable
     }
 
+    /// Spent ones included.
+    pub(crate) fn rule_count(&self) -> usize {
+        self.book.borrow().rules.len()
+    }
+
     /// Whether any request may be hit.
     pub(crate) fn is_armed(&self) -> bool {
         self.is_armed.load(Ordering::Acquire)

@@ -50,6 +50,13 @@ impl Limit {
     pub(crate) const TRANSACTIONAL_IDS: Self = Self::refusing("transactional_ids", OF_TRANSACTIONS);
     pub(crate) const OPEN_TRANSACTIONS: Self = Self::refusing("open_transactions", OF_TRANSACTIONS);
     pub(crate) const REGISTRY_BODIES: Self = Self::refusing("registry_bodies", BY_MEMORY);
+    pub(crate) const REGISTRY_VERSIONS: Self =
+        Self::refusing("registry_versions", Some("ottla.registry.versions.max"));
+    pub(crate) const REGISTRY_SUBJECTS: Self =
+        Self::refusing("registry_subjects", Some("ottla.registry.subjects.max"));
+    pub(crate) const REGISTRY_BYTES: Self =
+        Self::refusing("registry_bytes", Some("ottla.registry.bytes.max"));
+    pub(crate) const FAULT_RULES: Self = Self::refusing("fault_rules", None);
     pub(crate) const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);
     pub(crate) const OBSERVED_CLOSED: Self = Self::forgetting("observed_closed_connections", BY_MEMORY);

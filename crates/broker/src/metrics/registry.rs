@@ -60,6 +60,11 @@ impl RegistryMetrics {
         self.counts().size = [size.schemas, size.subjects, size.bytes];
     }
 
+    /// Versions, subjects and bytes.
+    pub(crate) fn size(&self) -> [usize; 3] {
+        self.counts().size
+    }
+
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().expect("no code panics while it holds the counts")
     }

@@ -12,7 +12,7 @@ use ottla_transport::server::{Occupancy, Scarce, Server};
 use crate::api::state::State;
 use crate::clock::now_ms;
 use crate::config::effective;
-use crate::limits::METRICS_SERIES_MAX;
+use crate::limits::{FAULT_RULES_MAX, METRICS_SERIES_MAX};
 use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::cluster::replicas_behind;
 use crate::metrics::{ClusterView, DirectorySpace, LedPartition, LogSize, LogsView, NetworkView};
@@ -123,6 +123,20 @@ fn connect_budgets(state: &Arc<State>, server: &Server) {
     budgets.watch_part(Limit::QUOTAS, state, |state| {
         Level::of(state.image().client_quotas().bytes() as u64, QUOTAS_BYTES_MAX as u64)
     });
+    budgets.watch_part(Limit::FAULT_RULES, &state.faults, |faults| {
+        Level::of(faults.rule_count() as u64, FAULT_RULES_MAX as u64)
+    });
+    let limits = state.config.registry.limits;
+    let sizes = [
+        (Limit::REGISTRY_VERSIONS, limits.schemas),
+        (Limit::REGISTRY_SUBJECTS, limits.subjects),
+        (Limit::REGISTRY_BYTES, limits.bytes),
+    ];
+    for (index, (kind, most)) in sizes.into_iter().enumerate() {
+        budgets.watch_part(kind, state, move |state| {
+            Level::of(state.metrics.registry.size()[index] as u64, most as u64)
+        });
+    }
 }
 
 /// Sets the check whether this process is in sync. If it is a broker and a coordinator, both have to be.

@@ -106,10 +106,9 @@ async fn the_first_write_creates_a_protected_topic_and_one_that_is_made_anew_sta
     assert_eq!(http(&broker, "POST /subjects/a/versions", "", &schema("int")).await.1["id"], 1);
     assert_eq!(broker.delete(TOPIC).await, code(ErrorCode::TopicDeletionDisabled));
     assert_eq!(register(&broker, "b", "long").await.0, 422);
-    assert!(
-        exposition::text(&broker.shell.metrics)
-            .contains("ottla_registry_refusals_total{limit=\"subjects\"} 1")
-    );
+    let metrics = exposition::text(&broker.shell.metrics);
+    assert!(metrics.contains(r#"ottla_registry_refusals_total{limit="subjects"} 1"#));
+    assert!(metrics.contains(r#"ottla_budget_used{budget="registry_subjects"} 1"#));
 
     broker.configure(TOPIC, "ottla.deletion.protection", "false").await;
     assert_eq!(broker.delete(TOPIC).await, NONE);
