@@ -61,6 +61,20 @@ pub enum Bug {
     ShareLeaderNotFenced,
     /// A copy that sends batches again is told that they are committed because the leader has them.
     RepeatedCopyAnsweredEarly,
+    /// Local retention of a tiered topic removes segments that are not uploaded.
+    RemovedBeforeUpload,
+    /// A replica removes uploaded segments without having read the manifest itself.
+    RemovedUnconfirmed,
+    /// An upload is committed although a write to the bucket has failed.
+    FailedUploadCommitted,
+    /// The controller takes an upload from a deposed leader, or one that builds on an earlier manifest.
+    UploadNotFenced,
+    /// A sweep also removes the files of an upload that may still be committed.
+    SweepTakesPending,
+    /// A leader serves although its log does not continue what is uploaded.
+    BucketIgnored,
+    /// An object does not list the aborted transactions whose markers lie behind it.
+    CrossingAbortsForgotten,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -1,0 +1,1 @@
+//! The files of tiered topics in a bucket.
