@@ -172,7 +172,7 @@ impl crate::wire::Message for DescribeLogDirsResponse {
 }
 
 /// Part of `DescribeLogDirsResponse`.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct DescribeLogDirsPartition {
     /// (versions 0+)
     pub partition_index: i32,
@@ -182,8 +182,23 @@ pub struct DescribeLogDirsPartition {
     pub offset_lag: i64,
     /// Whether it is a future replica, which will replace the current one in another log directory. (versions 0+)
     pub is_future_key: bool,
+    /// Ottla only: bytes that the partition has in the bucket, the same on all replicas; -1 if it is not tiered. (versions 2+, tag 10000)
+    pub remote_bytes: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for DescribeLogDirsPartition {
+    fn default() -> Self {
+        Self {
+            partition_index: 0,
+            partition_size: 0,
+            offset_lag: 0,
+            is_future_key: false,
+            remote_bytes: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl DescribeLogDirsPartition {
@@ -194,7 +209,14 @@ impl DescribeLogDirsPartition {
         out.partition_size = r.i64();
         out.offset_lag = r.i64();
         out.is_future_key = r.bool();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.remote_bytes = r.i64(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -204,7 +226,13 @@ impl DescribeLogDirsPartition {
         w.i64(self.partition_size);
         w.i64(self.offset_lag);
         w.bool(self.is_future_key);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.remote_bytes != -1 {
+                w.tag(10000, |w| {
+                    w.i64(self.remote_bytes);
+                });
+            }
+        });
     }
 }
 

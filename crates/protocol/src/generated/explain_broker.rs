@@ -165,6 +165,10 @@ pub struct ExplainBrokerResponse {
     pub budgets: Vec<ExplainedBudget>,
     /// Those that the caller may describe. (versions 0+)
     pub closed_topics: Vec<ClosedTopic>,
+    /// The broker's `ottla.remote.storage`; null if it has none, or the caller may not describe the cluster. (versions 0+, tag 0, nullable in 0+)
+    pub remote_storage: Option<Str>,
+    /// Why the broker cannot use its bucket; null if it can, or the caller may not describe the cluster. (versions 0+, tag 1, nullable in 0+)
+    pub remote_storage_problem: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -185,7 +189,15 @@ impl ExplainBrokerResponse {
         out.writers = r.array(22, |r| ExplainedWriter::read(r, version));
         out.budgets = r.array(28, |r| ExplainedBudget::read(r, version));
         out.closed_topics = r.array(3, |r| ClosedTopic::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.remote_storage = r.nullable_str(),
+                1 => out.remote_storage_problem = r.nullable_str(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -203,7 +215,18 @@ impl ExplainBrokerResponse {
         w.array(&self.writers, |w, x| x.write(w, version));
         w.array(&self.budgets, |w, x| x.write(w, version));
         w.array(&self.closed_topics, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.remote_storage.is_some() {
+                w.tag(0, |w| {
+                    w.nullable_str(&self.remote_storage);
+                });
+            }
+            if self.remote_storage_problem.is_some() {
+                w.tag(1, |w| {
+                    w.nullable_str(&self.remote_storage_problem);
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.

@@ -665,6 +665,10 @@ pub struct PartitionData {
     pub leader_end_offset: i64,
     /// Ottla only: a producer snapshot of what the leader has deleted, for a follower that has nothing behind that. (versions 12+, tag 10001)
     pub start_producers: Bytes,
+    /// Ottla only, for followers: where the log on the leader's disk starts, if the partition is tiered; otherwise -1. (versions 12+, tag 10002)
+    pub local_start_offset: i64,
+    /// Ottla only, for followers: end of the committed uploads, as the leader knows it; -1 if there are none. (versions 12+, tag 10003)
+    pub uploaded_end_offset: i64,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -688,6 +692,8 @@ impl Default for PartitionData {
             snapshot_id: SnapshotId::default(),
             leader_end_offset: -1,
             start_producers: Bytes::new(),
+            local_start_offset: -1,
+            uploaded_end_offset: -1,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -719,6 +725,8 @@ impl PartitionData {
                 2 => out.snapshot_id = SnapshotId::read(r, version),
                 10000 => out.leader_end_offset = r.i64(),
                 10001 => out.start_producers = r.bytes(),
+                10002 => out.local_start_offset = r.i64(),
+                10003 => out.uploaded_end_offset = r.i64(),
                 _ => return false,
             }
             true
@@ -765,6 +773,16 @@ impl PartitionData {
             if !self.start_producers.is_empty() {
                 w.tag(10001, |w| {
                     w.bytes(&self.start_producers);
+                });
+            }
+            if self.local_start_offset != -1 {
+                w.tag(10002, |w| {
+                    w.i64(self.local_start_offset);
+                });
+            }
+            if self.uploaded_end_offset != -1 {
+                w.tag(10003, |w| {
+                    w.i64(self.uploaded_end_offset);
                 });
             }
         });

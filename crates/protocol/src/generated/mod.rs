@@ -15,6 +15,7 @@ pub mod alter_partition;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_share_group_offsets;
+pub mod alter_tiers;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod append_batches;
@@ -300,6 +301,8 @@ pub enum ApiKey {
     CallRegistry = 1017,
     /// Adds, lists and removes the rules by which brokers fail requests on purpose, and starts events, where `ottla.faults.enable` is set. Any broker takes it. Brokers also use it to count requests together.
     ManageFaults = 1018,
+    /// Commits uploads and raises the log start of tiered partitions. Sent by their leaders to the controller.
+    AlterTiers = 1019,
 }
 
 impl ApiKey {
@@ -400,6 +403,7 @@ impl ApiKey {
         Self::ExplainBroker,
         Self::CallRegistry,
         Self::ManageFaults,
+        Self::AlterTiers,
     ];
 
     /// The API with this key, if it is defined.
@@ -501,6 +505,7 @@ impl ApiKey {
             1016 => Self::ExplainBroker,
             1017 => Self::CallRegistry,
             1018 => Self::ManageFaults,
+            1019 => Self::AlterTiers,
             _ => return None,
         })
     }
@@ -610,6 +615,7 @@ impl ApiKey {
             Self::ExplainBroker => "ExplainBroker",
             Self::CallRegistry => "CallRegistry",
             Self::ManageFaults => "ManageFaults",
+            Self::AlterTiers => "AlterTiers",
         }
     }
 
@@ -712,6 +718,7 @@ impl ApiKey {
             Self::ExplainBroker => Some((0, 0)),
             Self::CallRegistry => Some((0, 0)),
             Self::ManageFaults => Some((0, 0)),
+            Self::AlterTiers => None,
         }
     }
 
@@ -814,6 +821,7 @@ impl ApiKey {
             Self::ExplainBroker => Some((0, 0)),
             Self::CallRegistry => Some((0, 0)),
             Self::ManageFaults => Some((0, 0)),
+            Self::AlterTiers => None,
         }
     }
 
@@ -916,6 +924,7 @@ impl ApiKey {
             Self::ExplainBroker => (0, 0),
             Self::CallRegistry => (0, 0),
             Self::ManageFaults => (0, 0),
+            Self::AlterTiers => (0, 0),
         }
     }
 
@@ -1018,6 +1027,7 @@ impl ApiKey {
             Self::ExplainBroker => Some(0),
             Self::CallRegistry => Some(0),
             Self::ManageFaults => Some(0),
+            Self::AlterTiers => Some(0),
         }
     }
 

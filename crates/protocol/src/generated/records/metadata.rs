@@ -1794,3 +1794,228 @@ impl crate::wire::Message for TopicCopyRecord {
         self.write(w, version);
     }
 }
+
+/// Ottla only: tiering was switched on or off for a topic. Either way nothing is uploaded, and the tier that the topic had is retired.
+///
+/// metadata 1001, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct TopicTierRecord {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// Rises each time that tiering is switched on; part of the name of the topic's directory in the bucket. (versions 0+)
+    pub generation: i32,
+    /// (versions 0+)
+    pub enabled: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl TopicTierRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.generation = r.i32();
+        out.enabled = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.set_flexible(true);
+        w.uuid(&self.topic_id);
+        w.i32(self.generation);
+        w.bool(self.enabled);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for TopicTierRecord {
+    const NAME: &'static str = "TopicTierRecord";
+    const KEY: Option<i16> = Some(1001);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}
+
+/// Ottla only: replaces all that is known of what a partition has in the bucket.
+///
+/// metadata 1002, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct PartitionTierRecord {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// (versions 0+)
+    pub partition_id: i32,
+    /// Records below it are deleted, in both tiers. (versions 0+)
+    pub log_start_offset: i64,
+    /// Null before the first upload. (versions 0+, nullable in 0+)
+    pub manifest: Option<CommittedManifest>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl PartitionTierRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.partition_id = r.i32();
+        out.log_start_offset = r.i64();
+        out.manifest = r.nullable_struct(|r| CommittedManifest::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.set_flexible(true);
+        w.uuid(&self.topic_id);
+        w.i32(self.partition_id);
+        w.i64(self.log_start_offset);
+        w.nullable_struct(&self.manifest, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for PartitionTierRecord {
+    const NAME: &'static str = "PartitionTierRecord";
+    const KEY: Option<i16> = Some(1002);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}
+
+/// Part of `PartitionTierRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct CommittedManifest {
+    /// Rises with each commit. With the next two fields, it names the manifest. (versions 0+)
+    pub revision: i64,
+    /// Of the leader that has written it. (versions 0+)
+    pub leader_epoch: i32,
+    /// Chosen at random for each attempt. (versions 0+)
+    pub nonce: i64,
+    /// The log start that the manifest has. (versions 0+)
+    pub start_offset: i64,
+    /// End of what is uploaded (exclusive). (versions 0+)
+    pub end_offset: i64,
+    /// Leader epoch of the last uploaded batch. (versions 0+)
+    pub end_epoch: i32,
+    /// Of the batches in all its objects. (versions 0+)
+    pub bytes: i64,
+    /// Where its oldest object ends. (versions 0+)
+    pub oldest_end_offset: i64,
+    /// The time from which that object's retention counts. (versions 0+)
+    pub oldest_timestamp_ms: i64,
+    /// Of the batches in that object; 0 if there is none. (versions 0+)
+    pub oldest_bytes: i64,
+    /// Whether objects that were dropped may still be in the bucket. (versions 0+)
+    pub has_garbage: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl CommittedManifest {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.revision = r.i64();
+        out.leader_epoch = r.i32();
+        out.nonce = r.i64();
+        out.start_offset = r.i64();
+        out.end_offset = r.i64();
+        out.end_epoch = r.i32();
+        out.bytes = r.i64();
+        out.oldest_end_offset = r.i64();
+        out.oldest_timestamp_ms = r.i64();
+        out.oldest_bytes = r.i64();
+        out.has_garbage = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i64(self.revision);
+        w.i32(self.leader_epoch);
+        w.i64(self.nonce);
+        w.i64(self.start_offset);
+        w.i64(self.end_offset);
+        w.i32(self.end_epoch);
+        w.i64(self.bytes);
+        w.i64(self.oldest_end_offset);
+        w.i64(self.oldest_timestamp_ms);
+        w.i64(self.oldest_bytes);
+        w.bool(self.has_garbage);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Ottla only: about the directory in the bucket of a topic that was deleted, or whose tiering was switched off.
+///
+/// metadata 1003, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct RetiredTierRecord {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// (versions 0+)
+    pub generation: i32,
+    /// Whether nothing is left of it, so that it is forgotten. Only snapshots have records without this. (versions 0+)
+    pub emptied: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl RetiredTierRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.generation = r.i32();
+        out.emptied = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.set_flexible(true);
+        w.uuid(&self.topic_id);
+        w.i32(self.generation);
+        w.bool(self.emptied);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for RetiredTierRecord {
+    const NAME: &'static str = "RetiredTierRecord";
+    const KEY: Option<i16> = Some(1003);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}

@@ -28,16 +28,14 @@ pub(super) static DESCRIBE_LOG_DIRS_REQUEST: Schema = Schema {
 };
 
 static DESCRIBE_LOG_DIRS_PARTITION: StructSchema = StructSchema {
-    name: "DescribeLogDirsPartition",
-    fields: &[
-        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("PartitionSize", Type::Int64, 0, i16::MAX),
-        FieldSchema::new("OffsetLag", Type::Int64, 0, i16::MAX)
-            .about("How many offsets the replica is behind."),
-        FieldSchema::new("IsFutureKey", Type::Bool, 0, i16::MAX).about(
-            "Whether it is a future replica, which will replace the current one in another log directory.",
-        ),
-    ],
+name: "DescribeLogDirsPartition",
+fields: &[
+FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+FieldSchema::new("PartitionSize", Type::Int64, 0, i16::MAX),
+FieldSchema::new("OffsetLag", Type::Int64, 0, i16::MAX).about("How many offsets the replica is behind."),
+FieldSchema::new("IsFutureKey", Type::Bool, 0, i16::MAX).about("Whether it is a future replica, which will replace the current one in another log directory."),
+FieldSchema::new("RemoteBytes", Type::Int64, 2, i16::MAX).tag(10000, 2, i16::MAX).default("-1").ignorable().about("Ottla only: bytes that the partition has in the bucket, the same on all replicas; -1 if it is not tiered."),
+],
 };
 
 static DESCRIBE_LOG_DIRS_TOPIC: StructSchema = StructSchema {

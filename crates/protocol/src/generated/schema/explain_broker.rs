@@ -148,6 +148,8 @@ FieldSchema::new("Errors", Type::Struct(&EXPLAINED_ERROR), 0, i16::MAX).array().
 FieldSchema::new("Writers", Type::Struct(&EXPLAINED_WRITER), 0, i16::MAX).array().about("The most recent first."),
 FieldSchema::new("Budgets", Type::Struct(&EXPLAINED_BUDGET), 0, i16::MAX).array(),
 FieldSchema::new("ClosedTopics", Type::Struct(&CLOSED_TOPIC), 0, i16::MAX).array().about("Those that the caller may describe."),
+FieldSchema::new("RemoteStorage", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(0, 0, i16::MAX).default("null").about("The broker's `ottla.remote.storage`; null if it has none, or the caller may not describe the cluster."),
+FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(1, 0, i16::MAX).default("null").about("Why the broker cannot use its bucket; null if it can, or the caller may not describe the cluster."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

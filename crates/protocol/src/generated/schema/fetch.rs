@@ -170,6 +170,8 @@ FieldSchema::new("CurrentLeader", Type::Struct(&LEADER_ID_AND_EPOCH), 12, i16::M
 FieldSchema::new("SnapshotId", Type::Struct(&SNAPSHOT_ID), 12, i16::MAX).tag(2, 12, i16::MAX).about("Snapshot to fetch instead, if the metadata log starts after the fetch offset."),
 FieldSchema::new("LeaderEndOffset", Type::Int64, 12, i16::MAX).tag(10000, 12, i16::MAX).default("-1").about("Ottla only: end offset of the leader's log, if the follower's fetch offset is out of range; otherwise -1."),
 FieldSchema::new("StartProducers", Type::Bytes, 12, i16::MAX).tag(10001, 12, i16::MAX).about("Ottla only: a producer snapshot of what the leader has deleted, for a follower that has nothing behind that."),
+FieldSchema::new("LocalStartOffset", Type::Int64, 12, i16::MAX).tag(10002, 12, i16::MAX).default("-1").about("Ottla only, for followers: where the log on the leader's disk starts, if the partition is tiered; otherwise -1."),
+FieldSchema::new("UploadedEndOffset", Type::Int64, 12, i16::MAX).tag(10003, 12, i16::MAX).default("-1").about("Ottla only, for followers: end of the committed uploads, as the leader knows it; -1 if there are none."),
 FieldSchema::new("AbortedTransactions", Type::Struct(&ABORTED_TRANSACTION), 4, i16::MAX).array().nullable(4, i16::MAX).default("null").ignorable().about("Aborted transactions with records in the response; null with read_uncommitted."),
 FieldSchema::new("PreferredReadReplica", Type::Int32, 11, i16::MAX).default("-1").is("brokerId").about("Replica from which the consumer should fetch instead; -1 for none."),
 FieldSchema::new("Records", Type::Records, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Whole record batches; the last one may be truncated."),

@@ -14,6 +14,7 @@ mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
+mod alter_tiers;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod append_batches;
@@ -133,6 +134,8 @@ pub static ALL: &[&Schema] = &[
     &alter_replica_log_dirs::ALTER_REPLICA_LOG_DIRS_RESPONSE,
     &alter_share_group_offsets::ALTER_SHARE_GROUP_OFFSETS_REQUEST,
     &alter_share_group_offsets::ALTER_SHARE_GROUP_OFFSETS_RESPONSE,
+    &alter_tiers::ALTER_TIERS_REQUEST,
+    &alter_tiers::ALTER_TIERS_RESPONSE,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_REQUEST,
     &alter_user_scram_credentials::ALTER_USER_SCRAM_CREDENTIALS_RESPONSE,
     &api_versions::API_VERSIONS_REQUEST,
@@ -313,6 +316,9 @@ pub static ALL: &[&Schema] = &[
     &records_metadata::REGISTER_CONTROLLER_RECORD,
     &records_metadata::CLEAR_ELR_RECORD,
     &records_metadata::TOPIC_COPY_RECORD,
+    &records_metadata::TOPIC_TIER_RECORD,
+    &records_metadata::PARTITION_TIER_RECORD,
+    &records_metadata::RETIRED_TIER_RECORD,
     &records_ottla::RAFT_LOG_ENTRY,
     &records_ottla::METADATA_SNAPSHOT_HEADER,
     &records_quorum::QUORUM_STATE_DATA,

@@ -551,3 +551,79 @@ pub(super) static TOPIC_COPY_RECORD: Schema = Schema {
     recode: recode::<crate::generated::records::metadata::TopicCopyRecord>,
     decode: decode::<crate::generated::records::metadata::TopicCopyRecord>,
 };
+
+pub(super) static TOPIC_TIER_RECORD: Schema = Schema {
+name: "TopicTierRecord",
+kind: Kind::Metadata,
+key: Some(1001),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Ottla only: tiering was switched on or off for a topic. Either way nothing is uploaded, and the tier that the topic had is retired.",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Generation", Type::Int32, 0, i16::MAX).about("Rises each time that tiering is switched on; part of the name of the topic's directory in the bucket."),
+FieldSchema::new("Enabled", Type::Bool, 0, i16::MAX),
+],
+recode: recode::<crate::generated::records::metadata::TopicTierRecord>,
+decode: decode::<crate::generated::records::metadata::TopicTierRecord>,
+};
+
+static COMMITTED_MANIFEST: StructSchema = StructSchema {
+    name: "CommittedManifest",
+    fields: &[
+        FieldSchema::new("Revision", Type::Int64, 0, i16::MAX)
+            .about("Rises with each commit. With the next two fields, it names the manifest."),
+        FieldSchema::new("LeaderEpoch", Type::Int32, 0, i16::MAX).about("Of the leader that has written it."),
+        FieldSchema::new("Nonce", Type::Int64, 0, i16::MAX).about("Chosen at random for each attempt."),
+        FieldSchema::new("StartOffset", Type::Int64, 0, i16::MAX)
+            .about("The log start that the manifest has."),
+        FieldSchema::new("EndOffset", Type::Int64, 0, i16::MAX).about("End of what is uploaded (exclusive)."),
+        FieldSchema::new("EndEpoch", Type::Int32, 0, i16::MAX)
+            .about("Leader epoch of the last uploaded batch."),
+        FieldSchema::new("Bytes", Type::Int64, 0, i16::MAX).about("Of the batches in all its objects."),
+        FieldSchema::new("OldestEndOffset", Type::Int64, 0, i16::MAX).about("Where its oldest object ends."),
+        FieldSchema::new("OldestTimestampMs", Type::Int64, 0, i16::MAX)
+            .about("The time from which that object's retention counts."),
+        FieldSchema::new("OldestBytes", Type::Int64, 0, i16::MAX)
+            .about("Of the batches in that object; 0 if there is none."),
+        FieldSchema::new("HasGarbage", Type::Bool, 0, i16::MAX)
+            .about("Whether objects that were dropped may still be in the bucket."),
+    ],
+};
+
+pub(super) static PARTITION_TIER_RECORD: Schema = Schema {
+    name: "PartitionTierRecord",
+    kind: Kind::Metadata,
+    key: Some(1002),
+    versions: Versions { min: 0, max: 0 },
+    flexible_since: Some(0),
+    description: "Ottla only: replaces all that is known of what a partition has in the bucket.",
+    fields: &[
+        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+        FieldSchema::new("PartitionId", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("LogStartOffset", Type::Int64, 0, i16::MAX)
+            .about("Records below it are deleted, in both tiers."),
+        FieldSchema::new("Manifest", Type::Struct(&COMMITTED_MANIFEST), 0, i16::MAX)
+            .nullable(0, i16::MAX)
+            .default("null")
+            .about("Null before the first upload."),
+    ],
+    recode: recode::<crate::generated::records::metadata::PartitionTierRecord>,
+    decode: decode::<crate::generated::records::metadata::PartitionTierRecord>,
+};
+
+pub(super) static RETIRED_TIER_RECORD: Schema = Schema {
+name: "RetiredTierRecord",
+kind: Kind::Metadata,
+key: Some(1003),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Ottla only: about the directory in the bucket of a topic that was deleted, or whose tiering was switched off.",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Generation", Type::Int32, 0, i16::MAX),
+FieldSchema::new("Emptied", Type::Bool, 0, i16::MAX).about("Whether nothing is left of it, so that it is forgotten. Only snapshots have records without this."),
+],
+recode: recode::<crate::generated::records::metadata::RetiredTierRecord>,
+decode: decode::<crate::generated::records::metadata::RetiredTierRecord>,
+};
