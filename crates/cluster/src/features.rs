@@ -40,12 +40,16 @@ pub const COPIES_LEVEL: i16 = 8;
 /// From this level on topics can be protected from deletion, and validate records against schemas. A node that does not know these settings
 /// would delete the topic, or append anything.
 pub const SCHEMAS_LEVEL: i16 = 9;
+/// From this level on topics can be tiered. A node that does not know the records of tiers cannot apply the log.
+pub const TIERING_LEVEL: i16 = 9;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// A broker that lists this feature enforces access control entries for networks, and for every spelling of an address. It is never
 /// finalized either.
 pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
+/// A broker that lists this feature has a bucket for tiered topics. It is never finalized either.
+pub const REMOTE_STORAGE_FEATURE: &str = "ottla.remote.storage";
 
 /// Kafka's features that clients look for, each with its level here and the level of [`OTTLA_FEATURE`] from which it is on. They are
 /// derived, and never stored: a node refuses metadata with a feature that it does not know.

@@ -19,5 +19,6 @@ pub mod share;
 mod state_record;
 #[cfg(test)]
 mod testing;
+pub mod tiering;
 mod timers;
 pub mod transactions;

@@ -15,6 +15,7 @@ use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPar
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use ottla_protocol::generated::alter_tiers::{AlterTiersRequest, AlterTiersResponse};
 use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
@@ -319,6 +320,16 @@ impl ControllerRequest for AlterPartitionRequest {
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterPartitionResponse> {
         scope.controller.alter_partition(self)
+    }
+}
+
+impl ControllerRequest for AlterTiersRequest {
+    type Response = AlterTiersResponse;
+    // Only a committed upload lets a full disk remove segments.
+    const RULES: Rules = Rules { may_repeat: true, frees_space: true, ..Rules::NONE };
+
+    fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterTiersResponse> {
+        scope.controller.alter_tiers(self)
     }
 }
 

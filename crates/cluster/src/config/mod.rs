@@ -28,7 +28,15 @@ pub const DELETION_PROTECTION: &str = "ottla.deletion.protection";
 /// Whether the values that are set on a topic protect it from deletion. No broker key provides a default.
 #[must_use]
 pub fn is_protected(set: &ConfigMap) -> bool {
-    set.get(DELETION_PROTECTION).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    is_set(set, DELETION_PROTECTION)
+}
+
+/// The topic key that switches tiering on. No broker key provides a default.
+pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
+
+/// Whether the key is among the values, as `true`.
+pub(crate) fn is_set(set: &ConfigMap, key: &str) -> bool {
+    set.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// The topic key of that name.

@@ -4,11 +4,17 @@ use super::key::Key;
 use super::resolve::{ConfigMap, Layers};
 use super::schema_validation::SchemaValidation;
 use super::value::{ConfigError, parse_list};
-use super::{topic_key, topic_keys};
+use super::{REMOTE_STORAGE_ENABLE, is_set, topic_key, topic_keys};
 use crate::features::OTTLA_FEATURE;
 use crate::replica::Durability;
+use crate::tiering::TierSettings;
 
 const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+const COPY_DISABLE: &str = "remote.log.copy.disable";
+/// The value of a local retention that is the same as the total one.
+const LIKE_TOTAL: i64 = -2;
+/// The value of a lag of copies that is the same as the local retention.
+const LIKE_LOCAL: i64 = -1;
 
 /// `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -89,6 +95,12 @@ pub struct TopicConfig {
     pub durability: Durability,
     /// `ottla.schema.validation` and the keys that begin with `confluent.`
     pub schema_validation: Option<SchemaValidation>,
+    /// `local.retention.ms`, with -2 replaced by `retention.ms`. It only counts for tiered topics, and there with any `cleanup.policy`.
+    pub local_retention_ms: Option<i64>,
+    /// `local.retention.bytes`, likewise
+    pub local_retention_bytes: Option<i64>,
+    /// Only counts for tiered topics, which the metadata image names.
+    pub tier: TierSettings,
 }
 
 impl TopicConfig {
@@ -96,11 +108,15 @@ impl TopicConfig {
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let values = Values(layers);
+        let mut cleanup_policy = values.cleanup_policy();
+        // A broker's default may have changed since the topic's values were checked.
+        cleanup_policy.compact &= !is_set(layers.resource, REMOTE_STORAGE_ENABLE);
+        let (time, size) = (values.retention("ms"), values.retention("bytes"));
         Self {
-            cleanup_policy: values.cleanup_policy(),
+            cleanup_policy,
             compression: values.compression(),
-            retention_ms: not_negative(values.long("retention.ms")),
-            retention_bytes: not_negative(values.long("retention.bytes")),
+            retention_ms: not_negative(time.total),
+            retention_bytes: not_negative(size.total),
             segment_bytes: values.int("segment.bytes"),
             segment_ms: values.long("segment.ms"),
             segment_jitter_ms: values.long("segment.jitter.ms"),
@@ -124,7 +140,50 @@ impl TopicConfig {
                 .eq_ignore_ascii_case("true"),
             durability: values.durability(),
             schema_validation: SchemaValidation::resolve(|name| values.text(name)),
+            local_retention_ms: not_negative(time.local),
+            local_retention_bytes: not_negative(size.local),
+            tier: TierSettings {
+                retention_ms: if cleanup_policy.delete { time.total } else { -1 },
+                retention_bytes: if cleanup_policy.delete { size.total } else { -1 },
+                copy_lag_ms: time.copy_lag,
+                copy_lag_bytes: size.copy_lag,
+                file_delete_delay_ms: values.long("file.delete.delay.ms"),
+                is_copy_disabled: is_set(layers.resource, COPY_DISABLE),
+            },
         }
+    }
+
+    /// Checks the effective values of a tiered topic, as Kafka does. Other topics may have any, as they could in earlier releases.
+    pub(crate) fn validate_tiered(layers: &Layers<'_>) -> Result<(), ConfigError> {
+        let values = Values(layers);
+        if values.cleanup_policy().compact {
+            let text = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.";
+            return Err(ConfigError(text.to_owned()));
+        }
+        for unit in ["bytes", "ms"] {
+            let Retention { total, local, copy_lag } = values.retention(unit);
+            let exceeds = |value, limit| limit >= 0 && (value < 0 || value > limit);
+            let text = if exceeds(local, total) {
+                format!(
+                    "Invalid value {local} for configuration local.retention.{unit}: Value must not be more than retention.{unit} \
+                     property value: {total}"
+                )
+            } else if exceeds(copy_lag, local) {
+                format!(
+                    "Invalid value {copy_lag} for configuration remote.copy.lag.{unit}: Value must not exceed \
+                     local.retention.{unit} (effective value: {local})"
+                )
+            } else if local != total && is_set(layers.resource, COPY_DISABLE) {
+                format!(
+                    "When {COPY_DISABLE} is true, local.retention.{unit} ({local}) must be -2 or equal to retention.{unit} ({total}), \
+                     because nothing more is copied to the remote storage."
+                )
+            } else {
+                continue;
+            };
+            return Err(ConfigError(text));
+        }
+        Ok(())
     }
 
     /// The valid values to store in a cluster at this `level` of `ottla.version`. Keys that some node may not know are refused. Their
@@ -169,6 +228,13 @@ impl TopicConfig {
     }
 }
 
+/// The limits in one unit, with the values that refer to another limit replaced. -1 is no limit.
+struct Retention {
+    total: i64,
+    local: i64,
+    copy_lag: i64,
+}
+
 struct Values<'a>(&'a Layers<'a>);
 
 impl Values<'_> {
@@ -191,6 +257,14 @@ impl Values<'_> {
 
     fn int(&self, name: &str) -> i32 {
         self.text(name).parse().expect("a value that passed validation, or a default, is a number")
+    }
+
+    fn retention(&self, unit: &str) -> Retention {
+        let total = self.long(&format!("retention.{unit}")).max(-1);
+        let local = self.long(&format!("local.retention.{unit}"));
+        let local = if local == LIKE_TOTAL { total } else { local };
+        let copy_lag = self.long(&format!("remote.copy.lag.{unit}"));
+        Retention { total, local, copy_lag: if copy_lag == LIKE_LOCAL { local } else { copy_lag } }
     }
 
     fn cleanup_policy(&self) -> CleanupPolicy {

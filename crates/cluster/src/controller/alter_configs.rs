@@ -148,19 +148,21 @@ impl Controller<'_> {
             self.change(&resource, change, &mut after)?;
         }
         let more = settings_growth(name, before, &after)?;
+        let mut switch = None;
         if let Resource::Topic(topic) = &resource {
             after = TopicConfig::storable(after, self.image.feature(OTTLA_FEATURE))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
             self.check_protection(topic, before, &after)?;
-            let owner = self.image.topic_by_name(topic).and_then(|topic| topic.owner.as_deref());
-            self.check_settings_quota(topic, owner, more)?;
+            let image = self.image.topic_by_name(topic).expect("only a topic that exists is alterable");
+            self.check_settings_quota(topic, image.owner.as_deref(), more)?;
+            switch = self.switch_tier(image, &after)?;
         }
         if let Resource::Group(_) = &resource {
             self.topic_layers(&after)
                 .validate_group(before)
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
         }
-        Ok(difference(&resource, before, &after))
+        Ok(difference(&resource, before, &after).into_iter().chain(switch).collect())
     }
 
     /// A protected topic keeps its records from retention, if it has done so: a week is the default, which would purge it at once.

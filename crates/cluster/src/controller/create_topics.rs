@@ -12,6 +12,7 @@ use ottla_protocol::wire::Str;
 
 use super::placement::{new_partition, place, validate_assignment};
 use super::quota::{RequestBudget, settings_growth};
+use super::tier_switch::first_tier_record;
 use super::{
     Context, Controller, INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, Outcome, Refusal, code_and_message,
     named_twice, new_topic_id, validate_topic_name,
@@ -94,6 +95,7 @@ impl Controller<'_> {
     ) -> Result<PlannedTopic, Refusal> {
         self.check_name(&topic.name)?;
         let configs = topic_configs(topic, self.image.feature(OTTLA_FEATURE))?;
+        let is_tiered = self.check_new_tier(&topic.name, &configs)?;
         let replicas = if topic.assignments.is_empty() {
             self.automatic(topic, partitions_left, context)?
         } else {
@@ -121,6 +123,7 @@ impl Controller<'_> {
         }));
         let numbered = (0i32..).zip(&replicas);
         records.extend(numbered.map(|(n, replicas)| new_partition(&self.image, id, n, replicas).into()));
+        records.extend(is_tiered.then(|| first_tier_record(id)));
         let result = CreatableTopicResult {
             name: topic.name.detached(),
             topic_id: id,

@@ -64,6 +64,9 @@ impl MetadataImage {
                 delta.client_quotas_changed = true;
             }
             MetadataRecord::TopicCopy(record) => self.set_copy(record, delta)?,
+            MetadataRecord::TopicTier(record) => self.set_topic_tier(record, delta)?,
+            MetadataRecord::PartitionTier(record) => self.set_partition_tier(record, delta)?,
+            MetadataRecord::RetiredTier(record) => self.set_retired_tier(record),
             MetadataRecord::NoOp(_) => {}
         }
         Ok(())
@@ -150,6 +153,7 @@ impl MetadataImage {
             owner,
             hashed_as_kafka: record.hashed_as_kafka,
             copy: None,
+            tier: None,
             partitions: Vec::new(),
         };
         self.topics.insert_mut(record.topic_id, Arc::new(topic));
@@ -238,6 +242,7 @@ impl MetadataImage {
         let topic = removed.ok_or_else(|| ApplyError(format!("there is no topic {id}")))?;
         self.topics.remove_mut(&id);
         self.names.remove_mut(&topic.name);
+        self.retire_tier(id, topic.tier_generation());
         if let Some(spelling) = collision_key(&topic.name) {
             self.spellings.remove_mut(&spelling);
         }

@@ -14,7 +14,8 @@ pub struct MetadataDelta {
     pub topics_created: BTreeSet<Uuid>,
     /// Deleted topics, in their last state.
     pub topics_removed: BTreeMap<Uuid, Arc<TopicImage>>,
-    /// New or changed partitions of existing topics, and all partitions of a topic whose copy has changed.
+    /// New or changed partitions of existing topics, and all partitions of a topic whose copy has changed, or whose tiering was
+    /// switched on or off.
     pub partitions_changed: BTreeSet<(Uuid, i32)>,
     /// Brokers that were registered, changed or unregistered.
     pub brokers_changed: BTreeSet<BrokerId>,

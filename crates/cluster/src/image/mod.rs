@@ -7,13 +7,14 @@ mod copy;
 mod delta;
 mod record;
 mod snapshot;
+mod tier;
 mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::acl::Acls;
 use crate::config::{ConfigMap, Layers};
@@ -27,6 +28,8 @@ pub use apply::ApplyError;
 pub use copy::TopicCopy;
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
+pub use tier::{PartitionTier, Uploaded};
+pub(crate) use tier::{retired_tier_record, topic_tier_record};
 pub(crate) use usage::{TopicUsage, Usage, copy_bytes, settings_bytes};
 
 /// Everything the metadata log says up to [`MetadataImage::index`].
@@ -47,6 +50,8 @@ pub struct MetadataImage {
     users: Arc<Users>,
     client_quotas: Arc<ClientQuotas>,
     usage: Arc<Usage>,
+    tiered: RedBlackTreeSetSync<Uuid>,
+    retired_tiers: RedBlackTreeSetSync<(Uuid, i32)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +127,8 @@ pub struct TopicImage {
     pub hashed_as_kafka: bool,
     /// `None` unless it has been closed for the copy of another log.
     pub copy: Option<Arc<TopicCopy>>,
+    /// `None` unless it is tiered, or has been.
+    tier: Option<Arc<tier::TopicTier>>,
     /// Partition n is at index n.
     pub partitions: Vec<Arc<PartitionImage>>,
 }

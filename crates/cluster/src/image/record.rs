@@ -5,9 +5,9 @@ use bytes::Bytes;
 use ottla_protocol::generated::records::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
-    ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
-    RemoveUserScramCredentialRecord, TopicCopyRecord, TopicRecord, UnfenceBrokerRecord,
-    UnregisterBrokerRecord, UserScramCredentialRecord,
+    PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord,
+    RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord, TopicCopyRecord, TopicRecord,
+    TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 use ottla_protocol::wire::{DecodeError, EncodeError, Message, Reader, Writer};
 
@@ -131,6 +131,12 @@ metadata_records! {
     ClientQuota(ClientQuotaRecord) written 0,
     /// A topic was closed or opened, or its copy changed otherwise.
     TopicCopy(TopicCopyRecord) written 0,
+    /// Tiering was switched on or off for a topic.
+    TopicTier(TopicTierRecord) written 0,
+    /// A partition's manifest or log start changed.
+    PartitionTier(PartitionTierRecord) written 0,
+    /// A tier that is no longer needed is still in the bucket, or has been removed.
+    RetiredTier(RetiredTierRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

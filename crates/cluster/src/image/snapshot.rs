@@ -10,6 +10,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::{
     BrokerImage, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource, TopicImage,
+    retired_tier_record,
 };
 
 impl MetadataImage {
@@ -22,8 +23,9 @@ impl MetadataImage {
             let partitions =
                 topic.partitions().map(|(number, partition)| partition_record(topic.id, number, partition));
             let copy = topic.copy.as_ref().map(|copy| copy.record(topic.id));
-            std::iter::once(topic_record(topic)).chain(partitions).chain(copy)
+            std::iter::once(topic_record(topic)).chain(partitions).chain(copy).chain(topic.tier_records())
         });
+        let retired = self.retired_tiers().map(|(id, generation)| retired_tier_record(id, generation, false));
         let configs = self.configs().flat_map(|(resource, values)| {
             values.iter().map(move |(name, value)| config_record(resource, name, value))
         });
@@ -35,7 +37,7 @@ impl MetadataImage {
             first_leader_epoch,
             ..ProducerIdsRecord::default()
         });
-        let all = features.chain(brokers).chain(topics).chain(configs);
+        let all = features.chain(brokers).chain(topics).chain(retired).chain(configs);
         let all = all.chain(given_out.map(MetadataRecord::from));
         all.chain(self.access_records()).chain(self.client_quotas.records())
     }
@@ -80,10 +82,13 @@ impl MetadataDelta {
         if old.is_none() {
             self.topics_created.insert(new.id);
         }
-        // A change of the copy concerns all partitions.
-        let old = old.filter(|old| old.copy == new.copy);
+        // A change of the copy concerns all partitions, and so does tiering that was switched on and off again.
+        let old = old
+            .filter(|old| old.copy == new.copy && old.last_tier_generation() == new.last_tier_generation());
         let is_as_before = |number, partition: &Arc<PartitionImage>| {
-            old.and_then(|old| old.partition(number)).is_some_and(|before| before == partition)
+            old.is_some_and(|old| {
+                old.partition(number) == Some(partition) && old.tier(number) == new.tier(number)
+            })
         };
         let changed = new.partitions().filter(|(number, partition)| !is_as_before(*number, partition));
         self.partitions_changed.extend(changed.map(|(number, _)| (new.id, number)));

@@ -13,6 +13,7 @@ use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
 use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition::AlterPartitionRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
+use ottla_protocol::generated::alter_tiers::AlterTiersRequest;
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use ottla_protocol::generated::assign_replicas_to_dirs::AssignReplicasToDirsRequest;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
@@ -118,6 +119,7 @@ async fn decide(
         Some(ApiKey::BrokerHeartbeat) => ask::<BrokerHeartbeatRequest>(from).await,
         Some(ApiKey::UnregisterBroker) => ask::<UnregisterBrokerRequest>(from).await,
         Some(ApiKey::AlterPartition) => ask::<AlterPartitionRequest>(from).await,
+        Some(ApiKey::AlterTiers) => ask::<AlterTiersRequest>(from).await,
         Some(ApiKey::AlterUserScramCredentials) => {
             ask_audited::<AlterUserScramCredentialsRequest>(from, identity).await
         }

@@ -31,6 +31,9 @@ pub(super) const NO_PURGATORY: Status =
 pub(super) const NO_QUEUE: Status =
     NotUsed("requests are not queued between threads; queued.max.request.bytes limits their memory");
 pub(super) const NO_THREADS: Status = NotUsed("work runs on one thread per core, there are no such pools");
+pub(super) const NO_TIER_PLUGIN: Status = NotUsed("tiered storage needs no plugin: see ottla.remote.storage");
+pub(super) const NO_TIER_TOPIC: Status =
+    NotUsed("the controller and the bucket itself record what is uploaded");
 pub(super) const NO_WARMUP: Status = NotUsed("the task assignor `sticky` assigns no warm-up tasks");
 pub(super) const NO_WINDOWS: Status =
     NotUsed("throttles keep an even pace, and do not average over windows of samples");
@@ -47,5 +50,4 @@ pub(super) const OWN_PAUSES: Status =
 pub(super) const PATIENT: Status =
     NotUsed("a broker waits for the coordinators without a time limit, and logs that it waits");
 pub(super) const RAFT: Status = NotUsed("the metadata quorum uses Raft, with its own intervals and sizes");
-pub(super) const TIERED: Status = NotUsed("there is no tiered storage");
 pub(super) const TOKENS: Status = NotUsed("delegation tokens are not supported");

@@ -2,13 +2,13 @@
 
 use super::super::Check::{Any, AtLeast, Between, Fraction, GzipLevel, Lists, OneOf, ThrottledReplicas};
 use super::super::Scope::Topic;
-use super::super::Status::{Fixed, Honoured, NotUsed};
+use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Double, Int, List, Long, Text};
-use super::reasons::{NO_PREALLOCATION, TIERED};
+use super::reasons::NO_PREALLOCATION;
 use super::{CODECS, hours, minutes, same};
 use crate::config::schema_validation::{NAME_STRATEGIES, TOPIC_NAME_STRATEGY};
-use crate::config::{DELETION_PROTECTION, Key};
-use crate::features::SCHEMAS_LEVEL;
+use crate::config::{DELETION_PROTECTION, Key, REMOTE_STORAGE_ENABLE};
+use crate::features::{SCHEMAS_LEVEL, TIERING_LEVEL};
 
 /// The keys, sorted by name.
 pub(super) const TOPIC: &[Key] = &[
@@ -171,10 +171,24 @@ pub(super) const TOPIC: &[Key] = &[
         ThrottledReplicas,
         Honoured("The replicas to which their broker's leader.replication.throttled.rate applies: pairs partition:broker, or * for all."),
     ),
-    Key::new("local.retention.bytes", Long, Some("-2"), Topic, AtLeast(-2), TIERED)
-        .synonyms(&[same("log.local.retention.bytes")]),
-    Key::new("local.retention.ms", Long, Some("-2"), Topic, AtLeast(-2), TIERED)
-        .synonyms(&[same("log.local.retention.ms")]),
+    Key::new(
+        "local.retention.bytes",
+        Long,
+        Some("-2"),
+        Topic,
+        AtLeast(-2),
+        Honoured("Size above which a tiered partition removes its oldest uploaded segments from the disk; -2 for retention.bytes, -1 for no limit."),
+    )
+    .synonyms(&[same("log.local.retention.bytes")]),
+    Key::new(
+        "local.retention.ms",
+        Long,
+        Some("-2"),
+        Topic,
+        AtLeast(-2),
+        Honoured("Age at which a tiered partition removes an uploaded segment from the disk; -2 for retention.ms, -1 for no limit."),
+    )
+    .synonyms(&[same("log.local.retention.ms")]),
     Key::new(
         "max.compaction.lag.ms",
         Long,
@@ -285,16 +299,51 @@ pub(super) const TOPIC: &[Key] = &[
     .since(SCHEMAS_LEVEL),
     Key::new("preallocate", Boolean, Some("false"), Topic, Any, NO_PREALLOCATION)
         .synonyms(&[same("log.preallocate")]),
-    Key::new("remote.log.copy.disable", Boolean, Some("false"), Topic, Any, TIERED),
-    Key::new("remote.log.delete.on.disable", Boolean, Some("false"), Topic, Any, TIERED),
     Key::new(
-        "remote.storage.enable",
+        "remote.copy.lag.bytes",
+        Long,
+        Some("-1"),
+        Topic,
+        AtLeast(-1),
+        Honoured("A closed segment of a tiered topic is uploaded when this many newer bytes follow it, or earlier by remote.copy.lag.ms; -1 for the local retention."),
+    )
+    .synonyms(&[same("log.remote.copy.lag.bytes")])
+    .since(TIERING_LEVEL),
+    Key::new(
+        "remote.copy.lag.ms",
+        Long,
+        Some("0"),
+        Topic,
+        AtLeast(-1),
+        Honoured("A closed segment of a tiered topic is uploaded when its newest record is this old, or earlier by remote.copy.lag.bytes; -1 for the local retention."),
+    )
+    .synonyms(&[same("log.remote.copy.lag.ms")])
+    .since(TIERING_LEVEL),
+    Key::new(
+        "remote.log.copy.disable",
         Boolean,
         Some("false"),
         Topic,
         Any,
-        Fixed("there is no tiered storage"),
+        Honoured("Stops the uploads of a tiered topic. What is in the bucket can still be read, and expires; the local retention has to equal the total one."),
     ),
+    Key::new(
+        "remote.log.delete.on.disable",
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Allows remote.storage.enable to be switched off, which deletes the records that are only in the bucket."),
+    ),
+    Key::new(
+        REMOTE_STORAGE_ENABLE,
+        Boolean,
+        Some("false"),
+        Topic,
+        Any,
+        Honoured("Uploads closed segments to the bucket in ottla.remote.storage, so that the disks only need the local retention. Not for compacted topics."),
+    )
+    .since(TIERING_LEVEL),
     Key::new(
         "retention.bytes",
         Long,
