@@ -1,7 +1,41 @@
-//! The files of tiered topics in a bucket.
+//! The files of tiered topics in a bucket: their names, their formats, and reading and writing them through a [`Store`].
+//!
+//! A partition's records are in immutable objects, which a [`Manifest`] lists. Every file has a format version and checksums. Which
+//! manifest is committed, and when to upload or delete, is not known here; nor are clocks, randomness or a runtime.
 
+mod description;
+mod entry;
+mod footer;
+mod manifest;
+mod memory;
+mod names;
+mod object;
+mod page;
+mod reading;
+mod sealed;
 mod store;
+mod successor;
 mod transactions;
 
+pub use description::TopicDescription;
+pub use entry::{ObjectEntry, TRAILER_BYTES};
+pub use footer::{Block, Footer, Span};
+pub use manifest::Manifest;
+pub use memory::{MemoryStore, at_once};
+pub use names::{PartitionPath, Stamp, TopicPath};
+pub use object::{BLOCK_BYTES, BuiltObject, OBJECT_BYTES_MAX, ObjectBuilder, ParsedObject};
+pub use page::{Part, parse_page};
+pub use reading::{Run, find_by_time, first_by_time, read_batches};
 pub use store::{Store, StoreError, TierError};
+pub use successor::{Added, Successor};
 pub use transactions::{Aborted, Crossing, Ending};
+
+pub const FORMAT_VERSION: u16 = 1;
+
+fn checksum(bytes: &[u8]) -> u32 {
+    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
+}
+
+fn unknown_version(version: u16) -> String {
+    format!("it has format {version}, and this version of Ottla knows only format {FORMAT_VERSION}")
+}

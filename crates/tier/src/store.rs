@@ -35,6 +35,10 @@ impl TierError {
             StoreError::Failed(cause) => Self::Store(cause),
         }
     }
+
+    pub(crate) fn damaged(name: &str, why: String) -> Self {
+        Self::Damaged { name: name.to_owned(), why }
+    }
 }
 
 /// Files in a place. Names are relative to it, with `/` between their parts.
