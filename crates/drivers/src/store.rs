@@ -84,6 +84,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::TransactionDeferred(_)
         | PartitionError::NoSpace => StoreError::NotAvailable,
         PartitionError::OffsetOutOfRange { .. }
+        | PartitionError::Tiered { .. }
         | PartitionError::OffsetNotAvailable { .. }
         | PartitionError::StaleBrokerEpoch
         | PartitionError::Corrupt(_)

@@ -17,6 +17,8 @@ struct Row {
 
 const CLOCKS_AND_FILES: &[&str] =
     &["async fn", "std::net::", "std::fs::", "std::time::Instant", "Instant::now", "SystemTime"];
+/// The same where futures only await what their caller provides, so that the simulation can poll them.
+const CLOCKS_AND_FILES_BUT_FUTURES: &[&str] = CLOCKS_AND_FILES.split_at(1).1;
 
 const TABLE: &[Row] = &[
     Row {
@@ -30,6 +32,18 @@ const TABLE: &[Row] = &[
         imports: &["ottla-protocol"],
         never: &["tokio", "socket2"],
         words: &["async fn", "std::net::"],
+    },
+    Row {
+        package: "ottla-tier",
+        imports: &["ottla-protocol"],
+        never: &["tokio", "rand", "getrandom"],
+        words: CLOCKS_AND_FILES_BUT_FUTURES,
+    },
+    Row {
+        package: "ottla-bucket",
+        imports: &["ottla-protocol", "ottla-tier", "ottla-transport"],
+        never: &[],
+        words: &[],
     },
     Row {
         package: "ottla-cluster",
@@ -72,21 +86,28 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-partition",
-        imports: &["ottla-protocol", "ottla-storage", "ottla-cluster"],
+        imports: &["ottla-protocol", "ottla-storage", "ottla-tier", "ottla-cluster"],
         never: &["tokio", "tokio-util", "socket2"],
         words: &["async fn", "std::net::"],
     },
     Row {
         package: "ottla-drivers",
-        imports: &["ottla-protocol", "ottla-storage", "ottla-cluster", "ottla-partition"],
+        imports: &["ottla-protocol", "ottla-storage", "ottla-tier", "ottla-cluster", "ottla-partition"],
         never: &["tokio", "tokio-util", "socket2", "rand", "getrandom"],
-        words: CLOCKS_AND_FILES,
+        words: CLOCKS_AND_FILES_BUT_FUTURES,
     },
     Row {
         package: "ottla-sim",
-        imports: &["ottla-protocol", "ottla-storage", "ottla-cluster", "ottla-partition", "ottla-drivers"],
+        imports: &[
+            "ottla-protocol",
+            "ottla-storage",
+            "ottla-tier",
+            "ottla-cluster",
+            "ottla-partition",
+            "ottla-drivers",
+        ],
         never: &["tokio", "tokio-util", "rand", "getrandom"],
-        words: &["async fn", "std::net::", "std::fs::", "SystemTime", "HashMap", "HashSet"],
+        words: &["std::net::", "std::fs::", "SystemTime", "HashMap", "HashSet"],
     },
     Row {
         package: "ottla-broker",
@@ -96,6 +117,8 @@ const TABLE: &[Row] = &[
             "ottla-cluster",
             "ottla-partition",
             "ottla-drivers",
+            "ottla-tier",
+            "ottla-bucket",
             "ottla-pattern",
             "ottla-process",
             "ottla-resolver",
@@ -108,7 +131,12 @@ const TABLE: &[Row] = &[
         never: &[],
         words: &[],
     },
-    Row { package: "ottla-dump", imports: &["ottla-protocol", "ottla-transport"], never: &[], words: &[] },
+    Row {
+        package: "ottla-dump",
+        imports: &["ottla-protocol", "ottla-tier", "ottla-transport"],
+        never: &[],
+        words: &[],
+    },
     Row {
         package: "ottla",
         imports: &[
@@ -126,7 +154,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-copy",
-        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-transport"],
+        imports: &["ottla-bucket", "ottla-client-sdk", "ottla-protocol", "ottla-tier", "ottla-transport"],
         never: &[],
         words: &[],
     },

@@ -1,0 +1,264 @@
+//! The steps of a round, in their order.
+
+use std::sync::Arc;
+
+use ottla_cluster::image::Uploaded;
+use ottla_cluster::tiering::retention::Extent;
+use ottla_cluster::tiering::{TierChange, TierRequest};
+use ottla_partition::tiered::TierView;
+use ottla_partition::{Partition, PartitionError};
+use ottla_protocol::ids::LeaderEpoch;
+use ottla_tier::{Added, Ending, Manifest, Stamp, TierError};
+
+use super::{Host, Job, Round, Upkeep, UpkeepError, due, manifest_stamp};
+
+/// A round under way.
+pub(super) struct Running<'a, H> {
+    pub(super) upkeep: &'a mut Upkeep,
+    pub(super) host: &'a H,
+    pub(super) job: &'a Job,
+    /// Taken anew after each change.
+    pub(super) view: TierView,
+    pub(super) done: Round,
+    /// The last one that this round has read or written.
+    manifest: Option<Arc<Manifest>>,
+}
+
+impl Upkeep {
+    /// Does what is due. It may be dropped at any await.
+    ///
+    /// # Errors
+    /// The bucket, the controller or the log has failed, or the leadership has ended.
+    pub async fn round(&mut self, host: &impl Host, job: &Job) -> Result<Round, UpkeepError> {
+        let Some(view) = view(host, job).await? else { return Ok(Round::default()) };
+        if self.upload.as_ref().is_some_and(|upload| !upload.goes_on(&view)) {
+            self.upload = None;
+        }
+        let mut running = Running { upkeep: self, host, job, view, done: Round::default(), manifest: None };
+        let led = match running.view.led {
+            Some(epoch) => {
+                running.catch_up_with_bucket(epoch).await?;
+                // Before the upload, whatever becomes of that: it makes room on the disk.
+                running.confirm().await?;
+                running.lead(epoch).await
+            }
+            None => Ok(()),
+        };
+        // These make room, also if uploads fail because the bucket is full.
+        let confirmed = running.confirm().await;
+        let swept = running.sweep().await;
+        led.and(confirmed).and(swept)?;
+        Ok(running.done)
+    }
+}
+
+async fn view(host: &impl Host, job: &Job) -> Result<Option<TierView>, PartitionError> {
+    let (job, now_ms) = (job.clone(), host.now_ms());
+    host.blocking(move || due::view(&job, now_ms)).await
+}
+
+impl<H: Host> Running<'_, H> {
+    async fn lead(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+        self.expire(epoch).await?;
+        let upload_end = |it: &Self| due::upload_end(&it.view, &it.job.settings, it.host.now_ms());
+        match upload_end(self) {
+            Some(end) if self.upload(epoch, end).await? => self.done.has_more = upload_end(self).is_some(),
+            _ if due::is_manifest_outdated(&self.view) => {
+                let manifest = self.manifest().await?;
+                self.commit(epoch, &manifest, &[]).await?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Reads the committed manifest if the replica waits for that, and lets it delete what is uploaded.
+    async fn confirm(&mut self) -> Result<(), UpkeepError> {
+        let tier = self.view.tier;
+        let Some(uploaded) = tier.uploaded.filter(|_| self.view.wants_confirmation) else { return Ok(()) };
+        let end = self.manifest().await?.end().min(uploaded.end);
+        let maintained = self.on_partition(move |partition, now_ms| {
+            partition.confirm_uploaded(tier.generation, end, now_ms);
+            partition.maintain(now_ms)
+        });
+        self.done.has_moved_start |= maintained.await?.start_moved;
+        self.view.wants_confirmation = false;
+        Ok(())
+    }
+
+    /// Brings first the metadata and then the log up to what the bucket has, if they are behind.
+    async fn catch_up_with_bucket(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+        let (view, settings, now_ms) = (&self.view, &self.job.settings, self.host.now_ms());
+        let uploads = due::upload_end(view, settings, now_ms).is_some();
+        let start = due::upload_start(view);
+        let local_start = view.local_start;
+        match view.tier.uploaded {
+            // Records that had expired before the topic was tiered look the same, so an idle partition does not ask.
+            None if uploads && local_start > start && self.upkeep.upload.is_none() => {
+                self.adopt_newest(epoch).await?;
+            }
+            Some(uploaded) if self.upkeep.has_unexplained_gap(view) => {
+                if !self.adopt_newest(epoch).await? {
+                    self.upkeep.known_gap = Some((epoch, uploaded.revision));
+                    let note = format!(
+                        "offsets {start} to {local_start} are neither on this disk nor in the bucket"
+                    );
+                    self.done.notes.push(note);
+                }
+            }
+            Some(_)
+                if uploads
+                    || view.must_restart
+                    || view.wants_confirmation
+                    || due::is_manifest_outdated(view)
+                    || (due::expires(view, settings, now_ms) && due::oldest_object(view).is_some())
+                    || self.upkeep.sweeps.needs_listing(view, now_ms) =>
+            {
+                if let Err(error) = self.manifest().await
+                    && !(matches!(error, TierError::Missing(_)) && self.adopt_newest(epoch).await?)
+                {
+                    return Err(error.into());
+                }
+            }
+            _ => {}
+        }
+        if self.view.must_restart { self.restart(epoch).await } else { Ok(()) }
+    }
+
+    /// Commits the bucket's newest manifest, if that is ahead of the metadata.
+    async fn adopt_newest(&mut self, epoch: LeaderEpoch) -> Result<bool, UpkeepError> {
+        let known = self.view.tier.uploaded;
+        let is_ahead = |newest: &Manifest| {
+            known.is_none_or(|known| newest.stamp.revision > known.revision && newest.end() >= known.end)
+        };
+        let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
+        let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
+        self.upkeep.upload = None;
+        self.commit(epoch, &newest, &[]).await?;
+        let end = newest.end();
+        self.done
+            .notes
+            .push(format!("the bucket is ahead of the metadata: took its records up to offset {end}"));
+        Ok(true)
+    }
+
+    async fn restart(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+        let manifest = self.manifest().await?;
+        let ending = match manifest.last() {
+            Some(last) => Ending::read(self.host.store(), &self.job.path, last).await?,
+            None => Ending::default(),
+        };
+        let (generation, end, local_end) = (self.view.tier.generation, manifest.end(), self.view.end);
+        let restarted = self.on_partition(move |partition, now_ms| {
+            partition.confirm_uploaded(generation, end, now_ms);
+            partition.restart_behind_upload(epoch, end, &ending, now_ms)
+        });
+        restarted.await?;
+        self.done.has_moved_start = true;
+        self.done.notes.push(format!(
+            "the local log, which ended at offset {local_end}, did not continue what is uploaded: it begins anew at {end}"
+        ));
+        self.look_again(epoch).await
+    }
+
+    async fn expire(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+        let (settings, now_ms) = (&self.job.settings, self.host.now_ms());
+        if !due::expires(&self.view, settings, now_ms) {
+            return Ok(());
+        }
+        let (mut expiry, mut takes_all) = (due::expiry(&self.view, settings, now_ms), true);
+        if due::oldest_object(&self.view).is_some() {
+            let manifest = self.manifest().await?;
+            for part in 0..manifest.parts().len() {
+                let objects = manifest.entries(self.host.store(), &self.job.path, part).await?;
+                takes_all = objects
+                    .iter()
+                    .all(|it| expiry.takes(Extent { end: it.end, bytes: it.bytes, newest_ms: it.newest_ms }));
+                if !takes_all {
+                    break;
+                }
+            }
+        }
+        if takes_all {
+            due::removable_segments(&self.view).all(|segment| expiry.takes(segment));
+        }
+        if expiry.log_start() > self.view.tier.log_start {
+            self.alter(epoch, TierChange::RaiseStart(expiry.log_start())).await?;
+            self.done.has_moved_start = true;
+        }
+        Ok(())
+    }
+
+    /// Writes the successor of `manifest`, and has the controller commit it.
+    pub(super) async fn commit(
+        &mut self,
+        epoch: LeaderEpoch,
+        manifest: &Manifest,
+        added: &[Added],
+    ) -> Result<(), UpkeepError> {
+        let (tier, settings) = (self.view.tier, &self.job.settings);
+        let stamp = Stamp { revision: manifest.stamp.revision + 1, epoch, nonce: self.host.nonce() };
+        let first = added.first().filter(|_| tier.uploaded.is_none()).map(|first| first.entry.start);
+        let start = tier.log_start.max(first.unwrap_or(manifest.log_start));
+        let earlier = self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
+        let next = manifest.successor(self.host.store(), &self.job.path, stamp, start, added).await?;
+        let uploaded = Uploaded {
+            revision: stamp.revision,
+            epoch,
+            nonce: stamp.nonce,
+            start,
+            end: next.manifest.end(),
+            end_epoch: next.manifest.end_epoch(),
+            bytes: next.manifest.bytes(),
+            oldest_end: next.oldest.as_ref().map_or(start, |oldest| oldest.end),
+            oldest_ms: next.oldest.as_ref().map_or(0, |oldest| oldest.newest_ms),
+            oldest_bytes: next.oldest.as_ref().map_or(0, |oldest| oldest.bytes),
+            has_garbage: next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage),
+        };
+        let previous = tier.uploaded.map(|before| (before.revision, before.nonce));
+        self.alter(epoch, TierChange::Commit { previous, uploaded }).await?;
+        self.upkeep.sweeps.end_writing(earlier);
+        self.upkeep.sweeps.add_garbage(next.garbage, settings, self.host.now_ms());
+        self.manifest = Some(Arc::new(next.manifest));
+        Ok(())
+    }
+
+    /// The committed manifest; an empty one before the first upload.
+    pub(super) async fn manifest(&mut self) -> Result<Arc<Manifest>, TierError> {
+        let Some(stamp) = self.view.tier.uploaded.as_ref().map(manifest_stamp) else {
+            return Ok(Arc::default());
+        };
+        if let Some(known) = self.manifest.as_ref().filter(|known| known.stamp == stamp) {
+            return Ok(Arc::clone(known));
+        }
+        let read = Manifest::read(self.host.store(), &self.job.path, stamp).await?;
+        Ok(Arc::clone(self.manifest.insert(Arc::new(read))))
+    }
+
+    pub(super) async fn alter(&mut self, epoch: LeaderEpoch, change: TierChange) -> Result<(), UpkeepError> {
+        let path = &self.job.path;
+        let request = TierRequest {
+            topic_id: path.topic.topic_id,
+            partition: path.index,
+            generation: path.topic.generation,
+            leader_epoch: epoch,
+            change,
+        };
+        self.host.alter(request).await.map_err(UpkeepError::Controller)?;
+        self.look_again(epoch).await
+    }
+
+    async fn look_again(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+        let view = view(self.host, self.job).await?.filter(|view| view.led == Some(epoch));
+        self.view = view.ok_or(PartitionError::NotLeader)?;
+        Ok(())
+    }
+
+    pub(super) fn on_partition<T: Send + 'static, F>(&self, work: F) -> impl Future<Output = T> + Send
+    where
+        F: FnOnce(&Arc<Partition>, i64) -> T + Send + 'static,
+    {
+        let (partition, now_ms) = (Arc::clone(&self.job.partition), self.host.now_ms());
+        self.host.blocking(move || work(&partition, now_ms))
+    }
+}
