@@ -184,7 +184,7 @@ impl Partition {
         self.begin_writing(inner, epoch, now_ms)?;
         let is_behind_refused = inner.refused.is_behind(header, now_ms);
         let log = self.log(inner, now_ms)?;
-        let log_start_offset = log.start_offset();
+        let log_start_offset = log.log_start_offset();
         if header.producer_id != ProducerId::NONE
             && let SequenceCheck::Duplicate(first) = log.check_producer(header, now_ms)?
         {
@@ -221,7 +221,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
         let log = self.log(inner, now_ms)?;
-        let (log_start_offset, base_offset) = (log.start_offset(), log.end_offset());
+        let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
         if let Err(error) = self.writing(|| log.append(&header, payload, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
@@ -348,7 +348,7 @@ impl Partition {
             return Err(PartitionError::Failed(reason.to_owned()));
         }
         match inner.replica.leadership() {
-            Some(leadership) if inner.replica.has_led_since(epoch) => {
+            Some(leadership) if inner.replica.has_led_since(epoch) && !inner.is_cut_off() => {
                 let is_committed = inner.replica.high_watermark() >= upto || planted(Bug::AcknowledgedEarly);
                 if needs_isr && !is_committed && !leadership.has_enough_replicas() {
                     let needed = leadership.min_insync_replicas;

@@ -7,6 +7,7 @@ mod tests;
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
+use ottla_cluster::tiering::TierRequest;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
 pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
@@ -127,9 +128,10 @@ impl CopyStatus {
 }
 
 impl Inner {
-    /// The topic's settings for the log, with this partition's part in a copy.
+    /// The topic's settings for the log, with this partition's part in a copy, and its start in the bucket.
     pub(crate) fn log_config(&self) -> LogConfig {
-        LogConfig { copy: self.copy.state, ..self.settings.log.clone() }
+        let tiered_start = self.tier().filter(|tier| tier.uploaded.is_some()).map(|tier| tier.log_start);
+        LogConfig { copy: self.copy.state, tiered_start, ..self.settings.log.clone() }
     }
 }
 
@@ -186,14 +188,15 @@ impl Partition {
             self.write_at_offsets(inner, new, epoch, now_ms)?;
         }
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
-        let (log_start_offset, next_offset) = (log.start_offset(), log.end_offset());
+        let (log_start_offset, next_offset) = (log.log_start_offset(), log.end_offset());
         let is_committed = replica.high_watermark() >= next_offset
             || (new.is_empty() && planted(Bug::RepeatedCopyAnsweredEarly));
         Ok(Appended { base_offset, next_offset, epoch, is_committed, log_start_offset, duplicate_of: None })
     }
 
     /// Deletes the records below `log_start`, durably and whatever the cleanup policy is, once `appended` is committed. Not earlier:
-    /// a follower would begin anew at that start, which may lie inside of a batch that it never gets.
+    /// a follower would begin anew at that start, which may lie inside of a batch that it never gets. A tiered partition deletes nothing
+    /// here: see [`Partition::copied_start_request`].
     ///
     /// # Errors
     /// `NotLeader`, `CopyFenced`, `Storage`, a failed log.
@@ -205,21 +208,52 @@ impl Partition {
         now_ms: i64,
     ) -> Result<CopiedBounds, PartitionError> {
         let inner = &mut self.lock();
-        inner.copy.check_epoch(copy_epoch)?;
-        Self::check_serving(inner, LeaderEpoch::NONE)?;
-        if !inner.replica.has_led_since(appended.epoch) {
-            return Err(PartitionError::NotLeader);
-        }
+        let start = self.copied_start(inner, copy_epoch, appended, log_start, now_ms)?;
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let (log_end_offset, high_watermark) = (appended.next_offset, replica.high_watermark());
-        let start = log_start.min(log_end_offset).min(high_watermark);
-        if start > log.start_offset() {
+        if start > log.start_offset() && inner.tier().is_none() {
             self.waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
         }
         let log = self.log(inner, now_ms)?;
         let stable = log.last_stable_offset(high_watermark);
         let first_open_offset = (stable < log_end_offset).then_some(stable);
-        Ok(CopiedBounds { log_start_offset: log.start_offset(), log_end_offset, first_open_offset })
+        Ok(CopiedBounds { log_start_offset: log.log_start_offset(), log_end_offset, first_open_offset })
+    }
+
+    /// The request by which a tiered partition deletes the records below `log_start`, before [`Partition::finish_copied`]; `None` if it is
+    /// not tiered, or has none of them.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn copied_start_request(
+        &self,
+        copy_epoch: i32,
+        appended: &Appended,
+        log_start: Offset,
+        now_ms: i64,
+    ) -> Result<Option<TierRequest>, PartitionError> {
+        let inner = &mut self.lock();
+        let start = self.copied_start(inner, copy_epoch, appended, log_start, now_ms)?;
+        let is_higher = start > self.log(inner, now_ms)?.log_start_offset();
+        Ok(self.start_request(inner, start).filter(|_| is_higher))
+    }
+
+    /// As much of `log_start` as is committed.
+    fn copied_start(
+        &self,
+        inner: &mut Inner,
+        copy_epoch: i32,
+        appended: &Appended,
+        log_start: Offset,
+        now_ms: i64,
+    ) -> Result<Offset, PartitionError> {
+        inner.copy.check_epoch(copy_epoch)?;
+        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        if !inner.replica.has_led_since(appended.epoch) {
+            return Err(PartitionError::NotLeader);
+        }
+        let (_, replica) = self.log_and_replica(inner, now_ms)?;
+        Ok(log_start.min(appended.next_offset).min(replica.high_watermark()))
     }
 
     fn delete_copied(&self, inner: &mut Inner, start: Offset, now_ms: i64) -> Result<(), PartitionError> {

@@ -314,7 +314,7 @@ fn batch_error(slice: &LogSlice) -> Option<String> {
 }
 
 /// Reads the slice from byte `from` to the end, into the same positions of `bytes`.
-fn fill(slice: &LogSlice, bytes: &mut [u8], from: usize) -> io::Result<()> {
+pub(crate) fn fill(slice: &LogSlice, bytes: &mut [u8], from: usize) -> io::Result<()> {
     let mut filled = from;
     while filled < bytes.len() {
         match slice.read_at(&mut bytes[filled..], filled)? {

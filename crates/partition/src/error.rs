@@ -37,6 +37,20 @@ pub enum PartitionError {
         /// The bound for this reader.
         end: Offset,
     },
+    /// The offset is in the log, but not on this disk: it has to be read from the bucket.
+    #[error("offset {asked} is in the bucket: this replica has the records from {local_start} on")]
+    Tiered {
+        /// The requested offset.
+        asked: Offset,
+        /// First offset of the log.
+        log_start: Offset,
+        /// First offset on this disk.
+        local_start: Offset,
+        /// First offset that consumers may not see.
+        high_watermark: Offset,
+        /// First offset that consumers of committed records may not see.
+        last_stable_offset: Offset,
+    },
     /// A follower does not know the offset to be committed. Its leader may.
     #[error("offset {asked} is not available on this follower yet")]
     OffsetNotAvailable {
@@ -141,7 +155,9 @@ impl PartitionError {
             Self::CopyFenced(_) => ErrorCode::ProducerFenced,
             Self::InvalidCopy(_) => ErrorCode::InvalidRecord,
             Self::TooLarge(_) => ErrorCode::RecordListTooLarge,
-            Self::NoSpace | Self::Storage(_) | Self::Failed(_) => ErrorCode::KafkaStorageError,
+            Self::NoSpace | Self::Storage(_) | Self::Failed(_) | Self::Tiered { .. } => {
+                ErrorCode::KafkaStorageError
+            }
         }
     }
 }

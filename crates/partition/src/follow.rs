@@ -15,6 +15,7 @@ use crate::guard::SyncingGuard;
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
 use crate::sessions::throttle::Traffic;
+use crate::tiered::{LeaderTiers, Witness};
 
 /// What to fetch from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct FetchPosition {
     pub offset: Offset,
     /// Epoch of the last record before that; -1 when the log has none.
     pub last_epoch: LeaderEpoch,
-    /// First offset of the log, as it would be after a crash.
+    /// First offset on this disk, as it would be after a crash.
     pub log_start_offset: Offset,
     /// What this broker's throttle does with the records, as far as the metadata tells.
     pub traffic: Traffic,
@@ -42,6 +43,8 @@ pub struct FetchedData<'a> {
     pub high_watermark: Offset,
     /// First offset of the leader's log; -1 if it is not given.
     pub log_start_offset: Offset,
+    /// Set if that log begins in the bucket.
+    pub tiers: Option<LeaderTiers>,
     /// Batches; the last may be incomplete.
     pub records: &'a [u8],
     /// The producers of the records that the leader has deleted, if this replica may not know them.
@@ -51,7 +54,7 @@ pub struct FetchedData<'a> {
 /// What an answer has led to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchEffect {
-    /// It was ignored, since it does not match the current request.
+    /// It was ignored, since it does not match the current request, or since what it skips is not confirmed to be in the bucket.
     Dropped,
     /// The answer's batches were appended; there may have been none.
     Appended {
@@ -150,23 +153,33 @@ impl Partition {
             return self.waiting_for_disk(|| self.cut(inner, step, now_ms));
         }
         let (start, end) = (log.start_offset(), log.end_offset());
-        if start < end && data.log_start_offset >= end {
+        if start < end && data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start) >= end {
             // The leader has deleted everything that this log holds, with the epochs, so the logs cannot be compared. Records that
             // are not known to be committed may be of another leadership, unless the log ends in this one. They are deleted
             // immediately: they must not come back after a crash, nor count for the producers' state. After an unclean election,
             // even committed records may not be the leader's: then the leader has a batch that begins before this log's end.
             let last_epoch = log.epochs().latest().map(|latest| latest.epoch);
             let is_leaders = is_known || last_epoch == Some(data.fetched.leader_epoch);
-            let is_doubtful = !is_leaders && replica.high_watermark() < end;
+            let relied_on = LeaderTiers::relied_on(data.tiers, data.log_start_offset);
+            let is_doubtful = !is_leaders
+                && match inner.ask_bucket(relied_on)? {
+                    Witness::Vouches => false,
+                    Witness::Doubts => true,
+                    Witness::Silent => inner.replica.high_watermark() < end,
+                };
             let is_foreign = batches.first().is_some_and(|first| first.header().base_offset < end);
             // This may also affect a replica in the ISR that does not know yet what is committed. Others rely on where its log
             // ends, so the log continues there.
-            if (is_doubtful || is_foreign)
-                && let Err(error) = log.delete_all(now_ms)
-            {
-                return Err(self.write_error(inner, error));
+            if is_doubtful || is_foreign {
+                if !inner.may_rely_on(relied_on) {
+                    return self.wait_for_bucket(inner, data.log_start_offset, now_ms);
+                }
+                self.log(inner, now_ms)?
+                    .delete_all(now_ms)
+                    .map_err(|error| self.write_error(inner, error))?;
             }
         }
+        let log = self.log(inner, now_ms)?;
         if data.high_watermark <= log.end_offset() {
             // The replica may join the ISR, and lead, without getting a record. Then only the name of its first file tells the next
             // start where the log begins.
@@ -209,7 +222,7 @@ impl Partition {
         Ok(FetchEffect::Appended { batches: batches.len(), bytes })
     }
 
-    /// Handles an answer that the requested offset is not in the leader's log, which is `start..leader_end`.
+    /// Handles an answer that the requested offset is not in the leader's log, which is `start..leader_end`, or not on its disk.
     ///
     /// # Errors
     /// As [`Partition::handle_fetched`].
@@ -217,13 +230,35 @@ impl Partition {
         self: &Arc<Self>,
         asked: &Fetched,
         start: Offset,
+        tiers: Option<LeaderTiers>,
         leader_end: Offset,
         now_ms: i64,
     ) -> Result<FetchEffect, PartitionError> {
-        let mut inner = self.lock();
-        self.log(&mut inner, now_ms)?;
-        let step = inner.replica.handle_out_of_range(asked, start, leader_end);
-        self.waiting_for_disk(|| self.cut(&mut inner, step, now_ms))
+        let inner = &mut self.lock_syncing();
+        self.log(inner, now_ms)?;
+        let local_start = tiers.map_or(start, |tiers| tiers.local_start);
+        let step = inner.replica.handle_out_of_range(asked, local_start, leader_end);
+        if matches!(step, FollowerAction::Restart(_))
+            && !inner.may_rely_on(LeaderTiers::relied_on(tiers, start))
+        {
+            return self.wait_for_bucket(inner, start, now_ms);
+        }
+        self.waiting_for_disk(|| self.cut(inner, step, now_ms))
+    }
+
+    /// A follower that waits still deletes what lies below the log start: DeleteRecords must not depend on the bucket.
+    fn wait_for_bucket(
+        self: &Arc<Self>,
+        inner: &mut SyncingGuard<'_>,
+        log_start: Offset,
+        now_ms: i64,
+    ) -> Result<FetchEffect, PartitionError> {
+        let is_below = self.log(inner, now_ms)?.end_offset() < log_start;
+        let step = if is_below { FollowerAction::Restart(log_start) } else { FollowerAction::Drop };
+        let effect = self.waiting_for_disk(|| self.cut(inner, step, now_ms))?;
+        self.log(inner, now_ms)?.keep_start().map_err(|error| self.write_error(inner, error))?;
+        self.raise_start(inner, log_start, now_ms)?;
+        Ok(effect)
     }
 
     /// The leadership to report to, and the offset below which everything is on disk here. `None` while that would mean nothing to

@@ -90,6 +90,12 @@ impl Partition {
             Ok(_) | Err(PartitionError::OffsetOutOfRange { .. }) => {
                 Err(PartitionError::OffsetNotAvailable { asked: from })
             }
+            // The leader may have what this replica has deleted before it was uploaded.
+            Err(PartitionError::Tiered { .. })
+                if self.tier().and_then(|tier| tier.uploaded).is_none_or(|uploaded| uploaded.end <= from) =>
+            {
+                Err(PartitionError::NotLeader)
+            }
             Err(error) => Err(error),
         }
     }

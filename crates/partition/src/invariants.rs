@@ -15,6 +15,7 @@ pub(crate) struct Before {
     leader: Option<Following>,
     high_watermark: Offset,
     end: Offset,
+    is_cut_off: bool,
 }
 
 impl Before {
@@ -23,7 +24,7 @@ impl Before {
         inner.slot.log()?;
         let replica = &inner.replica;
         let (leader, high_watermark) = (replica.leader(), replica.high_watermark());
-        Some(Self { leader, high_watermark, end: replica.local().end })
+        Some(Self { leader, high_watermark, end: replica.local().end, is_cut_off: inner.is_cut_off() })
     }
 }
 
@@ -45,16 +46,20 @@ impl Partition {
             assert_log(inner);
         }
         assert_role(&inner.replica);
-        if let Some(before) = before {
+        // A leader that is cut off has served nobody, and may begin anew.
+        if let Some(before) = before.filter(|before| !before.is_cut_off && !inner.is_cut_off()) {
             assert_change(inner, before);
         }
     }
 }
 
 fn assert_log(inner: &mut Inner) {
+    let tier = inner.tier();
     // A fenced log may have stopped in the middle of a change.
     let Some(log) = inner.slot.log().filter(|log| log.fenced().is_none()) else { return };
     let local = inner.replica.local();
+    let tiered_start = tier.filter(|tier| tier.uploaded.is_some()).map(|tier| tier.log_start);
+    assert_eq!(log.config().tiered_start, tiered_start, "the log knows where it begins in the bucket");
     assert_eq!(local.end, log.end_offset(), "the replica knows where the log ends");
     // It learns late of syncs that the log makes by itself.
     assert!(local.durable <= log.durable_offset(), "the replica counts only what is on disk: {local:?}");
@@ -74,7 +79,10 @@ fn assert_role(replica: &Replica) {
     assert!(is_compared || !replica.has_all_committed(), "a follower serves only a log that matches");
 }
 
-fn assert_change(inner: &Inner, before: Before) {
+fn assert_change(inner: &mut Inner, before: Before) {
+    // The metadata of a tiered partition shows that all below the local start was committed.
+    let tiered_start =
+        inner.tier().and_then(|tier| Some(inner.slot.log()?.start_offset().max(tier.log_start)));
     let Inner { replica, waiters, .. } = inner;
     let (local, high_watermark) = (replica.local(), replica.high_watermark());
     if let (Some(before), Some(now)) = (before.leader, replica.leader()) {
@@ -103,7 +111,7 @@ fn assert_change(inner: &Inner, before: Before) {
         assert!(!waiters.awaits_end_below(local.end), "an append releases the followers");
     }
     // The simulation has to notice that bug by what clients see.
-    if has_risen && !planted(Bug::WatermarkOnLeaderChange) {
+    if has_risen && Some(high_watermark) > tiered_start && !planted(Bug::WatermarkOnLeaderChange) {
         assert!(led.has_enough_replicas(), "too few replicas commit nothing: {led:?}");
         if replica.durability() == Durability::Durable && led.isr.contains(&me.leader) {
             assert!(

@@ -28,6 +28,7 @@ pub mod removal;
 pub mod replicate;
 pub mod sessions;
 mod slot;
+pub mod tiered;
 pub mod transactions;
 pub mod wait;
 mod writing;

@@ -21,6 +21,7 @@ use crate::refused_batches::RefusedBatches;
 use crate::replicate::Ticks;
 use crate::sessions::throttle::Throttling;
 use crate::slot::Slot;
+use crate::tiered::Tiering;
 use crate::transactions::RecentMarkers;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
@@ -136,6 +137,8 @@ pub(crate) struct Inner {
     /// See [`Partition::set_lacks_replicas`].
     pub(crate) lacks_replicas: bool,
     pub(crate) throttling: Throttling,
+    /// `None` unless the topic is tiered.
+    pub(crate) tiering: Option<Box<Tiering>>,
 }
 
 impl Inner {
@@ -213,6 +216,7 @@ impl Partition {
             is_eligible: false,
             lacks_replicas: false,
             throttling: Throttling::default(),
+            tiering: None,
         };
         Arc::new(Self {
             key,
@@ -234,7 +238,7 @@ impl Partition {
         &self.key
     }
 
-    /// The log; opens it if it is closed. The first call of a partition reads its directory.
+    /// The log, to serve from it; opens it if it is closed. The first call of a partition reads its directory.
     pub(crate) fn log<'a>(&self, inner: &'a mut Inner, now_ms: i64) -> Result<&'a mut Log, PartitionError> {
         self.log_and_replica(inner, now_ms).map(|(log, _)| log)
     }
@@ -245,10 +249,24 @@ impl Partition {
         inner: &'a mut Inner,
         now_ms: i64,
     ) -> Result<(&'a mut Log, &'a mut Replica), PartitionError> {
+        self.open_log(inner, now_ms)?;
+        // Only an open log can be compared with the bucket.
+        if inner.is_cut_off() {
+            return Err(PartitionError::NotLeader);
+        }
+        Ok((inner.slot.usable_log()?, &mut inner.replica))
+    }
+
+    /// Like [`Partition::log`], even if nobody may be served from it.
+    pub(crate) fn open_log<'a>(
+        &self,
+        inner: &'a mut Inner,
+        now_ms: i64,
+    ) -> Result<&'a mut Log, PartitionError> {
         if inner.slot.is_due(|| self.opener.has_room(&self.key)) {
             self.open(inner, now_ms)?;
         }
-        Ok((inner.slot.usable_log()?, &mut inner.replica))
+        inner.slot.usable_log()
     }
 
     fn open(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
@@ -266,6 +284,7 @@ impl Partition {
                 inner.slot.note_opened(log, directory);
                 // It may have been damaged before, and is repaired now.
                 self.published.set_failed(false);
+                self.begin_with_tier(inner, now_ms);
             }
             Err(error) if error.is_no_space() => inner.slot.note_no_room(),
             Err(error) if error.is_out_of_files() => {
@@ -336,6 +355,8 @@ impl Partition {
             // This leadership is older than the known one.
             return;
         }
+        inner.confirm_lead();
+        self.begin_with_tier(&mut inner, now_ms);
         if let Some(log) = inner.slot.log() {
             if !renewed {
                 // Before anything is appended or a follower fetches: replicas with records of another leadership find out by it where to
@@ -446,26 +467,32 @@ impl Partition {
         Self::check_leader(inner, asked)
     }
 
-    /// Runs the log's housekeeping: retention, and removal of files whose delay is over.
+    /// Runs the log's housekeeping: retention, which is only the local one if the topic is tiered, and removal of files whose delay is over.
     pub fn maintain(self: &Arc<Self>, now_ms: i64) -> Result<Maintained, PartitionError> {
         let mut inner = self.lock();
         if inner.slot.log().is_none() && !inner.slot.is_due(|| false) {
             return Ok(Maintained::default());
         }
-        self.log(&mut inner, now_ms)?;
+        let before = self.open_log(&mut inner, now_ms)?.start_offset();
         drop(inner);
         self.read_ages(now_ms);
         let mut inner = self.lock();
+        self.follow_tier(&mut inner, now_ms)?;
+        let confirmed_end = inner.confirmed_end();
         // It is known once the log is open.
         let high_watermark = inner.replica.high_watermark();
         inner.markers.expire(now_ms);
         let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
-        let before = log.start_offset();
-        let removed = log.apply_retention(now_ms, high_watermark);
+        let removed = match confirmed_end {
+            Some(end) => log.apply_local_retention(now_ms, high_watermark, end),
+            None => log.apply_retention(now_ms, high_watermark),
+        };
         let removed = removed.map_err(|error| self.write_error(&mut inner, error))?;
         let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
         let start_moved = log.start_offset() > before;
-        if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() {
+        // After the sync, a follower tells its leader, which then no longer sends consumers here for what is only in the bucket.
+        let is_start_due = start_moved && confirmed_end.is_some();
+        if log.recovery_point() < log.durable_offset() || log.has_unsynced_segments() || is_start_due {
             // On an idle log no append requests a flush. Without one, epochs for which there was no room stay unwritten, so that recovery
             // would read everything after a crash, and the files of deleted segments stay open.
             self.observers.syncs().wants_flush(self, SyncUrgency::Later);
@@ -485,7 +512,7 @@ impl Partition {
     /// The log failed or cannot be opened.
     pub fn open_now(&self, now_ms: i64) -> Result<(), PartitionError> {
         let mut inner = self.lock();
-        self.log(&mut inner, now_ms).map(|_| ())
+        self.open_log(&mut inner, now_ms).map(|_| ())
     }
 
     /// The partition's name in the checkpoints of its log directory.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::controller::INTERNAL_TOPICS;
+use ottla_cluster::image::PartitionTier;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::aborts::AbortedTransaction;
 use ottla_storage::log::{
@@ -68,15 +69,19 @@ pub struct Read {
 /// The log's bounds as a consumer sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// First offset of the log.
+    /// First offset of the log, which may be in the bucket.
     pub log_start_offset: Offset,
+    /// First offset on this disk.
+    pub local_start_offset: Offset,
+    /// What is in the bucket, if the topic is tiered.
+    pub tier: Option<PartitionTier>,
     /// First offset that consumers may not see.
     pub high_watermark: Offset,
     /// First offset that consumers of committed records may not see.
     pub last_stable_offset: Offset,
     /// Epoch of the current leadership.
     pub epoch: LeaderEpoch,
-    /// Epoch of the first record, or of the current leadership if there are no records.
+    /// Epoch of the first local record, or of the current leadership if there are no records.
     pub start_epoch: LeaderEpoch,
     /// Whether the high watermark is at least as high as any that an earlier leader has reported; see
     /// [`Replica::is_high_watermark_settled`].
@@ -95,20 +100,20 @@ pub struct ReadLimits {
 }
 
 impl Partition {
-    /// Size of the log.
+    /// Size of the log on this disk.
     ///
     /// # Errors
     /// The log failed or cannot be opened.
     pub fn size_bytes(&self, now_ms: i64) -> Result<u64, PartitionError> {
         let mut inner = self.lock();
-        Ok(self.log(&mut inner, now_ms)?.size_bytes())
+        Ok(self.open_log(&mut inner, now_ms)?.size_bytes())
     }
 
     /// Reads batches from the one that holds `from` up to the high watermark. The first has records, unless only empty batches follow.
     /// A read that gets that far requests the sync of what follows.
     ///
     /// # Errors
-    /// Not the leader, another epoch, an offset outside of the log, a failed log.
+    /// Not the leader, another epoch, an offset outside of the log, a failed log. `Tiered` if the offset is in the bucket.
     pub fn read(
         self: &Arc<Self>,
         from: Offset,
@@ -204,7 +209,7 @@ impl Partition {
             let mut inner = self.lock();
             Self::check_source(&inner, source)?;
             let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
-            let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
+            let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
             // As in Kafka, only offsets beyond the log's end are refused. A client that knows of records above the high watermark just
             // waits.
             if from < log_start_offset || from > log.end_offset() {
@@ -212,6 +217,15 @@ impl Partition {
                 return Err(PartitionError::OffsetOutOfRange { asked, start, end });
             }
             let last_stable_offset = log.last_stable_offset(high_watermark);
+            if from < log.start_offset() {
+                return Err(PartitionError::Tiered {
+                    asked: from,
+                    log_start: log_start_offset,
+                    local_start: log.start_offset(),
+                    high_watermark,
+                    last_stable_offset,
+                });
+            }
             let all_below = |upper| log.read(from, upper, max_bytes, at_least_one_batch);
             let found = match until {
                 Until::LogEnd => Some((all_below(log.end_offset())?, Vec::new())),
@@ -270,11 +284,20 @@ impl Partition {
         let mut inner = self.lock();
         let epoch = Self::check_source(&inner, source)?;
         let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
-        let (log_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
+        let (local_start_offset, high_watermark) = (log.start_offset(), replica.high_watermark());
         let is_settled = replica.is_high_watermark_settled();
-        let start_epoch = log.epochs().epoch_at(log_start_offset).unwrap_or(epoch);
+        let start_epoch = log.epochs().epoch_at(local_start_offset).unwrap_or(epoch);
         let last_stable_offset = log.last_stable_offset(high_watermark);
-        Ok(Bounds { log_start_offset, high_watermark, last_stable_offset, epoch, start_epoch, is_settled })
+        Ok(Bounds {
+            log_start_offset: log.log_start_offset(),
+            local_start_offset,
+            tier: inner.tier(),
+            high_watermark,
+            last_stable_offset,
+            epoch,
+            start_epoch,
+            is_settled,
+        })
     }
 
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.
@@ -320,7 +343,11 @@ impl Partition {
     /// Reads how old closed segments are, for retention and cleaning. This happens once after a start, and without the lock, since
     /// it may be much. An error occurs again when the same is read under the lock.
     pub(crate) fn read_ages(&self, now_ms: i64) {
-        let next = || self.with_open_log(|log| log.untimed_for_upkeep(now_ms));
+        let is_tiered = self.tier().is_some();
+        let untimed = |log: &mut Log| {
+            if is_tiered { log.untimed_segment(i64::MAX) } else { log.untimed_for_upkeep(now_ms) }
+        };
+        let next = || self.with_open_log(untimed);
         while let Some(Ok(Some(segment))) = next() {
             if segment.read().is_err() {
                 return;
@@ -377,26 +404,42 @@ impl Partition {
     ///
     /// # Errors
     /// An internal, compacted or closed topic, not the leader, an offset above the high watermark or below 0, a failed log.
+    /// `NotLeader`, so that the client asks again, if the topic has become tiered since [`Partition::check_deletion`].
     pub fn delete_records(self: &Arc<Self>, offset: Offset, now_ms: i64) -> Result<Offset, PartitionError> {
+        let mut inner = self.lock();
+        let to = self.deletion_end(&mut inner, offset, now_ms)?;
+        if inner.tier().is_some() {
+            return Err(PartitionError::NotLeader);
+        }
+        let log = self.log(&mut inner, now_ms)?;
+        let advanced = log.advance_start_offset(to, now_ms).map(|_| log.start_offset());
+        inner.waiters.release_followers();
+        advanced.map_err(|error| self.write_error(&mut inner, error))
+    }
+
+    /// Checks a request to delete the records below `offset`, and returns where the log is to begin.
+    pub(crate) fn deletion_end(
+        &self,
+        inner: &mut Inner,
+        offset: Offset,
+        now_ms: i64,
+    ) -> Result<Offset, PartitionError> {
         if INTERNAL_TOPICS.contains(&&*self.key().topic) {
             return Err(PartitionError::Internal);
         }
-        let mut inner = self.lock();
-        let epoch = Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
         inner.copy.check_open(epoch)?;
         let settings = &inner.settings.log;
         if settings.compact_enabled && !settings.delete_enabled {
             return Err(PartitionError::CompactedOnly);
         }
-        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+        let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let high_watermark = replica.high_watermark();
         let to = if offset == Offset(-1) { high_watermark } else { offset };
         if to.0 < 0 || to > high_watermark {
-            let (asked, start, end) = (offset, log.start_offset(), high_watermark);
+            let (asked, start, end) = (offset, log.log_start_offset(), high_watermark);
             return Err(PartitionError::OffsetOutOfRange { asked, start, end });
         }
-        let advanced = log.advance_start_offset(to, now_ms).map(|_| log.start_offset());
-        inner.waiters.release_followers();
-        advanced.map_err(|error| self.write_error(&mut inner, error))
+        Ok(to)
     }
 }

@@ -15,6 +15,7 @@ use crate::follow::epoch_end;
 use crate::partition::{Inner, Partition};
 use crate::read::ReadLimits;
 use crate::sessions::throttle::{Throttling, Traffic};
+use crate::tiered::LeaderTiers;
 use crate::wait::{ReadyList, Waiter};
 
 /// The current time by two clocks.
@@ -37,6 +38,8 @@ pub struct FollowerRead {
     pub high_watermark: Offset,
     /// First offset of the log.
     pub log_start_offset: Offset,
+    /// Set if it begins in the bucket.
+    pub tiers: Option<LeaderTiers>,
     /// The producers of deleted records, for a follower that may not know them.
     pub start_producers: Option<ProducerStates>,
     /// What this broker's throttle does with the batches.
@@ -75,7 +78,7 @@ impl Partition {
     ///
     /// # Errors
     /// Not the leader, or the follower is no replica; another epoch; an earlier registration of the broker; an offset that is not
-    /// in the log (the error has its bounds); a failed log.
+    /// on this disk (the error has the bounds of the log, [`Partition::leader_tiers`] the rest); a failed log.
     pub fn read_for_follower(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
@@ -98,9 +101,10 @@ impl Partition {
         let mut inner = self.lock();
         Self::check_leader(&inner, fetch.leader_epoch)?;
         let log = self.log(&mut inner, now.wall_ms)?;
-        let (start, end) = (log.start_offset(), log.end_offset());
+        let (log_start_offset, start, end) = (log.log_start_offset(), log.start_offset(), log.end_offset());
         let local_end = epoch_end(log, fetch.last_epoch);
-        let out_of_range = || PartitionError::OffsetOutOfRange { asked: fetch.offset, start, end };
+        let out_of_range =
+            || PartitionError::OffsetOutOfRange { asked: fetch.offset, start: log_start_offset, end };
         let diverging = match inner.replica.handle_fetch(now.steady_ms, fetch, local_end, serving) {
             FetchAnswer::Serve(actions) => {
                 self.perform(&mut inner, actions);
@@ -114,7 +118,8 @@ impl Partition {
         if fetch.offset < start {
             return Err(out_of_range());
         }
-        let traffic = inner.traffic_to(fetch);
+        let (traffic, tiers, is_tiered) =
+            (inner.traffic_to(fetch), inner.leader_tiers(), inner.tier().is_some());
         // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
         let at_least_one_batch = limits.at_least_one_batch
             || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
@@ -129,10 +134,11 @@ impl Partition {
         };
         // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
         let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
+        let is_blank = fetch.last_epoch == LeaderEpoch::NONE;
+        // Replicas of a tiered partition begin at different offsets: a follower may have skipped to the start of an earlier leader.
         let begins = diverging.is_none()
-            && fetch.offset == start
-            && (fetch.last_epoch == LeaderEpoch::NONE || is_doubtful);
-        let start_producers = if begins { log.start_producers(now.wall_ms)? } else { None };
+            && if fetch.offset == start { is_blank || is_doubtful } else { is_blank && is_tiered };
+        let start_producers = if begins { log.start_producers(fetch.offset, now.wall_ms)? } else { None };
         if let Some(slice) = &slice {
             self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);
         }
@@ -140,7 +146,8 @@ impl Partition {
             slice,
             diverging,
             high_watermark,
-            log_start_offset: start,
+            log_start_offset,
+            tiers,
             start_producers,
             traffic,
         })
@@ -190,8 +197,8 @@ impl Partition {
         let mut inner = self.lock();
         // Checkpoints skip a directory that has failed, so that the start offset may be only in memory.
         inner.slot.check_online()?;
-        let local_start = self.log(&mut inner, now_ms)?.start_offset();
-        let low = inner.replica.low_watermark(local_start, serving).ok_or(PartitionError::NotLeader)?;
+        let log_start = self.log(&mut inner, now_ms)?.log_start_offset();
+        let low = inner.replica.low_watermark(log_start, serving).ok_or(PartitionError::NotLeader)?;
         if low < awaited {
             inner.waiters.starts.add(awaited, waiter);
         }
@@ -252,8 +259,8 @@ impl Partition {
             inner.ticks.are_requested = false;
             return false;
         }
-        if inner.slot.lacks_files() && inner.replica.leadership().is_some() {
-            // Its followers get no answers until the log is opened.
+        if (inner.slot.lacks_files() && inner.replica.leadership().is_some()) || inner.is_cut_off() {
+            // Its followers get no answers until the log is opened, or has begun anew.
             return true;
         }
         let actions = inner.replica.tick(steady_ms, serving);
@@ -279,7 +286,13 @@ impl Partition {
     pub fn told_bounds(&self) -> Option<(Offset, Offset)> {
         let mut inner = self.lock();
         let high_watermark = inner.replica.high_watermark();
-        inner.slot.log().map(|log| (log.start_offset(), high_watermark))
+        inner.slot.log().map(|log| (log.log_start_offset(), high_watermark))
+    }
+
+    /// What followers are told besides, if the log begins in the bucket.
+    #[must_use]
+    pub fn leader_tiers(&self) -> Option<LeaderTiers> {
+        self.lock().leader_tiers()
     }
 
     /// The high watermark, as far as it is known here.
@@ -343,7 +356,7 @@ impl Partition {
         let mut inner = self.lock();
         let leads = Self::check_leader(&inner, epoch).is_ok();
         let is_same =
-            inner.slot.log().is_some_and(|log| log.start_offset() == start && log.end_offset() <= from);
+            inner.slot.log().is_some_and(|log| log.log_start_offset() == start && log.end_offset() <= from);
         if !leads || !is_same {
             ready_list.put(number);
         } else {
@@ -361,7 +374,7 @@ impl Partition {
     ) {
         let mut inner = self.lock();
         let leads = Self::check_leader(&inner, fetch.leader_epoch).is_ok();
-        let is_same = inner.slot.log().is_some_and(|log| log.start_offset() == start);
+        let is_same = inner.slot.log().is_some_and(|log| log.log_start_offset() == start);
         if leads && is_same && inner.traffic_to(fetch) == Traffic::Throttled {
             // No log gets there, so this ends only when all followers are released.
             inner.waiters.ends.add(Offset(i64::MAX - 1), ready_list, number);

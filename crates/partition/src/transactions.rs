@@ -251,7 +251,8 @@ impl Partition {
         if known.is_some_and(|known| known.transaction_first_offset.is_some() && known.epoch <= ends_epoch) {
             return Err(PartitionError::Closed);
         }
-        let (log_start_offset, offset, at) = (log.start_offset(), log.end_offset(), replica.high_watermark());
+        let (log_start_offset, offset, at) =
+            (log.log_start_offset(), log.end_offset(), replica.high_watermark());
         // A guard from before the partition was closed must not hold when it is open again.
         inner.markers.note(RecentMarker { offset, at_ms: now_ms, producer_id, ends_epoch });
         Ok(Appended {

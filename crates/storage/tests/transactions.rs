@@ -273,7 +273,10 @@ fn a_new_replica_gets_the_marker_of_each_transaction_that_is_open_at_the_start()
         play(&mut log, "1a 1 1c");
         log.advance_start_offset(Offset(2), START_MS).unwrap();
         clean_twice(&mut log, false);
-        let is_open = log.start_producers(START_MS).unwrap().is_some_and(|known| known.open_count() > 0);
+        let is_open = log
+            .start_producers(log.start_offset(), START_MS)
+            .unwrap()
+            .is_some_and(|known| known.open_count() > 0);
         let batches = committed::batches_of(&log.read(Offset(2), log.end_offset(), 1000, true).unwrap());
         assert_eq!(is_open, batches[0].1.is_some(), "{first}");
     }

@@ -95,6 +95,32 @@ impl ReplicationRates {
     }
 }
 
+/// How clients' reads from the bucket are limited.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemoteReadLimits {
+    /// `remote.fetch.max.wait.ms`.
+    pub fetch_wait: Duration,
+    /// `remote.list.offsets.request.timeout.ms`.
+    pub lookup_wait: Duration,
+    /// `remote.log.manager.fetch.max.bytes.per.second`; `None` is no limit.
+    pub bytes_per_second: Option<u64>,
+}
+
+impl RemoteReadLimits {
+    /// The effective values on this broker.
+    pub(crate) fn resolve(config: &BrokerConfig, image: &MetadataImage) -> Self {
+        let layers = &layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
+        let wait =
+            |name| Duration::from_millis(number(layers, name).clamp(0, i32::MAX.into()).unsigned_abs());
+        let rate = number(layers, "remote.log.manager.fetch.max.bytes.per.second");
+        Self {
+            fetch_wait: wait("remote.fetch.max.wait.ms"),
+            lookup_wait: wait("remote.list.offsets.request.timeout.ms"),
+            bytes_per_second: (rate < i64::MAX).then_some(rate.unsigned_abs()),
+        }
+    }
+}
+
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// Limit of connections on one listener.
 pub(crate) const LISTENER_MAX: &str = "max.connections";
@@ -131,6 +157,12 @@ pub(crate) fn directory_move_rate(config: &BrokerConfig, image: &MetadataImage) 
     number(&layers, "replica.alter.log.dirs.io.max.bytes.per.second") as f64
 }
 
+/// Bytes per second that all uploads to the bucket may copy.
+pub(crate) fn upload_rate(config: &BrokerConfig, image: &MetadataImage) -> f64 {
+    let layers = layers(config, image, &Resource::Broker(BrokerId(config.node_id)));
+    number(&layers, "remote.log.manager.copy.max.bytes.per.second") as f64
+}
+
 /// The configuration of a topic on this broker.
 pub(crate) fn topic(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicConfig {
     let resolved = TopicConfig::resolve(&image.topic_layers(topic, BrokerId(config.node_id), &config.fixed));
@@ -154,6 +186,8 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
         segment_index_bytes: bytes(topic.segment_index_bytes),
         retention_ms: topic.retention_ms.unwrap_or(-1),
         retention_bytes: topic.retention_bytes.unwrap_or(-1),
+        local_retention_ms: topic.local_retention_ms.unwrap_or(-1),
+        local_retention_bytes: topic.local_retention_bytes.unwrap_or(-1),
         file_delete_delay_ms: topic.file_delete_delay_ms,
         delete_enabled: topic.cleanup_policy.delete,
         compact_enabled: topic.cleanup_policy.compact,
@@ -163,6 +197,7 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
         delete_retention_ms: topic.delete_retention_ms,
         // Each partition fills in its own.
         copy: CopyState::None,
+        tiered_start: None,
     }
 }
 

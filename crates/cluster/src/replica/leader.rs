@@ -185,6 +185,13 @@ impl LeaderState {
         self.epoch_start = epoch_start;
     }
 
+    /// Forgets what followers had of the log before it began anew.
+    pub(super) fn restart_at(&mut self, start: Offset) {
+        self.epoch_start = start;
+        self.followers.clear();
+        self.ends.clear();
+    }
+
     /// Takes further metadata of this leadership.
     pub(super) fn renew(&mut self, leadership: Leadership) {
         if leadership.partition_epoch < self.leadership.partition_epoch {

@@ -263,6 +263,22 @@ impl Replica {
         self.handle_local_progress(local);
     }
 
+    /// The log of this leader has begun anew at `start`, before any follower was served: nothing that it had counts any more.
+    pub fn handle_restarted(&mut self, local: Progress, start: Offset) {
+        self.high_watermark = start;
+        if let Role::Leader(state) = &mut self.role {
+            state.restart_at(start);
+        }
+        self.handle_local_progress(local);
+    }
+
+    /// The metadata shows that everything below `offset` was committed. Returns whether the high watermark moved.
+    pub fn handle_committed(&mut self, offset: Offset) -> bool {
+        let before = self.high_watermark;
+        self.high_watermark = before.max(offset.min(self.local.end));
+        self.high_watermark > before
+    }
+
     /// Sets `replica.lag.time.max.ms`: how long a follower may lack records that the leader has before it leaves the ISR.
     pub fn handle_lag_limit(&mut self, lag_ms_max: i64) {
         self.lag_ms_max = lag_ms_max;

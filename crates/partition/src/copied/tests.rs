@@ -1,3 +1,5 @@
+use ottla_cluster::image::{PartitionTier, Uploaded};
+use ottla_cluster::tiering::TierChange;
 use ottla_cluster::transactions::{Marker, Producer, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
@@ -253,4 +255,40 @@ fn a_leader_that_has_lost_the_end_of_the_copy_continues_at_the_mark() {
     replicate(&leader, &follower);
     let stable = follower.partition.bounds(ReadFrom::AnyReplica, NOW).unwrap().last_stable_offset;
     assert_eq!((stable, leader.file()), (Offset(12), follower.file()));
+}
+
+fn uploaded(log_start: i64, end: i64) -> Option<PartitionTier> {
+    let uploaded = Uploaded { end: Offset(end), end_epoch: LeaderEpoch(0), ..Uploaded::default() };
+    Some(PartitionTier { generation: 0, log_start: Offset(log_start), uploaded: Some(uploaded) })
+}
+
+#[test]
+fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
+    let node = closed(LogConfig { local_retention_ms: 1, ..LogConfig::default() });
+    let partition = &node.partition;
+    for (from, batch) in (0..).zip([transactional(0, 0), plain(1, 1), abort(2, 0)]) {
+        node.copy(from, &[batch]).unwrap();
+        partition.with_open_log(|log| log.roll().unwrap());
+    }
+    let appended = node.copy(3, &[transactional(3, 0), plain(4, 1)]).unwrap();
+    partition.flush_now();
+    partition.set_tier(uploaded(0, 1), NOW);
+    partition.confirm_uploaded(0, Offset(1), NOW);
+    partition.maintain(NOW).unwrap();
+    let ending = partition.upload_ending(LeaderEpoch(0), Offset(2), NOW).unwrap();
+    let crossing: Vec<_> = ending.crossing.iter().map(|it| (it.first_offset.0, it.is_aborted)).collect();
+    assert_eq!((node.bounds(), crossing), ((1, 5), vec![(0, true)]));
+
+    let raise = |start| partition.copied_start_request(EPOCH, &appended, Offset(start), NOW).unwrap();
+    assert!(matches!(raise(4).unwrap().change, TierChange::RaiseStart(Offset(4))));
+    assert_eq!(node.finish(&appended, 4), (0, 5, Some(3)), "only the controller deletes");
+    partition.set_tier(uploaded(4, 1), NOW);
+    assert_eq!((node.finish(&appended, 4), raise(4).is_none()), ((4, 5, None), true));
+
+    // The copy brings the marker again, at its own offset.
+    let other = closed(LogConfig::default());
+    other.partition.set_tier(uploaded(0, 2), NOW);
+    other.lead(1, 1, &[1], 1);
+    other.partition.restart_behind_upload(LeaderEpoch(1), Offset(2), &ending, NOW).unwrap();
+    assert_eq!(other.finish(&other.copy(2, &[]).unwrap(), 0), (0, 2, Some(0)));
 }

@@ -17,6 +17,7 @@ use super::{Key, epoch_after};
 use crate::follow::{FetchEffect, FetchPosition, FetchedData};
 use crate::observers::SyncObserver;
 use crate::replicate::Now;
+use crate::tiered::LeaderTiers;
 use crate::{Partition, PartitionError, PartitionKey};
 
 /// Requests in flight: the one that is parked, and one that ends its wait.
@@ -494,6 +495,8 @@ fn answered(
     now_ms: i64,
 ) -> Result<Result<FetchEffect, PartitionError>, Option<ErrorCode>> {
     let mut fetched = Fetched { leader_epoch: asked.leader_epoch, offset: asked.offset, diverging: None };
+    let (local_start, uploaded_end) = (Offset(data.local_start_offset), Offset(data.uploaded_end_offset));
+    let tiers = (local_start.0 >= 0).then_some(LeaderTiers { local_start, uploaded_end });
     match ErrorCode::from_code(data.error_code) {
         Some(ErrorCode::None) => {
             let end = &data.diverging_epoch;
@@ -513,6 +516,7 @@ fn answered(
                 fetched,
                 high_watermark: Offset(data.high_watermark),
                 log_start_offset: Offset(data.log_start_offset),
+                tiers,
                 records: records_of(data),
                 start_producers: start_producers.as_ref(),
             };
@@ -520,7 +524,7 @@ fn answered(
         }
         Some(ErrorCode::OffsetOutOfRange) if data.leader_end_offset >= 0 => {
             let (start, end) = (Offset(data.log_start_offset), Offset(data.leader_end_offset));
-            Ok(partition.handle_out_of_range(&fetched, start, end, now_ms))
+            Ok(partition.handle_out_of_range(&fetched, start, tiers, end, now_ms))
         }
         code => Err(code),
     }

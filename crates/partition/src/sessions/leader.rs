@@ -20,6 +20,7 @@ use super::throttle::{Allowance, TakesTurns, Traffic, Usage};
 use super::{Key, epoch_after};
 use crate::read::ReadLimits;
 use crate::replicate::{FollowerRead, Now};
+use crate::tiered::LeaderTiers;
 use crate::wait::ReadyList;
 use crate::{Partition, PartitionError};
 
@@ -359,7 +360,8 @@ impl SessionState {
                 }
             }
             Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
-                answers.out_of_range(slot, start, end)
+                let tiers = partition.as_ref().ok().and_then(|partition| partition.leader_tiers());
+                answers.out_of_range(slot, start, tiers, end);
             }
             Err(error) => answers.failed(slot, error.code()),
         }
@@ -379,10 +381,11 @@ impl SessionState {
                 && bounds != slot.told
                 && slot.told.is_some()
             {
+                let tiers = partition.leader_tiers();
                 slot.told = bounds;
                 answers.push(slot, |data| {
                     data.high_watermark = high_watermark.0;
-                    data.log_start_offset = start.0;
+                    tell_starts(data, start, tiers);
                 });
             }
             slot.is_behind = bounds.is_some_and(|(_, high_watermark)| high_watermark < slot.fetch.offset);
@@ -442,7 +445,7 @@ impl Answers {
         slot.told = read.diverging.is_none().then_some(bounds);
         self.push(slot, |data| {
             data.high_watermark = read.high_watermark.0;
-            data.log_start_offset = read.log_start_offset.0;
+            tell_starts(data, read.log_start_offset, read.tiers);
             data.records = records;
             data.start_producers = start_producers.into();
             if let Some(at) = read.diverging {
@@ -462,15 +465,28 @@ impl Answers {
         });
     }
 
-    fn out_of_range(&mut self, slot: &mut SessionPartition, start: Offset, end: Offset) {
+    fn out_of_range(
+        &mut self,
+        slot: &mut SessionPartition,
+        start: Offset,
+        tiers: Option<LeaderTiers>,
+        end: Offset,
+    ) {
         slot.told = None;
         self.is_urgent = true;
         self.push(slot, |data| {
             data.error_code = ErrorCode::OffsetOutOfRange.code();
             data.high_watermark = -1;
-            data.log_start_offset = start.0;
+            tell_starts(data, start, tiers);
             data.leader_end_offset = end.0;
         });
+    }
+}
+
+fn tell_starts(data: &mut PartitionData, log_start: Offset, tiers: Option<LeaderTiers>) {
+    data.log_start_offset = log_start.0;
+    if let Some(tiers) = tiers {
+        (data.local_start_offset, data.uploaded_end_offset) = (tiers.local_start.0, tiers.uploaded_end.0);
     }
 }
 

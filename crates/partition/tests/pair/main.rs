@@ -6,6 +6,7 @@ mod deleted;
 mod node;
 mod sessions;
 mod throttles;
+mod tiered;
 mod transactions;
 
 use std::future::Future as _;
@@ -537,6 +538,7 @@ fn answers_to_old_questions_change_nothing() {
         fetched: Fetched { leader_epoch: LeaderEpoch(0), offset: Offset(0), diverging: None },
         high_watermark: Offset(5),
         log_start_offset: Offset(0),
+        tiers: None,
         records: &leader.file(),
         start_producers: None,
     };

@@ -42,6 +42,7 @@ pub struct TestObserver {
     pub proposals: Mutex<Vec<Proposal>>,
     pub failed: Mutex<Vec<String>>,
     pub syncs: Mutex<Vec<SyncUrgency>>,
+    pub tiering_calls: Mutex<usize>,
 }
 
 impl OpenLog for TestObserver {
@@ -95,6 +96,10 @@ impl ReplicationObserver for TestObserver {
 
     fn wants_ticks(&self, _: &Arc<Partition>) {}
 
+    fn wants_tiering(&self, _: &Arc<Partition>) {
+        *self.tiering_calls.lock().unwrap() += 1;
+    }
+
     fn report_due(&self, _: &PartitionKey, following: Following, durable: Offset) {
         self.reports.lock().unwrap().push((following, durable));
     }
@@ -120,6 +125,7 @@ impl Node {
             proposals: Mutex::default(),
             failed: Mutex::default(),
             syncs: Mutex::default(),
+            tiering_calls: Mutex::default(),
         });
         let durability = Durability::Durable;
         let settings =
@@ -218,6 +224,7 @@ impl Node {
                     fetched: Fetched { leader_epoch, offset, diverging: read.diverging },
                     high_watermark: read.high_watermark,
                     log_start_offset: read.log_start_offset,
+                    tiers: read.tiers,
                     records: &records,
                     start_producers: read.start_producers.as_ref(),
                 };
@@ -225,7 +232,7 @@ impl Node {
             }
             Err(PartitionError::OffsetOutOfRange { start, end, .. }) => {
                 let asked = Fetched { leader_epoch, offset, diverging: None };
-                follower.partition.handle_out_of_range(&asked, start, end, NOW)
+                follower.partition.handle_out_of_range(&asked, start, self.partition.leader_tiers(), end, NOW)
             }
             Err(error) => panic!("{error}"),
         }

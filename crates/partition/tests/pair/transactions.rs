@@ -27,7 +27,7 @@ use super::node::{LIMITS, NOW, Node, pair};
 
 type Outcome = Result<Appended, PartitionError>;
 
-fn producer(id: i64, epoch: i16) -> Producer {
+pub fn producer(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch }
 }
 
@@ -59,11 +59,11 @@ impl Node {
         self.partition.append_transactional(&header, &payload, guard, NOW)
     }
 
-    fn send(&self, producer: Producer, sequence: i32) -> Outcome {
+    pub fn send(&self, producer: Producer, sequence: i32) -> Outcome {
         self.send_with(producer, sequence, self.guard(producer, V1))
     }
 
-    fn mark(&self, producer: Producer, is_commit: bool, version: TransactionVersion) -> Outcome {
+    pub fn mark(&self, producer: Producer, is_commit: bool, version: TransactionVersion) -> Outcome {
         self.partition.append_marker(&Marker { producer, is_commit, coordinator_epoch: 5, version }, NOW)
     }
 
@@ -72,12 +72,12 @@ impl Node {
         self.partition.configure(Arc::new(settings));
     }
 
-    fn stable(&self) -> i64 {
+    pub fn stable(&self) -> i64 {
         self.partition.bounds(ReadFrom::AnyReplica, NOW).unwrap().last_stable_offset.0
     }
 
     /// The base offsets of the batches that Kafka's consumer hands to its application.
-    fn shown(&self, mut from: Offset, max_bytes: usize) -> Vec<i64> {
+    pub fn shown(&self, mut from: Offset, max_bytes: usize) -> Vec<i64> {
         let (limits, mut shown) = (ReadLimits { max_bytes, at_least_one_batch: true }, Vec::new());
         loop {
             let read = self.partition.read_committed(from, limits, ReadFrom::AnyReplica, NOW).unwrap();

@@ -189,7 +189,7 @@ impl Log {
     }
 
     /// Updates the log's state after a batch was written at the end.
-    fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
+    pub(super) fn note(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) {
         let (end, mark) = (self.end_offset(), self.copied().end);
         self.segments.note(header, self.config.index_interval_bytes, now_ms);
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
@@ -387,7 +387,7 @@ impl Log {
         }
     }
 
-    fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
+    pub(super) fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
         let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
         segment.aborts = Some(AbortIndex::empty_from(base_offset));
         if let Err(error) = segment.log.make() {

@@ -27,6 +27,10 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`; -1: unlimited.
     pub retention_bytes: i64,
+    /// `local.retention.ms` of a tiered topic, with -2 resolved; -1: forever.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes` of a tiered topic, with -2 resolved; -1: unlimited.
+    pub local_retention_bytes: i64,
     /// `file.delete.delay.ms`: how long the renamed files of a deleted segment stay.
     pub file_delete_delay_ms: i64,
     /// `cleanup.policy` contains `delete`: retention applies.
@@ -43,6 +47,8 @@ pub struct LogConfig {
     pub delete_retention_ms: i64,
     /// Not a setting, but part of the cluster's metadata. Recovery needs it.
     pub copy: CopyState,
+    /// Metadata, too: where the log begins for clients, once a part of it was uploaded.
+    pub tiered_start: Option<Offset>,
 }
 
 /// No copied batch ends beyond this offset, so that a log has room to grow after its copy.
@@ -95,6 +101,8 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             retention_ms: 7 * 24 * 3600 * 1000,
             retention_bytes: -1,
+            local_retention_ms: -1,
+            local_retention_bytes: -1,
             file_delete_delay_ms: 60_000,
             delete_enabled: true,
             compact_enabled: false,
@@ -103,6 +111,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3600 * 1000,
             copy: CopyState::None,
+            tiered_start: None,
         }
     }
 }

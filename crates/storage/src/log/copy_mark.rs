@@ -25,6 +25,19 @@ impl Log {
             self.producers.clear();
         }
         self.config = config;
+        self.end_deleted_transactions();
+    }
+
+    /// Ends the copied transactions that have no record left in any tier.
+    pub(super) fn end_deleted_transactions(&mut self) {
+        if self.is_below_mark() {
+            self.producers.end_transactions_below(self.lowest_start());
+        }
+    }
+
+    /// Whether an earlier offset may have producers. Uploads need those that were forgotten at the mark, too.
+    pub(super) fn may_have_had_producers(&self) -> bool {
+        !self.producers.is_empty() || (self.config.tiered_start.is_some() && !self.copied().is_empty())
     }
 
     /// Whether the log ends among copied batches, so that its producers are those of another cluster.
@@ -35,7 +48,7 @@ impl Log {
 
     /// From the log's start to its mark; empty unless it holds copied batches, or is about to.
     pub(crate) fn copied(&self) -> Range<Offset> {
-        self.start_offset()..self.config.copy.mark()
+        self.lowest_start()..self.config.copy.mark()
     }
 
     /// How far to allow gaps if these batches are copies. No high watermark tells where the gaps end that are yet to come.

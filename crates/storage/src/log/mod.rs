@@ -26,6 +26,7 @@ mod stable;
 mod staged;
 mod start_producers;
 mod sync;
+mod tiered;
 mod trim;
 
 use std::io;
@@ -72,6 +73,7 @@ pub use read::{
 pub(crate) use rolled::UNSYNCED_MARK;
 pub use staged::StagedFiles;
 pub use sync::SyncTicket;
+pub use tiered::{LocalSegment, Outcome, first_markers};
 pub use trim::RemovedSegment;
 pub(crate) use trim::SIDE_EXTENSIONS;
 
@@ -188,7 +190,7 @@ impl Log {
         &self.dir
     }
 
-    /// First offset that can be read.
+    /// First offset that can be read here.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         self.segments.start()

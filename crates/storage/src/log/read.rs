@@ -13,6 +13,7 @@ use ottla_protocol::wire::Records;
 use super::{Log, LogConfig, LogError, read_error};
 use crate::descriptors::{Borrower, LentFile};
 use crate::files::File;
+use crate::producers::EndMarker;
 use crate::segment::{
     BatchLocation, HeaderReader, Segment, SegmentError, read_exact_at, segment_path, timestamp_of,
 };
@@ -33,6 +34,13 @@ pub struct LogSlice {
 }
 
 impl LogSlice {
+    /// Batches that are in memory.
+    #[must_use]
+    pub fn of_bytes(batches: Bytes, has_more: bool) -> Self {
+        let begins_empty = BatchHeader::parse(&batches).is_ok_and(|first| first.size_bytes() <= HEADER_BYTES);
+        Self { len_bytes: batches.len(), copy: Some(batches), has_more, begins_empty, ..Self::default() }
+    }
+
     /// Bytes of the slice; 0 when there was nothing to give.
     #[must_use]
     pub fn len_bytes(&self) -> usize {
@@ -154,6 +162,22 @@ pub struct ScanRange {
 }
 
 impl ScanRange {
+    /// Calls `goes_on` with each header, and the marker if there is one, until it returns false. Returns where the next segment begins
+    /// if it never did.
+    pub(super) fn walk(
+        &self,
+        mut goes_on: impl FnMut(&BatchHeader, Option<EndMarker>) -> bool,
+    ) -> Result<Option<Offset>, LogError> {
+        let mut headers = HeaderReader::new(&*self.file, self.positions[1].unwrap_or(self.end), self.end);
+        let failed = |error| read_error(&self.path, self.start, error);
+        while let Some((header, marker)) = headers.next_with_marker().map_err(failed)? {
+            if !goes_on(&header, marker) {
+                return Ok(None);
+            }
+        }
+        Ok(self.next_segment)
+    }
+
     /// The first batch for which `is_it` is true. Reads headers only.
     fn find(&self, is_it: impl Fn(&BatchHeader) -> bool) -> Result<Option<BatchAt<'_>>, LogError> {
         let from = |position: Option<u64>| match position {

@@ -8,24 +8,35 @@ use crate::planted::{Bug, planted};
 use crate::producers::ProducerStates;
 
 impl Log {
-    /// The producer state before the first batch of the log; `None` if there is none.
+    /// The producer state for a replica that begins at `start`; `None` if there is none.
     ///
     /// # Errors
     /// `Io`.
-    pub fn start_producers(&self, now_ms: i64) -> Result<Option<ProducerStates>, LogError> {
-        if self.start_offset() == Offset(0) || self.producers.is_empty() {
+    pub fn start_producers(&self, start: Offset, now_ms: i64) -> Result<Option<ProducerStates>, LogError> {
+        if start == Offset(0) || !self.may_have_had_producers() {
             return Ok(None);
         }
-        if self.start_offset() == self.end_offset() {
-            return Ok(Some(self.producers.clone()));
-        }
-        let before = |first| crate::recovery::producers_before(self, first, now_ms);
-        match self.batch_boundary(self.start_offset()).and_then(before) {
-            Ok((producers, _)) => Ok(Some(producers).filter(|producers| !producers.is_empty())),
+        match self.producers_before(start, now_ms) {
+            Ok(producers) => Ok(Some(producers).filter(|producers| !producers.is_empty())),
             // Damage in deleted records must not keep a follower from getting the others.
             Err(LogError::Damaged(_)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// The producer state before the batch that holds `offset`.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange` outside of start and end; `Damaged`, `Io`.
+    pub fn producers_before(&self, offset: Offset, now_ms: i64) -> Result<ProducerStates, LogError> {
+        let (start, end) = (self.start_offset(), self.end_offset());
+        if offset < start || offset > end {
+            return Err(LogError::OffsetOutOfRange { asked: offset, start, end });
+        }
+        if offset == end {
+            return Ok(self.producers.clone());
+        }
+        Ok(crate::recovery::producers_before(self, self.batch_boundary(offset)?, now_ms)?.0)
     }
 
     /// Takes the leader's [`Log::start_producers`], durably, if this log has neither records nor producers of its own.

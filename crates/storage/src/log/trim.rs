@@ -54,17 +54,21 @@ impl Log {
         now_ms: i64,
         high_watermark: Offset,
     ) -> Result<Vec<RemovedSegment>, LogError> {
-        if self.start_offset() == self.end_offset() {
-            self.roll_if_room()?;
-        }
-        let mut removed = self.remove_first(self.segments.count_below_start(), now_ms)?;
+        let mut removed = self.remove_below_start(now_ms)?;
         if self.config.delete_enabled && !self.is_being_filled() {
             let excess = self.segments.excess_count(self.config.retention_bytes, high_watermark);
             removed.extend(self.remove_oldest(excess, now_ms)?);
-            let expired = self.expired_count(now_ms, high_watermark)?;
+            let expired = self.expired_count(self.config.retention_ms, now_ms, high_watermark)?;
             removed.extend(self.remove_oldest(expired, now_ms)?);
         }
         Ok(removed)
+    }
+
+    pub(super) fn remove_below_start(&mut self, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
+        if self.start_offset() == self.end_offset() {
+            self.roll_if_room()?;
+        }
+        self.remove_first(self.segments.count_below_start(), now_ms)
     }
 
     /// Removes the first `count` segments, and the active one among them only if there is room for another.
@@ -76,33 +80,45 @@ impl Log {
     }
 
     /// Closes the active segment so that it can be removed. If there is no room for a new one, it stays.
-    fn roll_if_room(&mut self) -> Result<(), LogError> {
+    pub(super) fn roll_if_room(&mut self) -> Result<(), LogError> {
         match self.roll() {
             Err(LogError::NoSpace) => Ok(()),
             rolled => rolled,
         }
     }
 
-    fn expired_count(&self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
-        if self.config.retention_ms < 0 {
+    pub(super) fn expired_count(
+        &self,
+        retention_ms: i64,
+        now_ms: i64,
+        high_watermark: Offset,
+    ) -> Result<usize, LogError> {
+        if retention_ms < 0 {
             return Ok(0);
         }
         for (index, segment) in self.segments.removable(high_watermark).enumerate() {
-            let newest = match newest_ms(segment) {
-                // A damaged segment has to expire, too: otherwise it and all later ones would stay forever.
-                Err(SegmentError::Bad { .. }) => file_ms(segment),
-                newest => newest,
-            };
-            let newest = newest.map_err(|e| self.segment_error(segment, segment.base_offset, e))?;
-            if now_ms.saturating_sub(newest) <= self.config.retention_ms {
+            if now_ms.saturating_sub(self.aged_from_ms(segment)?) <= retention_ms {
                 return Ok(index);
             }
         }
         Ok(self.segments.removable(high_watermark).count())
     }
 
+    pub(super) fn aged_from_ms(&self, segment: &Segment) -> Result<i64, LogError> {
+        let newest = match newest_ms(segment) {
+            // A damaged segment has to expire, too: otherwise it and all later ones would stay forever.
+            Err(SegmentError::Bad { .. }) => file_ms(segment),
+            newest => newest,
+        };
+        newest.map_err(|error| self.segment_error(segment, segment.base_offset, error))
+    }
+
     /// Removes the first `count` segments, the oldest first, but never the last one.
-    fn remove_first(&mut self, count: usize, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
+    pub(super) fn remove_first(
+        &mut self,
+        count: usize,
+        now_ms: i64,
+    ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = Vec::new();
         let count = count.min(self.segments.len().saturating_sub(1));
         if count == 0 {
@@ -135,7 +151,7 @@ impl Log {
                 written.map_err(|error| self.fence("cannot write a producer snapshot", &error))?;
             }
         }
-        if self.producers.is_empty() {
+        if !self.may_have_had_producers() {
             return Ok(());
         }
         crate::recovery::keep_snapshot(self, first_kept, now_ms)
@@ -153,9 +169,7 @@ impl Log {
     fn set_start(&mut self, start: Offset) {
         assert!(start >= self.start_offset(), "deleted records do not come back");
         self.segments.set_start(start);
-        if self.is_below_mark() {
-            self.producers.end_transactions_below(start);
-        }
+        self.end_deleted_transactions();
         self.epochs.truncate_from_start(start);
         self.is_changed = true;
     }

@@ -394,7 +394,12 @@ impl Driver {
     }
 
     fn retain(&mut self) -> String {
-        let removed = self.log.apply_retention(now_ms(), self.log.durable_offset()).unwrap();
+        let durable = self.log.durable_offset();
+        // In every other epoch as a tiered log, whose uploads lag.
+        let removed = match self.epoch % 2 {
+            0 => self.log.apply_retention(now_ms(), durable).unwrap(),
+            _ => self.log.apply_local_retention(now_ms(), durable, durable.plus(-5)).unwrap(),
+        };
         if self.random.below(2) == 0 {
             self.log.remove_deleted(now_ms() + self.config.file_delete_delay_ms).unwrap();
         }

@@ -130,15 +130,28 @@ impl PendingCopy {
         let Self { partition, appended, copy_epoch, log_start, deadline } = self;
         let mut commit = partition.committed(&appended).or_too_few_replicas();
         let mut turn = ReadTurn::default();
-        let finished = poll_fn(|context| {
+        let finish = || partition.finish_copied(copy_epoch, &appended, log_start, now_ms());
+        let finished = poll_fn(|context| -> Poll<Result<_, PartitionError>> {
             let _turn = ready!(turn.poll(context, &state.partitions.logs, once(&partition)));
             ready!(Pin::new(&mut commit).poll(context))?;
-            let finish = || partition.finish_copied(copy_epoch, &appended, log_start, now_ms());
+            if log_start <= appended.log_start_offset {
+                return Poll::Ready(Ok((finish()?, None)));
+            }
             // A new start renames segments and writes a checkpoint.
-            Poll::Ready(if log_start > appended.log_start_offset { blocking(finish) } else { finish() })
+            let raise = || partition.copied_start_request(copy_epoch, &appended, log_start, now_ms());
+            Poll::Ready(blocking(|| Ok((finish()?, raise()?))))
         });
         let late = |_| Refusal(ErrorCode::RequestTimedOut, Some(NOT_IN_TIME.to_owned()));
-        let bounds = timeout_at(deadline, finished).await.map_err(late)??;
+        let (mut bounds, raise) = timeout_at(deadline, finished).await.map_err(late)??;
+        if let Some(raise) = raise {
+            let codes =
+                timeout_at(deadline, state.controller.alter_tiers(&[raise], &[])).await.map_err(late)?;
+            // If the controller refuses, the leadership or the topic has changed. The client finds out how.
+            if codes.map_err(|_| ErrorCode::RequestTimedOut)? != [ErrorCode::None] {
+                return Err(ErrorCode::NotLeaderOrFollower.into());
+            }
+            bounds = blocking(finish)?;
+        }
         // Only when the start has moved: a replica that is offline would otherwise hold up every request.
         if bounds.log_start_offset > appended.log_start_offset {
             wait_for_replicas(state, &partition, bounds.log_start_offset, deadline).await?;

@@ -167,7 +167,7 @@ fn a_mark_in_a_gap_holds_for_truncation_start_producers_and_compaction() {
     assert_eq!((first.base_offset, first.records_count), (Offset(0), 1), "another producer has aborted");
 
     log.advance_start_offset(Offset(4), 0).unwrap();
-    assert_eq!(log.start_producers(0).unwrap(), None);
+    assert_eq!(log.start_producers(log.start_offset(), 0).unwrap(), None);
 }
 
 #[test]

@@ -1,0 +1,365 @@
+//! A replica of a partition whose older records are in a bucket. The metadata says what is uploaded and where the log begins; the owner
+//! reads and writes the bucket.
+//!
+//! Records at or above the log start leave the disk only once the owner has *confirmed* that it can read the manifest that has them.
+//! And the bucket wins: a leader whose log does not continue it is *cut off*, and serves nobody until it has begun anew behind it.
+
+mod following;
+mod upload;
+
+use std::sync::{Arc, Weak};
+
+use ottla_cluster::image::PartitionTier;
+use ottla_cluster::planted::{Bug, planted};
+use ottla_cluster::tiering::{TierChange, TierRequest};
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+pub use ottla_storage::log::LocalSegment;
+use ottla_storage::log::{Log, LogError, Outcome};
+use ottla_storage::producers::{EndMarker, ProducerStates};
+use ottla_tier::{Crossing, Ending};
+
+use crate::error::PartitionError;
+use crate::follow::progress_of;
+use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::transactions::RecentMarkers;
+pub use following::LeaderTiers;
+pub(crate) use following::Witness;
+
+/// What the upkeep of a tiered partition has to know of a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TierView {
+    /// The metadata.
+    pub tier: PartitionTier,
+    /// The epoch in which this replica leads.
+    pub led: Option<LeaderEpoch>,
+    /// First offset on this disk.
+    pub local_start: Offset,
+    /// End of the log.
+    pub end: Offset,
+    /// First offset that is not committed.
+    pub high_watermark: Offset,
+    /// The last stable offset.
+    pub stable_end: Offset,
+    /// For a leader: what the segments have behind both the uploaded end and the log start, the oldest first.
+    pub pending: Vec<LocalSegment>,
+    /// Whether it would delete or skip records if it had confirmed the committed manifest.
+    pub wants_confirmation: bool,
+    /// Whether it leads, and serves nobody before [`Partition::restart_behind_upload`].
+    pub must_restart: bool,
+    /// Whether the topic is being filled by a copy, so that nothing expires.
+    pub is_closed_for_copy: bool,
+}
+
+/// What a replica knows of its partition's bucket.
+pub(crate) struct Tiering {
+    tier: PartitionTier,
+    /// End of the last manifest that the owner has read.
+    confirmed: Offset,
+    /// A follower goes on once this much is confirmed.
+    awaited: Offset,
+    /// Whether the open log, when last compared, did not continue the bucket or ended below the log start.
+    is_cut_off: bool,
+    /// Whether the replica has been told to lead since `tier` came. Before that, its leadership may be over.
+    is_lead_confirmed: bool,
+    /// For observers, since a log is opened without the `Arc`.
+    partition: Weak<Partition>,
+}
+
+impl Tiering {
+    /// Whether the bucket has records of the log.
+    fn uploaded_end(&self) -> Option<Offset> {
+        self.tier.uploaded.map(|uploaded| uploaded.end).filter(|end| *end > self.tier.log_start)
+    }
+
+    /// Whether what `log` has at and below the uploaded end is what the bucket has.
+    fn is_continued_by(&self, log: &Log) -> Result<bool, LogError> {
+        match self.tier.uploaded.filter(|_| self.uploaded_end() > Some(log.start_offset())) {
+            Some(uploaded) if !planted(Bug::BucketIgnored) => {
+                log.has_epoch_before(uploaded.end_epoch, uploaded.end)
+            }
+            Some(_) | None => Ok(true),
+        }
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.confirmed < self.awaited && Some(self.awaited) <= self.uploaded_end()
+    }
+
+    fn call_owner(&self) {
+        if let Some(partition) = self.partition.upgrade() {
+            partition.observers.replication().wants_tiering(&partition);
+        }
+    }
+
+    fn want_flush(&self, urgency: SyncUrgency) {
+        if let Some(partition) = self.partition.upgrade() {
+            partition.observers.syncs().wants_flush(&partition, urgency);
+        }
+    }
+}
+
+impl Inner {
+    pub(crate) fn tier(&self) -> Option<PartitionTier> {
+        self.tiering.as_ref().map(|tiering| tiering.tier)
+    }
+
+    /// Whether this replica leads, but may serve nobody.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off) && self.replica.leadership().is_some()
+    }
+
+    /// The leadership of this replica goes with the tier that it knows.
+    pub(crate) fn confirm_lead(&mut self) {
+        if let Some(tiering) = &mut self.tiering {
+            tiering.is_lead_confirmed = true;
+        }
+    }
+
+    fn compare_with_bucket(&mut self) -> Result<(), LogError> {
+        let (Some(tiering), Some(log)) = (&mut self.tiering, self.slot.log()) else { return Ok(()) };
+        let is_continued = tiering.is_continued_by(log);
+        tiering.is_cut_off = !matches!(is_continued, Ok(true)) || log.end_offset() < tiering.tier.log_start;
+        is_continued.map(drop)
+    }
+
+    /// Where local retention has to stop, if `uploaded` is in the bucket.
+    fn removable_below(&self, uploaded: Offset) -> Offset {
+        // If records of another history went, nothing would show that those behind them are of it, too.
+        let is_cut_off = self.tiering.as_ref().is_some_and(|tiering| tiering.is_cut_off);
+        if is_cut_off && self.replica.durable_report().is_none() { Offset(0) } else { uploaded }
+    }
+
+    /// Where local retention has to stop; `None` if the partition is not tiered.
+    pub(crate) fn confirmed_end(&self) -> Option<Offset> {
+        let tiering = self.tiering.as_ref()?;
+        Some(if planted(Bug::RemovedBeforeUpload) {
+            self.replica.high_watermark()
+        } else if planted(Bug::RemovedUnconfirmed) {
+            self.removable_below(tiering.uploaded_end().unwrap_or_default())
+        } else {
+            self.removable_below(tiering.confirmed)
+        })
+    }
+}
+
+impl Partition {
+    /// Sets what the metadata says of the bucket; `None` if the topic is not tiered. To be called before the log is opened, and before
+    /// [`Partition::lead`] or [`Partition::follow`] of the same metadata.
+    pub fn set_tier(self: &Arc<Self>, tier: Option<PartitionTier>, now_ms: i64) {
+        let inner = &mut *self.lock();
+        let before = inner.tier();
+        if before == tier {
+            return;
+        }
+        let known = inner.tiering.take();
+        inner.tiering = tier.map(|tier| {
+            // Metadata that was recovered may be older than what was confirmed.
+            let end = tier.uploaded.map_or(Offset(0), |uploaded| uploaded.end);
+            let known = known.filter(|known| known.tier.generation == tier.generation);
+            let (confirmed, awaited) =
+                known.map(|it| (it.confirmed.min(end), it.awaited)).unwrap_or_default();
+            let (is_cut_off, is_lead_confirmed, partition) = (false, false, Arc::downgrade(self));
+            Box::new(Tiering { tier, confirmed, awaited, is_cut_off, is_lead_confirmed, partition })
+        });
+        let config = inner.log_config();
+        let Some(log) = inner.slot.log() else { return };
+        let start = log.log_start_offset();
+        log.set_config(config);
+        // `maintain` tries again, and reports the error.
+        drop(self.follow_tier(inner, now_ms));
+        if inner.is_cut_off() || inner.slot.log().is_some_and(|log| log.log_start_offset() != start) {
+            inner.waiters.release_all();
+        }
+        if let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_waiting()) {
+            tiering.call_owner();
+        }
+    }
+
+    /// What the metadata says of the bucket.
+    #[must_use]
+    pub fn tier(&self) -> Option<PartitionTier> {
+        self.lock().tier()
+    }
+
+    /// `None` if the partition is not tiered. Opens the log, and may read the disk.
+    ///
+    /// # Errors
+    /// The log failed, or cannot be opened or read.
+    pub fn tier_view(self: &Arc<Self>, now_ms: i64) -> Result<Option<TierView>, PartitionError> {
+        if self.tier().is_none() {
+            return Ok(None);
+        }
+        self.open_now(now_ms)?;
+        self.read_ages(now_ms);
+        let inner = &mut *self.lock();
+        self.follow_tier(inner, now_ms)?;
+        let Some(tiering) = &inner.tiering else { return Ok(None) };
+        let (tier, uploaded_end) = (tiering.tier, tiering.uploaded_end());
+        let must_restart = inner.is_cut_off() && tiering.is_lead_confirmed && uploaded_end.is_some();
+        let is_waiting = tiering.is_waiting() && inner.replica.following().is_some();
+        let led = inner.replica.leadership().map(|led| led.epoch);
+        let high_watermark = inner.replica.high_watermark();
+        let confirmed = inner.removable_below(tiering.confirmed);
+        let uploaded = inner.removable_below(uploaded_end.unwrap_or_default());
+        let may_upload = led.is_some() && !inner.is_cut_off();
+        let log = inner.slot.usable_log()?;
+        let excess = |below| log.local_excess(now_ms, high_watermark, below);
+        let would_delete = confirmed < uploaded && excess(confirmed)? < excess(uploaded)?;
+        let pending = if may_upload {
+            log.segments_behind(uploaded_end.unwrap_or(tier.log_start))?
+        } else {
+            Vec::new()
+        };
+        Ok(Some(TierView {
+            tier,
+            led,
+            local_start: log.start_offset(),
+            end: log.end_offset(),
+            high_watermark,
+            stable_end: log.last_stable_offset(high_watermark),
+            pending,
+            wants_confirmation: is_waiting || would_delete,
+            must_restart,
+            is_closed_for_copy: inner.copy.is_closed(),
+        }))
+    }
+
+    /// The owner has read the committed manifest of this generation, which ends at `end`. [`Partition::maintain`] then deletes, and a
+    /// follower that waits goes on with its next fetch.
+    pub fn confirm_uploaded(self: &Arc<Self>, generation: i32, end: Offset, _now_ms: i64) {
+        let mut inner = self.lock();
+        if let Some(tiering) = inner.tiering.as_mut().filter(|it| it.tier.generation == generation)
+            && let Some(uploaded) = tiering.tier.uploaded
+        {
+            tiering.confirmed = tiering.confirmed.max(end.min(uploaded.end));
+        }
+    }
+
+    /// Compares an open log with the bucket, and deletes what lies below the log start.
+    ///
+    /// The metadata may be that of a later leadership, whose records at the same offsets are others. So only a leader that is known to
+    /// be the present one takes the log start for committed. The others stop at their high watermark.
+    pub(crate) fn follow_tier(&self, inner: &mut Inner, now_ms: i64) -> Result<(), PartitionError> {
+        inner.compare_with_bucket()?;
+        let (Some(tiering), Some(log)) = (&inner.tiering, inner.slot.log()) else { return Ok(()) };
+        let (log_start, start, end) = (tiering.tier.log_start, log.start_offset(), log.end_offset());
+        let led = inner.replica.leadership().filter(|_| tiering.is_lead_confirmed).map(|led| led.epoch);
+        match led {
+            Some(_) if tiering.is_cut_off && tiering.uploaded_end().is_some() => return Ok(()),
+            Some(epoch) if tiering.is_cut_off => {
+                return self.restart(inner, epoch, log_start, ProducerStates::default(), &[], now_ms);
+            }
+            Some(_) if inner.replica.handle_committed(log_start.max(start)) => inner.release(),
+            Some(_) | None => {}
+        }
+        let to = log_start.min(inner.replica.high_watermark()).min(end);
+        if to <= start {
+            return Ok(());
+        }
+        inner.slot.check_online()?;
+        let log = inner.slot.usable_log()?;
+        let advanced = self.waiting_for_disk(|| log.advance_start_offset(to, now_ms));
+        inner.waiters.release_followers();
+        inner.waiters.release_started(to);
+        // A follower reports its start once that is on disk.
+        inner.tiering.iter().for_each(|tiering| tiering.want_flush(SyncUrgency::Soon));
+        advanced.map(drop).map_err(|error| self.write_error(inner, error))
+    }
+
+    /// [`Partition::follow_tier`] when the log was opened or is led: calls the owner if only that can make the leader serve.
+    pub(crate) fn begin_with_tier(&self, inner: &mut Inner, now_ms: i64) {
+        // The owner's round tries again, and reports the error.
+        drop(self.follow_tier(inner, now_ms));
+        if let Some(tiering) = inner.tiering.as_ref().filter(|_| inner.is_cut_off()) {
+            tiering.call_owner();
+        }
+    }
+
+    /// Replaces the log of a leader that must restart by one that begins at the uploaded `end`, with the producers of `ending` and the
+    /// markers of the transactions that are open there. Does nothing if there is no need for that any more.
+    ///
+    /// # Errors
+    /// Not the leader, another epoch; `OffsetNotAvailable` if `end` is not the uploaded end; `Corrupt`; those of any write.
+    pub fn restart_behind_upload(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        end: Offset,
+        ending: &Ending,
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        let producers = match &ending.producers[..] {
+            [] => ProducerStates::default(),
+            bytes => ProducerStates::decode(bytes, now_ms).map_err(|why| {
+                PartitionError::Corrupt(format!("the uploaded producers are invalid: {why}"))
+            })?,
+        };
+        let outcome_of = |it: &Crossing| {
+            let marker = EndMarker { coordinator_epoch: it.coordinator_epoch, is_abort: it.is_aborted };
+            (it.producer_id, Outcome { producer_epoch: it.producer_epoch, marker })
+        };
+        let outcomes: Vec<_> = ending.crossing.iter().map(outcome_of).collect();
+        let inner = &mut *self.lock();
+        let epoch = Self::check_leader(inner, epoch)?;
+        self.open_log(inner, now_ms)?;
+        inner.compare_with_bucket()?;
+        let Some(tiering) = inner.tiering.as_ref().filter(|tiering| tiering.is_cut_off) else {
+            return Ok(());
+        };
+        if !tiering.is_lead_confirmed {
+            return Err(PartitionError::NotLeader);
+        }
+        if tiering.uploaded_end() != Some(end) {
+            return Err(PartitionError::OffsetNotAvailable { asked: end });
+        }
+        self.restart(inner, epoch, end, producers, &outcomes, now_ms)
+    }
+
+    fn restart(
+        &self,
+        inner: &mut Inner,
+        epoch: LeaderEpoch,
+        start: Offset,
+        producers: ProducerStates,
+        outcomes: &[(ProducerId, Outcome)],
+        now_ms: i64,
+    ) -> Result<(), PartitionError> {
+        inner.slot.check_online()?;
+        self.lower_recovery_point(inner, Offset(0))?;
+        let log = inner.slot.usable_log()?;
+        let restarted = self.waiting_for_disk(|| log.restart_with(start, producers, outcomes, epoch, now_ms));
+        // Also after an error: the log may be empty.
+        inner.replica.handle_restarted(progress_of(log), log.start_offset());
+        inner.progressed();
+        inner.markers = RecentMarkers::default();
+        inner.waiters.release_all();
+        restarted.map_err(|error| self.write_error(inner, error))?;
+        inner.ticks.await_first();
+        if let Some(partition) = inner.tiering.as_ref().and_then(|tiering| tiering.partition.upgrade()) {
+            partition.want_ticks(inner);
+            // The first sync also brings the topic's id to disk.
+            self.observers.syncs().wants_flush(&partition, SyncUrgency::Later);
+        }
+        Ok(inner.compare_with_bucket()?)
+    }
+
+    /// The checks of [`Partition::delete_records`]. If the partition is tiered, the caller has the controller raise its start instead.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn check_deletion(&self, offset: Offset, now_ms: i64) -> Result<Option<TierRequest>, PartitionError> {
+        let inner = &mut *self.lock();
+        let to = self.deletion_end(inner, offset, now_ms)?;
+        Ok(self.start_request(inner, to))
+    }
+
+    /// The request by which this leader has the log start raised; `None` unless the partition is tiered.
+    pub(crate) fn start_request(&self, inner: &Inner, start: Offset) -> Option<TierRequest> {
+        Some(TierRequest {
+            topic_id: self.key().topic_id,
+            partition: self.key().index,
+            generation: inner.tier()?.generation,
+            leader_epoch: inner.replica.leadership()?.epoch,
+            change: TierChange::RaiseStart(start),
+        })
+    }
+}

@@ -1,0 +1,256 @@
+//! A log whose older records are in a bucket: what may leave the disk, what an upload has to know, and beginning anew behind one.
+//! The owner knows what is uploaded. [`Log::start_offset`] is the local start, [`Log::log_start_offset`] that of both tiers.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
+
+use super::{Log, LogError, RemovedSegment, ScanRange, Unstable, is_passing};
+use crate::checkpoint::write_atomically;
+use crate::files::remove_if_there;
+use crate::producers::{EndMarker, ProducerStates, snapshot_file_name};
+use crate::segment::segment_path;
+
+/// A segment with records, or its last part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalSegment {
+    /// Its first offset, which may lie inside of a batch.
+    pub start: Offset,
+    /// Where the next segment begins, or the log ends.
+    pub end: Offset,
+    /// Size of its batches.
+    pub bytes: u64,
+    /// The time from which its age counts.
+    pub newest_ms: i64,
+    /// Whether it has stopped growing.
+    pub is_closed: bool,
+}
+
+/// The marker with which a producer's transaction ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    /// The epoch in the marker, which may be above that of the transaction's batches.
+    pub producer_epoch: i16,
+    /// What it says.
+    pub marker: EndMarker,
+}
+
+/// The first marker of each of these producers within `offsets`. `next_range` returns where to search from an offset on; see
+/// [`Log::scan_range`].
+///
+/// # Errors
+/// Those of `next_range`; `Damaged`, `Io`.
+pub fn first_markers<E: From<LogError>>(
+    producers: impl Iterator<Item = ProducerId>,
+    offsets: Range<Offset>,
+    next_range: impl Fn(Offset) -> Result<Option<ScanRange>, E>,
+) -> Result<BTreeMap<ProducerId, Option<Outcome>>, E> {
+    let mut found: BTreeMap<_, _> = producers.map(|id| (id, None)).collect();
+    let (mut missing, mut from) = (found.len(), Some(offsets.start));
+    while let Some(at) = from.filter(|at| missing > 0 && *at < offsets.end) {
+        let Some(range) = next_range(at)? else { break };
+        from = range.walk(|header, marker| {
+            if header.base_offset >= offsets.end {
+                return false;
+            }
+            if let (Some(marker), Some(outcome @ None)) = (marker, found.get_mut(&header.producer_id)) {
+                *outcome = Some(Outcome { producer_epoch: header.producer_epoch, marker });
+                missing -= 1;
+            }
+            missing > 0
+        })?;
+    }
+    Ok(found)
+}
+
+impl Log {
+    /// First offset that clients can read, here or in the bucket.
+    #[must_use]
+    pub fn log_start_offset(&self) -> Offset {
+        self.config.tiered_start.unwrap_or(self.start_offset())
+    }
+
+    /// No tier has records below. A follower may still have some below the log start.
+    pub(super) fn lowest_start(&self) -> Offset {
+        self.log_start_offset().min(self.start_offset())
+    }
+
+    /// What the segments have from `offset` on, the oldest first.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn segments_behind(&self, offset: Offset) -> Result<Vec<LocalSegment>, LogError> {
+        let offset = offset.max(self.start_offset());
+        let mut found = Vec::new();
+        for (index, segment) in self.segments.iter().enumerate().skip(self.segments.index_of(offset)) {
+            let end = self.segments.extent(index).end;
+            if segment.size_bytes > 0 && end > offset {
+                // Damage must not keep the segment from expiring. An upload reports it.
+                let first = (offset > segment.base_offset).then(|| segment.locate(offset).ok().flatten());
+                found.push(LocalSegment {
+                    start: segment.base_offset.max(offset),
+                    end,
+                    bytes: segment.size_bytes - first.flatten().map_or(0, |first| first.position),
+                    newest_ms: self.aged_from_ms(segment)?,
+                    is_closed: index + 1 < self.segments.len(),
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// How many segments should leave the disk. What total retention would remove counts, too: the active segment can expire only once
+    /// it is closed.
+    fn due_count(&self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
+        let config = &self.config;
+        let expires = config.delete_enabled && !self.is_being_filled();
+        let limit = |local: i64, total: i64| {
+            let limits = [local, if expires { total } else { -1 }];
+            limits.into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1)
+        };
+        let bytes = limit(config.local_retention_bytes, config.retention_bytes);
+        let ms = limit(config.local_retention_ms, config.retention_ms);
+        Ok(self.segments.excess_count(bytes, high_watermark).max(self.expired_count(
+            ms,
+            now_ms,
+            high_watermark,
+        )?))
+    }
+
+    /// How many segments [`Log::apply_local_retention`] would remove, apart from those below the start.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn local_excess(
+        &self,
+        now_ms: i64,
+        high_watermark: Offset,
+        uploaded: Offset,
+    ) -> Result<usize, LogError> {
+        Ok(self.due_count(now_ms, high_watermark)?.min(self.segments.removable(uploaded).count()))
+    }
+
+    /// [`Log::apply_retention`] by `local.retention.ms` and `local.retention.bytes`, which remove nothing at or above `uploaded`. If
+    /// everything is due, the active segment is closed, so that it can be uploaded.
+    ///
+    /// # Errors
+    /// `Io`, `Failed`.
+    pub fn apply_local_retention(
+        &mut self,
+        now_ms: i64,
+        high_watermark: Offset,
+        uploaded: Offset,
+    ) -> Result<Vec<RemovedSegment>, LogError> {
+        let mut removed = self.remove_below_start(now_ms)?;
+        let due = self.due_count(now_ms, high_watermark)?;
+        if due > 0 && due == self.segments.len() {
+            self.roll_if_room()?;
+        }
+        removed.extend(self.remove_first(due.min(self.segments.removable(uploaded).count()), now_ms)?);
+        Ok(removed)
+    }
+
+    /// Whether the log reaches `end`, which lies above its start, and its last batch before that has this epoch. Then it agrees up to
+    /// there with any other log that does.
+    ///
+    /// # Errors
+    /// `Damaged`, `Io`.
+    pub fn has_epoch_before(&self, epoch: LeaderEpoch, end: Offset) -> Result<bool, LogError> {
+        let found = self.epochs().end_offset_for(epoch, self.end_offset());
+        let Some(found) = found.filter(|_| end <= self.end_offset()) else { return Ok(false) };
+        if self.epochs().epoch_at(found.end_offset.min(end).plus(-1)) != Some(epoch) {
+            return Ok(false);
+        }
+        // The next epoch may have begun in a gap of offsets before `end`.
+        let next = self.locate(found.end_offset.max(self.start_offset()), end)?;
+        Ok(next.is_none_or(|(_, batch)| batch.base_offset >= end))
+    }
+
+    /// Empties the log and begins it at `start`, with these producers and then these markers, which get their offsets and `epoch` here.
+    /// All of that is durable afterwards. After a crash or an error the log is that, or a first part of what it was before.
+    ///
+    /// The owner has to lower the checkpointed recovery point to 0 first.
+    ///
+    /// # Errors
+    /// `NoSpace`, `Io`, `Failed`.
+    pub fn restart_with(
+        &mut self,
+        start: Offset,
+        producers: ProducerStates,
+        outcomes: &[(ProducerId, Outcome)],
+        epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
+        let mark = self.config.copy.mark();
+        // A running copy brings the markers at their own offsets. Behind the mark, its producers must not be known.
+        let room = match start <= mark && mark > Offset(0) {
+            true if self.is_being_filled() => 0,
+            true => usize::try_from(mark.0 - start.0).unwrap_or(usize::MAX),
+            false => usize::MAX,
+        };
+        let markers = outcomes.iter().take(room).zip(start.0..).map(|((id, outcome), offset)| {
+            let mut batch = outcome.marker.to_batch(*id, outcome.producer_epoch, now_ms);
+            let header = BatchHeader::parse(&batch).expect("it was just built");
+            let header = BatchHeader { base_offset: Offset(offset), partition_leader_epoch: epoch, ..header };
+            batch[..HEADER_BYTES].copy_from_slice(&header.encode());
+            (header, batch)
+        });
+        let markers: Vec<_> = markers.collect();
+        let producers = if start == mark { ProducerStates::default() } else { producers };
+        let before = self.start_offset();
+        self.truncate_all_and_start_at(before, now_ms)?;
+        let batches: Vec<u8> = markers.iter().flat_map(|(_, batch)| batch).copied().collect();
+        self.write_beginning(start, &producers, &batches)?;
+        self.segments.restart_at(start);
+        (self.cleaned_to, self.unstable, self.producers) = (start, Unstable::above(start), producers);
+        self.snapshots.set_last(Some(start));
+        if let Err(error) = self.add_segment(start) {
+            self.snapshots.set_last(None);
+            self.truncate_all_and_start_at(before, now_ms)?;
+            self.remove_beginning(start)?;
+            return Err(error);
+        }
+        markers.iter().for_each(|(header, batch)| self.note(header, &batch[HEADER_BYTES..], now_ms));
+        self.begin_epoch(epoch);
+        self.durability.reset(start, self.end_offset());
+        self.assert_invariants();
+        Ok(())
+    }
+
+    /// Writes the files of a log that has none. The segment's name comes last: without it, recovery removes the snapshot.
+    fn write_beginning(
+        &mut self,
+        start: Offset,
+        producers: &ProducerStates,
+        batches: &[u8],
+    ) -> Result<(), LogError> {
+        self.make_dir()?;
+        self.durability.note_directory();
+        let written = self.durability.sync_all_names(&self.descriptors, &self.dir).and_then(|()| {
+            self.descriptors.with_reclaim(|| {
+                producers.write_snapshot(self.files(), &self.dir, start)?;
+                write_atomically(self.files(), &segment_path(&self.dir, start, "log"), batches)
+            })
+        });
+        match written {
+            Ok(()) => Ok(()),
+            Err(error) if is_passing(&error) => {
+                self.remove_beginning(start)?;
+                Err(self.creation_error("cannot begin the log anew in", error))
+            }
+            Err(error) => Err(self.fence("cannot begin the log anew", &error)),
+        }
+    }
+
+    fn remove_beginning(&mut self, start: Offset) -> Result<(), LogError> {
+        self.durability.note_names();
+        for path in [segment_path(&self.dir, start, "log"), self.dir.join(snapshot_file_name(start))] {
+            if let Err(error) = remove_if_there(self.files(), &path) {
+                return Err(self.fence("cannot remove the beginning of a log", &error));
+            }
+        }
+        Ok(())
+    }
+}
