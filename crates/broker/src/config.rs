@@ -9,6 +9,7 @@ pub(crate) mod groups;
 pub(crate) mod quotas;
 pub(crate) mod registry;
 pub(crate) mod replication;
+pub(crate) mod tiering;
 pub(crate) mod transactions;
 
 #[cfg(test)]
@@ -38,6 +39,7 @@ use ottla_transport::server::ListenerLimits;
 use quotas::QuotasConfig;
 use registry::RegistryConfig;
 use replication::ReplicationConfig;
+use tiering::TieringConfig;
 use transactions::TransactionsConfig;
 
 /// Limit of the memory for requests if `queued.max.request.bytes` is not set.
@@ -117,6 +119,7 @@ pub(crate) struct BrokerConfig {
     /// `replica.*`.
     pub replication: ReplicationConfig,
     pub quotas: QuotasConfig,
+    pub tiering: TieringConfig,
     /// `group.*` and `offsets.*`.
     pub groups: GroupsConfig,
     /// `transaction*`.
@@ -226,6 +229,7 @@ impl BrokerConfig {
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
             quotas: quotas::read(&r),
+            tiering: tiering::read(&r)?,
             groups: groups::read(&r, BrokerId(node_id)),
             transactions: transactions::read(&r),
             share_state_load_buffer_bytes: r.number("share.coordinator.load.buffer.size"),

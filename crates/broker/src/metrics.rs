@@ -10,6 +10,8 @@ pub(crate) mod refusals;
 pub(crate) mod registry;
 pub(crate) mod share;
 pub(crate) mod throttles;
+pub(crate) mod tiered_reads;
+pub(crate) mod tiering;
 pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
@@ -178,6 +180,8 @@ pub(crate) struct Metrics {
     /// Deliveries to share groups.
     pub share: share::ShareMetrics,
     pub throttles: throttles::ThrottleMetrics,
+    pub tiering: tiering::TieringMetrics,
+    pub tiered_reads: tiered_reads::TieredReadMetrics,
     pub budgets: budgets::Budgets,
     pub refusals: refusals::Refusals,
     pub registry: registry::RegistryMetrics,
@@ -228,6 +232,8 @@ impl Metrics {
             group_load: LatencyHistogram::default(),
             share: share::ShareMetrics::default(),
             throttles: throttles::ThrottleMetrics::default(),
+            tiering: tiering::TieringMetrics::default(),
+            tiered_reads: tiered_reads::TieredReadMetrics::default(),
             budgets: budgets::Budgets::default(),
             refusals: refusals::Refusals::default(),
             registry: registry::RegistryMetrics::default(),

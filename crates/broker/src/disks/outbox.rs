@@ -1,7 +1,7 @@
-//! Collects what partitions request of their broker until a task takes it: ISR proposals, reports to leaders, and ticks. No other lock is
-//! taken under those of the lists.
+//! Collects what partitions request of their broker until a task takes it: ISR proposals, reports to leaders, ticks, and tiering. No other
+//! lock is taken under those of the lists.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,9 @@ pub(crate) struct Outbox {
     proposed: Notify,
     ticking: Mutex<Vec<Arc<Partition>>>,
     ticks_wanted: Notify,
+    /// Topics and partitions whose tiers need a look.
+    tiering: Mutex<BTreeSet<(Uuid, i32)>>,
+    tiering_wanted: Notify,
     reports: Mutex<HashMap<BrokerId, LeaderReports>>,
     /// Leaders whose connections ended, and when.
     lost: Mutex<HashMap<BrokerId, Instant>>,
@@ -53,6 +56,11 @@ impl ReplicationObserver for Outbox {
         if ticking.len() == 1 {
             self.ticks_wanted.notify_one();
         }
+    }
+
+    fn wants_tiering(&self, partition: &Arc<Partition>) {
+        lock(&self.tiering).insert((partition.key().topic_id, partition.key().index));
+        self.tiering_wanted.notify_one();
     }
 
     fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {
@@ -90,6 +98,17 @@ impl Outbox {
     /// Waits until a partition is to be ticked. Cancel-safe.
     pub(crate) async fn ticks_wanted(&self) {
         self.ticks_wanted.notified().await;
+    }
+
+    /// Removes and returns the partitions whose tiers need a look.
+    #[must_use]
+    pub(crate) fn take_tiering(&self) -> BTreeSet<(Uuid, i32)> {
+        std::mem::take(&mut lock(&self.tiering))
+    }
+
+    /// Waits until a partition's tiers need a look. Cancel-safe.
+    pub(crate) async fn tiering_wanted(&self) {
+        self.tiering_wanted.notified().await;
     }
 
     /// Drops what no task takes any more. Partitions refer to their outbox, so one that stayed in it would keep its directory locked.

@@ -53,6 +53,8 @@ impl Collector for BrokerCollector {
         log_sizes(e, &self.0)?;
         groups(e, &self.0)?;
         self.0.share.encode(e)?;
+        self.0.tiering.encode(e)?;
+        self.0.tiered_reads.encode(e)?;
         self.0.registry.encode(e)?;
         super::transactions::encode(e, &self.0)?;
         if let Some(quorum) = look(&self.0.quorum) {

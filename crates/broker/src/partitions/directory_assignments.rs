@@ -353,7 +353,7 @@ mod tests {
         partition.take_offline("it is damaged");
         let (name, rules, replicas) = ("t".into(), ProduceRules::default(), vec![Some(partition)]);
         let topics = Arc::new(Topics::default());
-        topics.put(Arc::new(ServedTopic { name, id: TOPIC, rules, settings, replicas }));
+        topics.put(Arc::new(ServedTopic { name, id: TOPIC, rules, settings, tiering: None, replicas }));
 
         // The controller has received the report, but no other broker could lead.
         let assignments = DirectoryAssignments::new(BrokerId(1), logs, topics);

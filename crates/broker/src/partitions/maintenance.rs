@@ -90,9 +90,8 @@ pub(crate) fn retain(partitions: &Partitions) {
             match partition.maintain(now_ms()) {
                 Ok(done) => {
                     start_moved |= done.start_moved;
-                    if done.start_moved && partitions.config.replication.served_rack.is_some() {
-                        // After the sync, a follower tells its leader, which then no longer sends consumers here for these records.
-                        partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+                    if done.start_moved {
+                        tell_start(partitions, partition);
                     }
                     if done.removed_segments > 0 {
                         let removed = done.removed_segments;
@@ -107,6 +106,13 @@ pub(crate) fn retain(partitions: &Partitions) {
         checkpoint(partitions);
     }
     partitions.logs.online().for_each(|directory| directory.forget_removed_strays());
+}
+
+/// Has a follower whose start has moved tell its leader, which then no longer sends consumers here for these records. It does so after a sync.
+pub(super) fn tell_start(partitions: &Partitions, partition: &Arc<Partition>) {
+    if partitions.config.replication.served_rack.is_some() {
+        partitions.observer.syncs.request(partition, SyncUrgency::Soon);
+    }
 }
 
 /// Removes the files of segments that retention, DeleteRecords or compaction released `file.delete.delay.ms` ago.
@@ -125,7 +131,7 @@ pub(crate) fn remove_deleted(partitions: &Partitions) {
     }
 }
 
-fn checkpoint(partitions: &Partitions) {
+pub(super) fn checkpoint(partitions: &Partitions) {
     // Errors have been logged, and the next round retries.
     let _written = partitions.checkpoint();
 }

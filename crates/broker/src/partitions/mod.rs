@@ -11,6 +11,7 @@ pub(crate) mod reconciler;
 pub(crate) mod recovery;
 pub(crate) mod replication;
 pub(crate) mod scrubber;
+pub(crate) mod tiering;
 pub(crate) mod topics;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::disks::logs::Logs;
 use crate::disks::observer::LogObserver;
 use crate::metrics::Metrics;
 use replication::Replication;
+use tiering::Remote;
 use topics::{ServedTopic, Topics};
 
 /// This broker's replicas, with what is needed to look after them.
@@ -35,6 +37,9 @@ pub(crate) struct Partitions {
     pub logs: Arc<Logs>,
     pub observer: Arc<LogObserver>,
     pub replication: Arc<Replication>,
+    /// `None` without tiered storage.
+    pub remote: Option<Arc<Remote>>,
+    pub tiered_reads: Arc<tiering::reads::TieredReads>,
     /// The metadata image that this broker has applied, for tasks that wait for the next one. Others call [`Partitions::image`].
     pub images: watch::Receiver<Arc<MetadataImage>>,
 }

@@ -9,6 +9,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resourc
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_partition::copied::CopyState;
+use ottla_partition::observers::ReplicationObserver as _;
 use ottla_partition::sessions::throttle::{Throttling, Traffic};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
@@ -21,6 +22,7 @@ use crate::disks::observer::LogObserver;
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::replication::Replication;
 use crate::partitions::replication::throttle::TopicThrottles;
+use crate::partitions::tiering::{NO_BUCKET, TieredTopic};
 use crate::partitions::topics::{ServedTopic, Topics};
 
 /// State that is kept in an internal topic, by the brokers that lead its partitions.
@@ -123,7 +125,7 @@ impl Reconciler {
         let before = self.topics.get(topic.id);
         let me = BrokerId(self.config.node_id);
         let mut gone = Vec::new();
-        let mut replicas = before.map_or_else(Vec::new, |before| before.replicas.clone());
+        let mut replicas = before.as_ref().map_or_else(Vec::new, |before| before.replicas.clone());
         replicas.resize(topic.partitions.len(), None);
         for ((index, partition), slot) in topic.partitions().zip(&mut replicas) {
             if !affected.contains(&index) {
@@ -134,6 +136,7 @@ impl Reconciler {
                 // Before the log is recovered, and before the leadership that comes with an opening.
                 replica.set_copy(copy_state(topic, index));
                 replica.configure(settings.clone());
+                replica.set_tier(topic.tier(index), now_ms());
                 self.lead_or_follow(replica, partition, &config, throttles.of(index, partition), me);
             } else {
                 gone.extend(slot.take());
@@ -147,9 +150,12 @@ impl Reconciler {
             id: topic.id,
             rules: ProduceRules::new(&config),
             settings,
+            tiering: TieredTopic::of(image, topic, &config),
             replicas,
         };
-        self.topics.put(Arc::new(served));
+        let served = Arc::new(served);
+        self.topics.put(served.clone());
+        self.tell_tiering(before.as_deref(), Some(&served), affected.iter().copied());
         // A reassignment that is rolled back names the directory that the replica was in, but only after the replica has come back.
         for key in gone.iter().map(|partition| partition.key()) {
             if let Some(place) = self.observer.logs.directory_of(key) {
@@ -157,6 +163,27 @@ impl Reconciler {
             }
         }
         self.delete_replicas(&gone);
+    }
+
+    /// Has the upkeep of tiered replicas look at these partitions of a topic that has changed.
+    fn tell_tiering(
+        &self,
+        before: Option<&ServedTopic>,
+        after: Option<&ServedTopic>,
+        indexes: impl Iterator<Item = i32>,
+    ) {
+        let [before, after] = [before, after].map(|topic| topic.filter(|topic| topic.tiering.is_some()));
+        if self.config.tiering.place().is_some() {
+            for index in indexes {
+                if let Some(replica) = after.iter().chain(&before).find_map(|it| it.partition(index).ok()) {
+                    self.observer.outbox.wants_tiering(replica);
+                }
+            }
+        } else if let [None, Some(topic)] =
+            [before, after].map(|topic| topic.filter(|topic| topic.partitions().next().is_some()))
+        {
+            tracing::error!(topic = &*topic.name, "{NO_BUCKET}");
+        }
     }
 
     /// Deletes replicas that this broker should no longer have: other brokers have them, or their topic is deleted.
@@ -251,6 +278,7 @@ impl Reconciler {
                 internal.resign_all();
             }
             self.observer.logs.forget_preferences(&topic.name);
+            self.tell_tiering(Some(&topic), None, topic.partitions().map(|(index, _)| index));
             gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
         }
         self.delete_replicas(&gone);

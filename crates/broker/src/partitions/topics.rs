@@ -12,6 +12,7 @@ use ottla_protocol::ids::Uuid;
 use tokio::sync::Notify;
 
 use crate::partitions::produce_rules::ProduceRules;
+use crate::partitions::tiering::TieredTopic;
 
 /// A topic as this broker serves it.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub(crate) struct ServedTopic {
     pub rules: ProduceRules,
     /// Settings of its partitions.
     pub settings: Arc<TopicSettings>,
+    /// `None` unless it is tiered.
+    pub tiering: Option<TieredTopic>,
     /// Partitions by index; `None` for those that have no replica here.
     pub replicas: Vec<Option<Arc<Partition>>>,
 }
@@ -57,6 +60,7 @@ pub(crate) struct Topics {
     pub with_flush_ms: TopicSubset,
     /// Topics whose logs are compacted.
     pub compacted: TopicSubset,
+    pub tiered: TopicSubset,
 }
 
 /// The topics with a certain setting, so that they need not be searched among all.
@@ -72,15 +76,15 @@ impl TopicSubset {
         &self,
         id: Uuid,
         topic: Option<&Arc<ServedTopic>>,
-        setting: impl Fn(&TopicSettings) -> Option<V>,
+        setting: impl Fn(&ServedTopic) -> Option<V>,
     ) {
-        let value = topic.and_then(|topic| setting(&topic.settings));
+        let value = topic.and_then(|topic| setting(topic));
         let mut topics = self.topics();
         let before = match topic.filter(|_| value.is_some()) {
             Some(topic) => topics.insert(id, topic.clone()),
             None => topics.remove(&id),
         };
-        if value != before.and_then(|before| setting(&before.settings)) {
+        if value != before.and_then(|before| setting(&before)) {
             self.changed.notify_one();
         }
     }
@@ -140,8 +144,9 @@ impl Topics {
     }
 
     fn select(&self, id: Uuid, topic: Option<&Arc<ServedTopic>>) {
-        self.with_flush_ms.put(id, topic, |it| Some(it.flush_ms).filter(|ms| *ms < i64::MAX));
-        self.compacted.put(id, topic, |it| it.log.compact_enabled.then_some(()));
+        self.with_flush_ms.put(id, topic, |it| Some(it.settings.flush_ms).filter(|ms| *ms < i64::MAX));
+        self.compacted.put(id, topic, |it| it.settings.log.compact_enabled.then_some(()));
+        self.tiered.put(id, topic, |it| it.tiering.clone());
     }
 
     /// Removes a topic.
@@ -185,7 +190,7 @@ mod tests {
             let (durability, flush_messages) = (Durability::Durable, i64::MAX);
             let settings = Arc::new(TopicSettings { log, durability, flush_messages, flush_ms });
             let (name, rules, replicas) = ("t".into(), ProduceRules::default(), Vec::new());
-            topics.put(Arc::new(ServedTopic { name, id: ID, rules, settings, replicas }));
+            topics.put(Arc::new(ServedTopic { name, id: ID, rules, settings, tiering: None, replicas }));
             assert_eq!(news(&topics).await, expected, "flush.ms {flush_ms}, compacted {compact_enabled}");
         }
         topics.remove(ID);

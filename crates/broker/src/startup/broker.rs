@@ -46,8 +46,10 @@ use crate::partitions::Partitions;
 use crate::partitions::directory_assignments::DirectoryAssignments;
 use crate::partitions::reconciler::Reconciler;
 use crate::partitions::replication::Replication;
+use crate::partitions::tiering::Remote;
+use crate::partitions::tiering::reads::TieredReads;
 use crate::partitions::topics::Topics;
-use crate::partitions::{disk_monitor, maintenance, mover, recovery};
+use crate::partitions::{disk_monitor, maintenance, mover, recovery, tiering};
 use crate::peers::Peers;
 use crate::registry::SchemaRegistry;
 use crate::registry::http::BoundRegistry;
@@ -203,6 +205,7 @@ impl Broker {
         let server = Arc::new(Server::start(options, clients, service, stop.child_token())?);
 
         let mut tasks = maintenance::start(&state.partitions, &stop);
+        tasks.extend(tiering::start(&state.partitions, &state.controller, &stop));
         tasks.push(maintenance::every(
             config.groups.retention_check_interval,
             &state.groups,
@@ -390,6 +393,7 @@ impl Broker {
         self.state.share_states.stop();
         self.state.partitions.replication.stop();
         self.state.peers.stop().await;
+        self.state.partitions.tiered_reads.stop().await;
         self.state.partitions.replication.stopped().await;
         for task in self.tasks {
             // The panic itself has been logged already.
@@ -455,6 +459,7 @@ pub(crate) fn assemble(
     let authentication =
         Authentication::new(&config.sasl, reserved, authorization.audit.clone(), errors.clone());
     let slots = config.max_incremental_fetch_session_cache_slots;
+    let remote = Remote::new(config, &cluster_id, metrics);
     let partitions = Arc::new(Partitions {
         config: config.clone(),
         metrics: metrics.clone(),
@@ -462,6 +467,8 @@ pub(crate) fn assemble(
         logs,
         observer,
         replication,
+        tiered_reads: TieredReads::new(config, metrics, remote.clone(), controller.images()),
+        remote,
         images: controller.images(),
     });
     let peers = Peers::new(partitions.replication.clone());

@@ -45,6 +45,11 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         };
         ClusterView::of(&image, BrokerId(config.node_id), min_isr)
     });
+    let (images, me) = (state.partitions.images.clone(), BrokerId(state.config.node_id));
+    shell.metrics.tiering.set_sizes(move || {
+        let image = images.borrow().clone();
+        image.tiered_topics().map(|topic| (topic.name.clone(), uploaded_bytes(topic, me))).collect()
+    });
     connect_budgets(state, server);
     connect_health(shell, state, handle);
     let state = Arc::downgrade(state);
@@ -152,6 +157,11 @@ fn connect_health(shell: &Shell, state: &State, handle: &CoordinatorHandle) {
         let lacks = "the coordinator in this process lacks entries of the metadata log, or does not vote yet";
         (handle.is_local() && !handle.is_in_sync(true)).then(|| lacks.to_owned())
     });
+}
+
+fn uploaded_bytes(topic: &TopicImage, leader: BrokerId) -> u64 {
+    let led = topic.partitions().filter(|(_, partition)| partition.leader == leader);
+    led.filter_map(|(index, _)| Some(topic.tier(index)?.uploaded?.bytes)).sum()
 }
 
 fn note_led(view: &mut LogsView, key: &PartitionKey, (end, lags): (Offset, Vec<(BrokerId, u64)>)) {

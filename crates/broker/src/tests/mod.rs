@@ -8,4 +8,6 @@ mod hardening;
 mod replicas;
 mod share;
 pub mod signer;
+mod tiering;
+pub mod tiering_support;
 mod transactions;

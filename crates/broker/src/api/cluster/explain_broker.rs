@@ -1,4 +1,4 @@
-//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, and closed topics.
+//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, closed topics, and its bucket.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -18,8 +18,11 @@ use crate::admission::response_budget::ResponseBudget;
 use crate::api::guard::{Guarded, Verdict, code, text};
 use crate::api::request::RawRequest;
 use crate::api::state::State;
+use crate::handler_response::HandlerResponse;
 use crate::metrics::budgets::BudgetView;
 use crate::observations::recent::{Sender, cut};
+use crate::partitions::Partitions;
+use crate::partitions::tiering::NO_BUCKET;
 use crate::security::authorization::Access;
 
 /// What the caller may see. It is applied before the conditions and limits, which would otherwise tell of the rest.
@@ -46,7 +49,31 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let access = state.authorization.access(raw.connection, raw.call.key, raw.rights, || image.clone());
     let restricted = access.as_ref().filter(|access| !access.sees_cluster(Operation::Describe));
     let view = View { own_only: restricted.map(|access| access.principal().to_string()), access };
-    raw.now(|_, request| handle(state, &image, &view, request, version))
+    raw.respond(|_, request| {
+        let response = handle(state, &image, &view, &request, version);
+        // Whoever asks for the budgets looks for trouble, and may describe the cluster. Others do not wait for the bucket.
+        if request.include_budgets {
+            with_bucket_problem(&state.partitions, response)
+        } else {
+            HandlerResponse::Now(response)
+        }
+    })
+}
+
+fn with_bucket_problem(
+    partitions: &Partitions,
+    mut response: ExplainBrokerResponse,
+) -> HandlerResponse<ExplainBrokerResponse> {
+    let Some(remote) = partitions.remote.clone() else {
+        let needs_one =
+            partitions.topics.tiered.all().iter().any(|topic| topic.partitions().next().is_some());
+        response.remote_storage_problem = needs_one.then(|| Str::from_static(NO_BUCKET));
+        return HandlerResponse::Now(response);
+    };
+    HandlerResponse::Later(Box::pin(async move {
+        response.remote_storage_problem = remote.problem().await.map(Str::from);
+        response
+    }))
 }
 
 fn handle(
@@ -59,6 +86,8 @@ fn handle(
     let (memory_ms, own_only) = (state.errors.reach_ms(), view.own_only.is_some());
     let software_version = Str::from_static(if own_only { "" } else { env!("CARGO_PKG_VERSION") });
     let mut response = ExplainBrokerResponse { memory_ms, own_only, software_version, ..Default::default() };
+    let bucket = state.config.tiering.place().filter(|_| !own_only);
+    response.remote_storage = bucket.map(|place| place.to_string().into());
     let mut budget = ResponseBudget::new(&state.config);
     if let Some(wanted) = &request.errors {
         let (found, has_lost) = errors(state, view, wanted);

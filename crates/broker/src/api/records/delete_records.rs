@@ -1,10 +1,14 @@
 //! DeleteRecords: raises the start offsets of logs. The response is sent when the new start offsets are in the checkpoint on disk and, as
 //! in Kafka, all replicas on serving brokers have deleted as much. Eligible replicas must have done so, too, even on fenced brokers: they
 //! may lead next, and the records would reappear.
+//!
+//! The start of a tiered partition is raised by the controller, and its replicas follow the metadata. That needs no request to the bucket.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cluster::limits::TIER_CHANGES_PER_REQUEST_MAX;
+use ottla_cluster::tiering::{TierChange, TierRequest};
 use ottla_partition::Partition;
 use ottla_partition::wait::Waiter;
 use ottla_protocol::generated::ErrorCode;
@@ -31,7 +35,8 @@ pub(crate) async fn handle(
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     commit_acknowledged(&state, &request, deadline).await;
     // This renames segments and syncs directories, so the thread's other connections are served meanwhile.
-    let mut deleted = tokio::task::block_in_place(|| delete(&state, &request));
+    let (mut deleted, tiered) = tokio::task::block_in_place(|| delete(&state, &request));
+    raise_tiered(&state, &tiered, &mut deleted).await;
     if deleted.iter().any(Result::is_ok) && !state.checkpoint_start_offsets().await {
         deleted.iter_mut().filter(|d| d.is_ok()).for_each(|d| *d = Err(ErrorCode::KafkaStorageError));
     }
@@ -66,19 +71,43 @@ fn detached(request: DeleteRecordsRequest) -> DeleteRecordsRequest {
     DeleteRecordsRequest { topics: topics.collect(), timeout_ms: request.timeout_ms, ..Default::default() }
 }
 
-/// Raises the start offsets of the logs here, in the order of the request.
-fn delete(state: &State, request: &DeleteRecordsRequest) -> Vec<Deleted> {
-    let (image, now_ms) = (state.image(), now_ms());
+/// Raises the start offsets of the logs here, in the order of the request. For those of tiered partitions it also returns what the
+/// controller has to do, with their places in that order.
+fn delete(state: &State, request: &DeleteRecordsRequest) -> (Vec<Deleted>, Vec<(usize, TierRequest)>) {
+    let (image, now_ms, mut tiered) = (state.image(), now_ms(), Vec::new());
     let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)));
-    let delete = |(topic, asked): (&DeleteRecordsTopic, &DeleteRecordsPartition)| {
+    let delete = |(place, (topic, asked)): (usize, (&DeleteRecordsTopic, &DeleteRecordsPartition))| {
         let partition = state.partitions.partition_by_name(&image, &topic.name, asked.partition_index)?;
         if image.is_protected(&topic.name) {
             return Err(ErrorCode::PolicyViolation);
         }
-        let start = partition.delete_records(Offset(asked.offset), now_ms).map_err(|error| error.code())?;
+        let offset = Offset(asked.offset);
+        let start = match partition.check_deletion(offset, now_ms).map_err(|error| error.code())? {
+            Some(raise @ TierRequest { change: TierChange::RaiseStart(start), .. }) => {
+                tiered.push((place, raise));
+                start
+            }
+            Some(_) | None => partition.delete_records(offset, now_ms).map_err(|error| error.code())?,
+        };
         Ok((partition, start))
     };
-    asked.map(delete).collect()
+    (asked.enumerate().map(delete).collect(), tiered)
+}
+
+/// Has the controller raise the starts of `tiered` partitions, and enters its refusals in `deleted`.
+async fn raise_tiered(state: &State, tiered: &[(usize, TierRequest)], deleted: &mut [Deleted]) {
+    for some in tiered.chunks(TIER_CHANGES_PER_REQUEST_MAX) {
+        let (places, raises): (Vec<_>, Vec<_>) = some.iter().copied().unzip();
+        let codes = state.controller.alter_tiers(&raises, &[]).await;
+        for (number, place) in places.into_iter().enumerate() {
+            match codes.as_ref().map(|codes| codes.get(number)) {
+                Ok(Some(ErrorCode::None)) => {}
+                // The leadership or the topic has changed meanwhile. The client finds out how.
+                Ok(_) => deleted[place] = Err(ErrorCode::NotLeaderOrFollower),
+                Err(_) => deleted[place] = Err(ErrorCode::RequestTimedOut),
+            }
+        }
+    }
 }
 
 /// Waits until no serving or eligible replica has records below `start`, and returns the low watermark.

@@ -1,0 +1,94 @@
+//! The bucket as a broker uses it: every request is counted.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_bucket::Place;
+use ottla_tier::{Store, StoreError};
+
+use crate::metrics::Metrics;
+use crate::metrics::tiering::Operation;
+
+pub(crate) struct CountedStore {
+    place: Place,
+    metrics: Arc<Metrics>,
+    #[cfg(test)]
+    pub faults: crate::tests::tiering_support::BucketFaults,
+}
+
+impl CountedStore {
+    pub(super) fn new(place: Place, metrics: Arc<Metrics>) -> Self {
+        Self {
+            place,
+            metrics,
+            #[cfg(test)]
+            faults: crate::tests::tiering_support::BucketFaults::default(),
+        }
+    }
+
+    pub(crate) fn place(&self) -> &Place {
+        &self.place
+    }
+
+    /// See [`Place::probe`].
+    pub(super) async fn probe(&self, directory: &str, name_part: &str) -> Result<(), StoreError> {
+        let probe = async { self.place.probe(directory, name_part).await.map_err(StoreError::Failed) };
+        self.count(Operation::Probe, probe).await
+    }
+
+    async fn count<T>(
+        &self,
+        operation: Operation,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        #[cfg(test)]
+        let request = self.faults.before(operation, request);
+        let metrics = self.metrics.tiering.of(operation);
+        metrics.requests.add(1);
+        let answer = request.await;
+        // Whether a missing file is a fault is for the caller to say.
+        if let Err(StoreError::Failed(_)) = answer {
+            metrics.errors.add(1);
+        }
+        answer
+    }
+
+    async fn count_read(
+        &self,
+        request: impl Future<Output = Result<Bytes, StoreError>>,
+    ) -> Result<Bytes, StoreError> {
+        let bytes = self.count(Operation::Read, request).await?;
+        self.metrics.tiering.read_bytes.add(bytes.len() as u64);
+        Ok(bytes)
+    }
+}
+
+impl Store for CountedStore {
+    async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        self.count_read(Store::read(&self.place, name, bytes_max)).await
+    }
+
+    async fn read_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.count_read(Store::read_range(&self.place, name, range)).await
+    }
+
+    async fn write(&self, name: &str, contents: Bytes) -> Result<(), StoreError> {
+        let size_bytes = contents.len() as u64;
+        self.count(Operation::Write, Store::write(&self.place, name, contents)).await?;
+        self.metrics.tiering.written_bytes.add(size_bytes);
+        Ok(())
+    }
+
+    async fn files(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        self.count(Operation::List, Store::files(&self.place, directory)).await
+    }
+
+    async fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        self.count(Operation::List, Store::directories(&self.place, directory)).await
+    }
+
+    async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.count(Operation::Delete, Store::delete(&self.place, names)).await
+    }
+}
