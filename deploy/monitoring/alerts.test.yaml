@@ -209,6 +209,45 @@ tests:
           - exp_labels: {severity: warning, instance: b1}
             exp_annotations: {summary: "b1 turns clients away: it has as many connections as it may"}
 
+  - name: uploads fall behind on one broker, catch up on another, and keep up on a third
+    interval: 1m
+    input_series:
+      - {series: 'ottla_remote_upload_lag_bytes{instance="b1"}', values: "0+1048576x70"}
+      - {series: 'ottla_remote_upload_lag_bytes{instance="b2"}', values: "9000-100x70"}
+      - {series: 'ottla_remote_upload_lag_bytes{instance="b3"}', values: "1+1x19 0 21+1x19 0 41+1x19 0 61+1x9"}
+    alert_rule_test:
+      - {eval_time: 40m, alertname: OttlaUploadsFallBehind}
+      - eval_time: 60m
+        alertname: OttlaUploadsFallBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "60MiB on b1 wait for their upload, and cannot leave the disk"}
+
+  - name: a bucket fails, once and for long, and transactions hold uploads back, briefly and for long
+    interval: 1m
+    input_series:
+      - {series: 'ottla_remote_errors_total{instance="b1", operation="read"}', values: "0+3x30"}
+      - {series: 'ottla_remote_errors_total{instance="b2", operation="write"}', values: "0x10 1x20"}
+      - {series: 'ottla_remote_partitions_failing{instance="b3"}', values: "1x30"}
+      - {series: 'ottla_remote_partitions_held{instance="b1"}', values: "2x30"}
+      - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b1"}', values: "0+60x30"}
+      - {series: 'ottla_remote_partitions_held{instance="b2"}', values: "1x30"}
+      - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b2"}', values: "5x30"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: OttlaTieringFails}
+      - eval_time: 15m
+        alertname: OttlaTieringFails
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 keeps failing to use the bucket of tiered storage"}
+          - exp_labels: {severity: warning, instance: b3}
+            exp_annotations: {summary: "b3 keeps failing to use the bucket of tiered storage"}
+      - eval_time: 25m
+        alertname: OttlaUploadsHeldByTransaction
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "an open transaction keeps 2 partitions of b1 from uploading: they fill the disk"}
+
   - name: a certificate has two weeks left, and then less
     interval: 1m
     input_series:

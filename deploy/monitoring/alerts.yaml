@@ -131,6 +131,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} logs of {{ $labels.instance }} are not compacted any more, and grow"
+      - alert: OttlaUploadsFallBehind
+        # A lag that has never been worked off in half an hour, and has grown.
+        expr: >-
+          ottla_remote_upload_lag_bytes > ottla_remote_upload_lag_bytes offset 30m
+          and min_over_time(ottla_remote_upload_lag_bytes[30m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize1024 }}B on {{ $labels.instance }} wait for their upload, and cannot leave the disk"
+      - alert: OttlaUploadsHeldByTransaction
+        expr: ottla_remote_partitions_held > 0 and ottla_partition_transaction_oldest_open_seconds > 1200
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "an open transaction keeps {{ $value }} partitions of {{ $labels.instance }} from uploading: they fill the disk"
+      - alert: OttlaTieringFails
+        expr: >-
+          max by (instance) (ottla_remote_partitions_failing) > 0
+          or sum by (instance) (increase(ottla_remote_errors_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to use the bucket of tiered storage"
       - alert: OttlaRestarts
         expr: changes(process_start_time_seconds{job=~"ottla.*"}[15m]) > 2
         labels: {severity: warning}
