@@ -20,7 +20,6 @@ pub fn render() -> String {
 pub(super) fn sentence(key: &Key) -> String {
     match key.status {
         Status::Honoured(text) => text.to_owned(),
-        Status::Fixed(why) => format!("Always {}: {why}.", key.default.unwrap_or("unset")),
         Status::NotUsed(why) => format!("Not used: {why}."),
     }
 }
@@ -41,8 +40,8 @@ An unknown key has no effect and causes a warning. [A misspelled protection](ope
 If a key is set in several places, the first of these counts: the topic, the single broker at run time, all brokers at run time, the sources
 above, the default.
 
-*Honoured* keys do what the table says. *Fixed* keys always have their default, and other values are refused. *Not used* keys are known and
-their values are validated, but they have no effect, for the reason in the table.
+*Honoured* keys do what the table says. *Not used* keys are known and their values are validated, but they have no effect, for the reason in
+the table.
 ";
 
 const BROKER: &str = "The column *set* says how a key can be set. *start*: only at the start. *broker*: also at run time, for one \
@@ -118,7 +117,6 @@ fn scope(key: &Key) -> String {
 fn status(key: &Key) -> &'static str {
     match key.status {
         Status::Honoured(_) => "honoured",
-        Status::Fixed(_) => "fixed",
         Status::NotUsed(_) => "not used",
     }
 }
@@ -126,6 +124,6 @@ fn status(key: &Key) -> &'static str {
 fn meaning(key: &Key) -> String {
     match key.status {
         Status::Honoured(text) => text.to_owned(),
-        Status::Fixed(why) | Status::NotUsed(why) => why.to_owned(),
+        Status::NotUsed(why) => why.to_owned(),
     }
 }

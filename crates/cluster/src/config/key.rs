@@ -93,8 +93,6 @@ impl Scope {
 pub enum Status {
     /// It does what the text says.
     Honoured(&'static str),
-    /// It always has its default, and other values are refused, for the reason given.
-    Fixed(&'static str),
     /// It is known but has no effect, for the reason given.
     NotUsed(&'static str),
 }
@@ -246,7 +244,7 @@ impl Key {
         match self.status {
             Status::Honoured(_) if self.is_read_at_start => Some("it is read only at the start"),
             Status::Honoured(_) => None,
-            Status::Fixed(why) | Status::NotUsed(why) => Some(why),
+            Status::NotUsed(why) => Some(why),
         }
     }
 

@@ -28,15 +28,15 @@ fn tables_are_sorted_and_their_defaults_valid() {
 
 #[test]
 fn every_key_of_kafka_is_there_once() {
-    assert_eq!(topic_keys().count(), 43, "35 of Kafka, five of Confluent and three of Ottla");
+    assert_eq!(topic_keys().count(), 45, "37 of Kafka, five of Confluent and three of Ottla");
     assert_eq!(group_keys().count(), 27);
     let names: std::collections::BTreeSet<_> = broker_keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker_keys().len());
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
-/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and eighteen of Ottla's own.
-const BROKER_COUNT: usize = 386;
+/// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and nineteen of Ottla's own.
+const BROKER_COUNT: usize = 389;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {
@@ -55,10 +55,6 @@ fn values_are_refused_with_kafkas_words() {
     assert_eq!(
         error("cleanup.policy", "shred").unwrap(),
         "Invalid value shred for configuration cleanup.policy: String must be one of: compact, delete"
-    );
-    assert_eq!(
-        error("remote.storage.enable", "true").unwrap(),
-        "Invalid value true for configuration remote.storage.enable: it is always false: there is no tiered storage"
     );
     assert!(error("preallocate", "yes").unwrap().ends_with("Expected value to be either true or false"));
     assert_eq!(error("preallocate", "TRUE"), None);

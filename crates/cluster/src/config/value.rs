@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{Key, Status, Type};
+use super::key::{Key, Type};
 use crate::share::settings::OffsetReset;
 
 /// The values that a key accepts, beyond its type.
@@ -84,16 +84,6 @@ impl Key {
             Check::HostCounts => {
                 parse_host_counts(value).map(drop).or_else(|why| self.require(false, value, || why))
             }
-        }?;
-        self.check_fixed(value)
-    }
-
-    fn check_fixed(&self, value: &str) -> Result<(), ConfigError> {
-        match self.status {
-            Status::Fixed(why) => self.require(Some(value) == self.default, value, || {
-                format!("it is always {}: {why}", self.default.unwrap_or("unset"))
-            }),
-            Status::Honoured(_) | Status::NotUsed(_) => Ok(()),
         }
     }
 

@@ -598,3 +598,4 @@ mod protection;
 mod quota;
 mod sequences;
 mod settings;
+mod tiers;

@@ -2,6 +2,7 @@
 //! is in [`crate::image`].
 
 mod request;
+pub mod retention;
 
 pub use request::{TierChange, TierRequest, alter_tiers_request};
 

@@ -238,7 +238,7 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
                     notices.push(Notice::Unprotected { key, origin })
                 }
                 Some(Status::NotUsed(_)) => unused.push(key),
-                Some(Status::Honoured(_) | Status::Fixed(_)) | None => {}
+                Some(Status::Honoured(_)) | None => {}
             }
         } else if matches!(&setting.source, Source::Environment(variable) if is_provided(settings, variable))
         {
