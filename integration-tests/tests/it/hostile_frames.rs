@@ -140,6 +140,7 @@ fn what_nodes_ask_coordinators_is_not_served_to_clients() {
         ApiKey::FetchMetadata,
         ApiKey::Forward,
         ApiKey::AutoCreateTopics,
+        ApiKey::AlterTiers,
     ] {
         let mut connection = Connection::open(broker.address());
         connection.send_flexible_request(key.code(), 0, &[]);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::error_text;
 use ottla_cluster::image::MetadataImage;
+use ottla_cluster::tiering::{TierRequest, alter_tiers_request};
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};
 use ottla_partition::Partition;
 use ottla_process::audit::ClientIdentity;
@@ -17,6 +18,7 @@ use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPar
 use ottla_protocol::generated::create_topics::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::server::LogGate;
 use tokio::sync::watch;
@@ -175,6 +177,24 @@ impl ControllerClient {
     ) -> Result<AlterPartitionResponse, ErrorCode> {
         let decided = self.coordinator.ask(&request).await;
         decided.map(|decided| decided.response).map_err(|error| error.error_code())
+    }
+
+    /// Sends AlterTiers, and returns the code of each change when this broker has applied the decisions.
+    ///
+    /// # Errors
+    /// The error code if the controller could not be asked, did not respond, or refused the request as a whole. Changes may have been made.
+    pub(crate) async fn alter_tiers(
+        &self,
+        changes: &[TierRequest],
+        emptied: &[(Uuid, i32)],
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let request = alter_tiers_request(BrokerId(self.broker_id), self.lifecycle.epoch(), changes, emptied);
+        let response = self.applied(self.coordinator.ask(&request).await).await?;
+        let known = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+        match known(response.error_code) {
+            ErrorCode::None => Ok(response.results.iter().map(|result| known(result.error_code)).collect()),
+            code => Err(code),
+        }
     }
 
     /// Allocates a block of producer ids that no other broker has.

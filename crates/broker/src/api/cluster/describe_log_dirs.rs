@@ -56,6 +56,8 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
                 None if only_one => (0, 0),
                 None => continue,
             };
+            let uploaded = partition.tier().map(|tier| tier.uploaded.unwrap_or_default());
+            let remote_bytes = uploaded.map_or(-1, |it| i64::try_from(it.bytes).unwrap_or(i64::MAX));
             let mut add = |dir: usize, size_bytes: u64, future_lag: Option<i64>| {
                 by_dir.entry(dir).or_default().entry(topic.name.to_string()).or_default().push(
                     DescribeLogDirsPartition {
@@ -63,6 +65,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
                         partition_size: i64::try_from(size_bytes).unwrap_or(i64::MAX),
                         offset_lag: future_lag.unwrap_or(0),
                         is_future_key: future_lag.is_some(),
+                        remote_bytes,
                         ..Default::default()
                     },
                 );
