@@ -489,6 +489,26 @@ pub(crate) const PROVEN_PASSWORD_MEMORY: Duration = Duration::from_secs(300);
 /// Most passwords that are remembered so.
 pub(crate) const PROVEN_PASSWORDS_MAX: usize = 10_000;
 
+/// Memory for the ranges that are read from the bucket. Grows with `queued.max.request.bytes`.
+pub(crate) const TIERED_RANGES_BYTES_MAX: usize = 96 << 20;
+/// The same for manifests, pages and footers.
+pub(crate) const TIERED_FILES_BYTES_MAX: usize = 32 << 20;
+/// How long one of these is kept without being used.
+pub(crate) const TIERED_FILE_IDLE_MAX: Duration = Duration::from_secs(60);
+/// Bytes of one ranged request, unless a single batch is larger.
+pub(crate) const TIERED_RANGE_BYTES_MAX: usize = 4 << 20;
+/// How long a reader has to fetch a range that it has waited for, while others wait for its memory.
+pub(crate) const TIERED_RANGE_KEPT_MIN: Duration = Duration::from_secs(1);
+/// What is loaded ahead of one reader, in bytes and in ranges.
+pub(crate) const TIERED_AHEAD_BYTES_MAX: usize = 32 << 20;
+pub(crate) const TIERED_AHEAD_RANGES_MAX: usize = 16;
+/// Places at which the bucket is being read, and how long one is remembered without a read.
+pub(crate) const TIERED_CURSORS_MAX: usize = 16_384;
+pub(crate) const TIERED_CURSOR_IDLE_MAX: Duration = Duration::from_secs(15);
+/// Requests of all readers to the bucket at a time, and the lookups among them of one client's request.
+pub(crate) const TIERED_READ_REQUESTS_MAX: usize = 128;
+pub(crate) const TIERED_LOOKUPS_AT_ONCE: usize = 16;
+
 /// Most log files that may be open simultaneously.
 pub(crate) fn descriptor_capacity() -> usize {
     (ottla_process::runner::descriptors_max() / DESCRIPTOR_SHARE).clamp(64, 100_000)

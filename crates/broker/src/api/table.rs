@@ -136,7 +136,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
         LARGE, records::init_producer_id::serve).observed(AsProducer),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
-        LARGE, |raw| raw.now(records::offset_for_leader_epoch::handle)),
+        LARGE, |raw| raw.respond(records::offset_for_leader_epoch::handle)),
     row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)],
         LARGE, |raw| raw.via_group(groups::txn_offset_commit::handle)),
     row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Always, |raw| raw.now(security::acls::describe)),

@@ -57,6 +57,7 @@ impl Limit {
     pub(crate) const REGISTRY_BYTES: Self =
         Self::refusing("registry_bytes", Some("ottla.registry.bytes.max"));
     pub(crate) const FAULT_RULES: Self = Self::refusing("fault_rules", None);
+    pub(crate) const REMOTE_READS: Self = Self::forgetting("remote_reads", BY_MEMORY);
     pub(crate) const PRODUCERS: Self = Self::forgetting("idempotent_producers", None);
     pub(crate) const OBSERVED_OPEN: Self = Self::forgetting("observed_open_connections", BY_MEMORY);
     pub(crate) const OBSERVED_CLOSED: Self = Self::forgetting("observed_closed_connections", BY_MEMORY);

@@ -221,7 +221,7 @@ impl SchemaRegistry {
             return Ok(response);
         }
         let limits = ReadLimits { max_bytes: REGISTRY_FETCH_BYTES, at_least_one_batch: true };
-        let read = reader(&partition).read(&pass, from, limits).map_err(|error| error.code())?;
+        let (read, _) = reader(&partition).read(&pass, from, limits).map_err(|error| error.code())?;
         let Some(slice) = &read.slice else {
             return if read.has_more { Err(ErrorCode::LeaderNotAvailable) } else { Ok(response) };
         };
@@ -277,7 +277,7 @@ impl SchemaRegistry {
         let bounds = reader(partition).bounds().map_err(|error| error.code())?;
         self.controller.check_ends(partition)?;
         if bounds.is_settled {
-            Ok((bounds.log_start.0, bounds.end))
+            Ok((bounds.log_start, bounds.end))
         } else {
             Err(ErrorCode::LeaderNotAvailable)
         }

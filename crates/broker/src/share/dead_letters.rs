@@ -13,6 +13,7 @@ use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::partition::DeadLetters;
 use ottla_cluster::share::settings::ShareSettings;
 use ottla_partition::append::Acks;
+use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::generated::produce::{
@@ -127,13 +128,19 @@ impl DeadLetterWriter {
         let topic = retried(|| self.topic(name)).await?;
         let bytes_max =
             self.topic_value(&self.partitions.image(), name, "max.message.bytes").parse().unwrap_or(0);
-        let batch = {
-            let _turn = self.readers.acquire().await.expect("never closed");
+        let batch = loop {
+            let (waiter, turn) = (Waiter::new(), self.readers.acquire().await.expect("never closed"));
             let begun = self.partitions.begin_reads(&mut letters.to_read().into_iter());
             let pass = begun.await;
-            blocking(|| letters.take_batch(&pass, DEAD_LETTER_BATCH_BYTES_MAX.min(bytes_max)))
+            let taken =
+                blocking(|| letters.take_batch(&pass, DEAD_LETTER_BATCH_BYTES_MAX.min(bytes_max), &waiter));
+            drop((pass, turn));
+            match taken.map_err(|error| WriteError::Invalid(error.to_string()))? {
+                Some(batch) => break Bytes::from(batch),
+                // A waiter is woken in time, unless the bucket has too many readers.
+                None => timeout(PEER_ANSWER_MAX, waiter.woken()).await.unwrap_or_default(),
+            }
         };
-        let batch = Bytes::from(batch.map_err(|error| WriteError::Invalid(error.to_string()))?);
         let count = i32::try_from(topic.partitions().count()).unwrap_or(i32::MAX);
         retried(|| self.append(name, source_index % count.max(1), &batch)).await
     }

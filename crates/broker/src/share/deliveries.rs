@@ -3,6 +3,7 @@
 
 mod storing;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use ottla_cluster::share::SharePartitionKey;
@@ -66,6 +67,8 @@ pub(crate) struct Wanted<'a> {
     pub limits: ReadLimits,
     /// It is woken when a fetch that got nothing should try again.
     pub waiter: &'a Arc<Waiter>,
+    /// It is set if records are on their way from the bucket.
+    pub awaits_bucket: &'a AtomicBool,
 }
 
 /// Records that were locked for a member, and the batches that hold them.
@@ -170,7 +173,13 @@ impl Deliveries {
         };
         let reader = self.reader(settings);
         let high_watermark = match reader.read(pass, Offset(from), limits) {
-            Ok(mut read) => match read.slice.take() {
+            Ok((_, Some(awaited))) => {
+                inner.add_waiter(waiter);
+                reader.watch_awaited(pass, &awaited, waiter);
+                wanted.awaits_bucket.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
+            Ok((mut read, None)) => match read.slice.take() {
                 Some(slice) => return Ok(Some((from, slice, read))),
                 None => read.high_watermark,
             },

@@ -10,8 +10,8 @@ use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_protocol::wire::Str;
 
-use crate::clock::now_ms;
 use crate::partitions::Partitions;
+use crate::partitions::reading::LogReader;
 use crate::peers::{Item, Peers, Queues};
 
 /// The timestamp that asks ListOffsets for the high watermark.
@@ -41,9 +41,11 @@ impl HighWatermarks {
             };
             if leader.0 == self.partitions.config.node_id {
                 let partition = self.partitions.partition_by_name(&image, &name, index).ok();
-                let bounds = partition.and_then(|it| it.bounds(LeaderEpoch::NONE, now_ms()).ok());
-                found
-                    .extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), it.high_watermark.0)));
+                let source = LeaderEpoch::NONE.into();
+                let bounds = partition.and_then(|it| {
+                    LogReader { partition: &it, source, is_read_committed: false }.bounds().ok()
+                });
+                found.extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), it.end.0)));
             } else if leader.0 >= 0 {
                 let asked =
                     ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };

@@ -36,7 +36,7 @@ use crate::api::request::decode;
 use crate::api::state::State;
 use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX, RESPONSE_ERRORS_MAX};
 use crate::observations::FetchSample;
-use crate::partitions::reading::{LogReader, ReadPass};
+use crate::partitions::reading::{Awaited, LogReader, ReadPass};
 use crate::partitions::replication::leader;
 use crate::partitions::topics::ServedTopic;
 use crate::security::authorization::Access;
@@ -116,6 +116,8 @@ struct ReadRound {
     preferred: BTreeMap<usize, BrokerId>,
     /// Indexes of the parts that were read as a follower.
     followed: BTreeSet<usize>,
+    /// What those parts wait for whose records are in the bucket, by index.
+    awaited: BTreeMap<usize, Awaited>,
 }
 
 impl ReadRound {
@@ -289,7 +291,7 @@ impl Fetch {
     async fn run(&mut self, call: &Call) -> Fetched {
         let state = &*call.state;
         let (mut is_first, mut has_checked_leadership) = (true, false);
-        let (mut reservation, mut deadline) = (None, None);
+        let (mut reservation, mut deadline, mut bucket_deadline) = (None, None, None);
         let mut may_wait = |fetch: &Self| {
             reservation = reservation
                 .take()
@@ -329,8 +331,17 @@ impl Fetch {
             let is_first_wait = deadline.is_none();
             self.sample(state, &round, is_first_wait);
             let Limits { min_bytes, max_wait, .. } = self.limits;
-            let has_enough = round.bytes >= min_bytes || round.has_more || !round.preferred.is_empty();
-            let is_due = has_enough || round.failed || self.wanted.is_empty() || max_wait.is_zero();
+            let is_urgent = round.has_more || !round.preferred.is_empty() || round.failed;
+            let is_over = round.bytes >= min_bytes || self.wanted.is_empty() || max_wait.is_zero();
+            // Even a client that demands no bytes, or no wait, gets no empty response before the bucket has had its time.
+            let for_bucket = (is_over && round.bytes == 0 && !round.awaited.is_empty()).then(|| {
+                let received = tokio::time::Instant::from_std(self.received);
+                *bucket_deadline.get_or_insert_with(|| {
+                    until_bucket(state, &self.connection, received).max(received + max_wait)
+                })
+            });
+            let for_bucket = for_bucket.filter(|until| tokio::time::Instant::now() < *until);
+            let is_due = is_urgent || is_over && for_bucket.is_none();
             // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
             // wait.
             if !is_due && is_first_wait && self.session.is_none() && name_once(&mut self.wanted) {
@@ -339,13 +350,14 @@ impl Fetch {
             }
             if is_due || !may_wait(self) {
                 drop(pass);
+                self.refuse_failed_loads(call, &mut round);
                 return self.finish(call, round);
             }
             let waiter = self.watch(&pass, &round);
             drop((pass, round));
             let left = max_wait.saturating_sub(self.received.elapsed());
             let until = *deadline.get_or_insert_with(|| tokio::time::Instant::now() + left);
-            if timeout_at(until, waiter.woken()).await.is_err() {
+            if timeout_at(for_bucket.unwrap_or(until), waiter.woken()).await.is_err() {
                 self.limits.max_wait = Duration::ZERO;
             }
         }
@@ -408,6 +420,7 @@ impl Fetch {
             is_leader_uncertain: false,
             preferred: BTreeMap::new(),
             followed: BTreeSet::new(),
+            awaited: BTreeMap::new(),
         };
         let selection = self.selector.as_ref().zip(self.resolved_by.as_deref());
         let candidates = selection.map_or_else(Vec::new, |(selector, image)| {
@@ -445,6 +458,10 @@ impl Fetch {
                 }),
                 Err(code) => Err(*code),
             };
+            let part = part.map(|(read, awaited)| {
+                round.awaited.extend(awaited.map(|awaited| (round.parts.len(), awaited)));
+                read
+            });
             match &part {
                 Ok(read) => {
                     round.bytes += read.slice.as_ref().map_or(0, LogSlice::len_bytes);
@@ -473,6 +490,23 @@ impl Fetch {
         let is_news = unreadable > *self.unreadable.get_or_insert(unreadable);
         round.failed |= is_news || unreadable > 0 && unreadable == self.wanted.len();
         round
+    }
+
+    /// Tells why the bucket gives nothing, but only in a response without records. That has waited, so the client retries at a slow pace,
+    /// and its other partitions are not disturbed.
+    fn refuse_failed_loads(&mut self, call: &Call, round: &mut ReadRound) {
+        for (at, awaited) in round.awaited.iter().filter(|_| round.bytes == 0) {
+            let (Some(failure), Ok(partition)) = (&awaited.failure, &self.found[*at]) else { continue };
+            let code = Self::refusal(call, partition, ErrorCode::KafkaStorageError);
+            round.parts[*at] = Err(code);
+            if self.reasons.len() < RESPONSE_ERRORS_MAX {
+                self.reasons.push((
+                    partition.key().clone(),
+                    code,
+                    format!("cannot read from the bucket: {failure}"),
+                ));
+            }
+        }
     }
 
     fn refusal(call: &Call, partition: &Partition, code: ErrorCode) -> ErrorCode {
@@ -523,7 +557,11 @@ impl Fetch {
                 false if self.is_debugging => ReadFrom::AnyReplica,
                 false => ReadFrom::Leader(wanted.epoch),
             };
-            self.reader(partition, source).watch(pass, wanted.offset, read.high_watermark, &waiter);
+            let reader = self.reader(partition, source);
+            match round.awaited.get(&at) {
+                Some(awaited) => reader.watch_awaited(pass, awaited, &waiter),
+                None => reader.watch(pass, wanted.offset, read.high_watermark, &waiter),
+            }
         }
         waiter
     }
@@ -612,6 +650,17 @@ pub(super) fn synced(
     };
     // After that time the response has what is visible.
     async move { tokio::time::timeout(wait_max, all).await.unwrap_or_default() }
+}
+
+/// Until when a request that has no records waits for those from the bucket, even if its own time is over.
+pub(super) fn until_bucket(
+    state: &State,
+    connection: &ConnectionInfo,
+    received: tokio::time::Instant,
+) -> tokio::time::Instant {
+    let left = state.partitions.tiered_reads.limits().fetch_wait.saturating_sub(received.elapsed());
+    tokio::time::Instant::now()
+        + left.min(state.authentication.time_left(connection).unwrap_or(Duration::MAX))
 }
 
 /// Whether a retry would get the same error.

@@ -1,8 +1,8 @@
 //! ListOffsets: finds the earliest offset, the latest, the one with the highest timestamp, or the first at or after a timestamp.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
-use ottla_partition::PartitionError;
 use ottla_partition::append::PendingCommit;
 use ottla_partition::read::ReadFrom;
 use ottla_protocol::generated::ErrorCode;
@@ -18,7 +18,8 @@ use crate::api::records::fetch::{DEBUGGING_REPLICA_ID, READ_COMMITTED};
 use crate::api::request::RawRequest;
 use crate::api::state::State;
 use crate::handler_response::HandlerResponse;
-use crate::partitions::reading::{LogBounds, LogReader, TimeLookup, find_by_time};
+use crate::partitions::Partitions;
+use crate::partitions::reading::{LogBounds, LogReader, TimeLookup};
 
 /// The offset after the last visible record.
 const LATEST: i64 = -1;
@@ -72,7 +73,9 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
             let turn = state.work_queues.lookups.acquire(connection.client()).await;
             let (mut response, searches) = handle(&state, connection.id(), &request, version);
             let (lookups, entries): (Vec<_>, Vec<_>) = searches.into_iter().unzip();
-            let results = find_by_time(lookups, Some(turn)).await;
+            let timeout =
+                u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+            let results = state.partitions.find_by_time(lookups, Some(turn), timeout).await;
             for (result, (visible, topic, partition)) in results.into_iter().zip(entries) {
                 let answer = &mut response.topics[topic].partitions[partition];
                 let partition_index = answer.partition_index;
@@ -138,7 +141,7 @@ fn handle(
                     let epoch = LeaderEpoch(asked.current_leader_epoch);
                     let source = if is_debugging { ReadFrom::AnyReplica } else { epoch.into() };
                     let reader = LogReader { partition: &partition, source, is_read_committed };
-                    let answer = match look_up(reader, asked.timestamp, version) {
+                    let answer = match look_up(&state.partitions, reader, asked.timestamp, version) {
                         Lookup::Done(answer) => answer,
                         Lookup::ByTime(lookup, visible) => {
                             searches.push((lookup, (visible, topics.len(), partitions.len())));
@@ -169,7 +172,7 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
     named.filter(|partition| !once.insert(*partition)).collect()
 }
 
-fn look_up(reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
+fn look_up(partitions: &Partitions, reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
     let oldest_version = match timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -181,12 +184,15 @@ fn look_up(reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
     if version < oldest_version {
         return Lookup::Done(failed(ErrorCode::UnsupportedVersion));
     }
-    let LogBounds { log_start, local_start, end, epoch, is_settled } = match reader.bounds() {
+    let bounds @ LogBounds { log_start, local_start, tier, end, epoch, is_settled } = match reader.bounds() {
         Ok(bounds) => bounds,
         Err(error) => return Lookup::Done(failed(error.code())),
     };
     let is_debugging = reader.source == ReadFrom::AnyReplica;
     let is_settled = is_settled || is_debugging;
+    let with_epoch =
+        |offset: Offset| found(offset.0, -1, partitions.known_epoch(reader.partition, &bounds, offset));
+    let uploaded = tier.and_then(|tier| tier.uploaded);
     Lookup::Done(match timestamp {
         LATEST | MAX_TIMESTAMP if !is_settled => not_available(version),
         // As in Kafka, tools are told the end of this replica's log, committed or not.
@@ -194,9 +200,14 @@ fn look_up(reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
             found(reader.partition.observe(|log, _| log.end_offset()).unwrap_or(end).0, -1, epoch)
         }
         LATEST => found(end.0, -1, epoch),
-        EARLIEST => found(log_start.0.0, -1, log_start.1),
+        EARLIEST => with_epoch(log_start),
         EARLIEST_LOCAL => found(local_start.0.0, -1, local_start.1),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => found(-1, -1, LeaderEpoch::NONE),
+        LATEST_TIERED => match uploaded {
+            Some(uploaded) => found(uploaded.end.0 - 1, -1, uploaded.end_epoch),
+            None => found(-1, -1, LeaderEpoch::NONE),
+        },
+        EARLIEST_PENDING_UPLOAD if tier.is_none() => found(-1, -1, LeaderEpoch::NONE),
+        EARLIEST_PENDING_UPLOAD => with_epoch(uploaded.map_or(log_start, |it| it.end.max(log_start))),
         _ => {
             let lookup = reader.by_time((timestamp != MAX_TIMESTAMP).then_some(timestamp));
             return Lookup::ByTime(
@@ -210,7 +221,7 @@ fn look_up(reader: LogReader<'_>, timestamp: i64, version: i16) -> Lookup {
 impl Visible {
     fn answer(
         self,
-        result: Result<Option<TimestampOffset>, PartitionError>,
+        result: Result<Option<TimestampOffset>, ErrorCode>,
         version: i16,
     ) -> ListOffsetsPartitionResponse {
         match result {
@@ -219,7 +230,7 @@ impl Visible {
             }
             Ok(_) if !self.is_settled => not_available(version),
             Ok(_) => found(-1, -1, LeaderEpoch::NONE),
-            Err(error) => failed(error.code()),
+            Err(code) => failed(code),
         }
     }
 }

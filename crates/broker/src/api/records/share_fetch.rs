@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_cluster::share::settings::ShareSettings;
@@ -21,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::admission::quotas::Meter;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::reasons::{LIMIT_REACHED, NO_ROOM_FOR_DELIVERIES};
-use crate::api::records::fetch::{is_lasting, synced};
+use crate::api::records::fetch::{is_lasting, synced, until_bucket};
 use crate::api::records::share_acknowledge::{
     Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
 };
@@ -49,6 +50,8 @@ struct ShareFetch {
     min_bytes: usize,
     max_bytes: usize,
     deadline: Instant,
+    /// Whether the latest pass has found records missing that are in the bucket.
+    awaits_bucket: AtomicBool,
 }
 
 /// A partition of the session, and this broker's replica of it.
@@ -152,6 +155,7 @@ fn handle(
         min_bytes: (request.min_bytes.unsigned_abs() as usize).min(max_bytes),
         max_bytes,
         deadline,
+        awaits_bucket: AtomicBool::new(false),
     };
     Ok((fetch, acknowledged))
 }
@@ -162,7 +166,7 @@ impl ShareFetch {
         if self.records_max == 0 || self.max_bytes == 0 || self.session.partitions.is_empty() {
             return Parts::new();
         }
-        let mut is_first = true;
+        let (received, mut is_first, mut bucket_deadline) = (Instant::now(), true, None);
         loop {
             let (waiter, is_last) =
                 (Waiter::new(), Instant::now() >= self.deadline || self.session.member.is_gone());
@@ -198,12 +202,24 @@ impl ShareFetch {
                 ErrorCode::UnknownServerError => false,
                 code => self.epoch == OPENING_EPOCH || !is_lasting(code),
             };
-            if is_last || parts.values().any(|part| part.as_ref().err().is_none_or(|code| is_urgent(*code))) {
+            if parts.values().any(|part| part.as_ref().err().is_none_or(|code| is_urgent(*code))) {
                 return parts;
+            }
+            let (mut deadline, awaits_bucket) =
+                (self.deadline, self.awaits_bucket.swap(false, Ordering::Relaxed));
+            if is_last {
+                if !awaits_bucket || self.session.member.is_gone() {
+                    return parts;
+                }
+                let connection = &self.requester.connection;
+                deadline = *bucket_deadline.get_or_insert_with(|| until_bucket(state, connection, received));
+                if Instant::now() >= deadline {
+                    return parts;
+                }
             }
             drop(parts);
             // At the deadline there is one more attempt.
-            timeout_at(self.deadline, waiter.woken()).await.ok();
+            timeout_at(deadline, waiter.woken()).await.ok();
             // A long run of aborted records wakes it at once, again and again.
             tokio::task::coop::consume_budget().await;
         }
@@ -251,6 +267,7 @@ impl ShareFetch {
             is_strict: self.is_strict,
             limits: ReadLimits { max_bytes: max_bytes.min(SHARE_READ_BYTES_MAX), at_least_one_batch: true },
             waiter,
+            awaits_bucket: &self.awaits_bucket,
         }
     }
 

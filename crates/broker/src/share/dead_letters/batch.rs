@@ -2,15 +2,18 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Poll;
 
 use ottla_cluster::share::partition::{Cause, DeadLetters};
 use ottla_partition::Partition;
 use ottla_partition::read::ReadLimits;
+use ottla_partition::wait::Waiter;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{
     Batch, BuildError, Builder, Compression, DecompressLimit, HEADER_BYTES, RecordHeader,
 };
 use ottla_protocol::wire::Str;
+use ottla_tier::TierError;
 
 use crate::clock::now_ms;
 use crate::partitions::reading::{LogReader, ReadPass};
@@ -57,23 +60,27 @@ impl Letters {
         self.copies_records.then_some(&self.source)
     }
 
-    /// Removes at least one, and as many as fit into `bytes_max`. Reads from the disk.
+    /// Removes at least one, and as many as fit into `bytes_max`. Reads from the disk. `None` while the first one's record is on its way
+    /// from the bucket; `waiter` is woken then.
     pub(super) fn take_batch(
         &mut self,
         pass: &ReadPass<'_>,
         bytes_max: usize,
-    ) -> Result<Vec<u8>, BuildError> {
+        waiter: &Arc<Waiter>,
+    ) -> Result<Option<Vec<u8>>, BuildError> {
         let mut batch = Filling { builder: Builder::new(Compression::None), bytes_max, is_full: false };
         while let Some(offset) = self.next_offset(&batch) {
-            if let Some(original) = self.read(pass, offset) {
-                self.copy(&original, &mut batch)?;
+            match self.read(pass, offset, waiter) {
+                Poll::Ready(Some(original)) => self.copy(&original, &mut batch)?,
+                Poll::Ready(None) => {}
+                Poll::Pending => break,
             }
             // Its record is not wanted, is gone, or cannot be read.
             if self.next_offset(&batch) == Some(offset) {
                 self.add(&mut batch, None, None)?;
             }
         }
-        batch.builder.finish()
+        (batch.builder.records_count() > 0).then(|| batch.builder.finish()).transpose()
     }
 
     fn next_offset(&self, batch: &Filling) -> Option<i64> {
@@ -81,16 +88,23 @@ impl Letters {
     }
 
     /// The stored batch that holds the offset, or the next one.
-    fn read(&self, pass: &ReadPass<'_>, offset: i64) -> Option<Vec<u8>> {
-        let reader = LogReader {
-            partition: self.to_read()?,
-            source: LeaderEpoch::NONE.into(),
-            is_read_committed: false,
-        };
+    fn read(&self, pass: &ReadPass<'_>, offset: i64, waiter: &Arc<Waiter>) -> Poll<Option<Vec<u8>>> {
+        let Some(partition) = self.to_read() else { return Poll::Ready(None) };
+        let reader = LogReader { partition, source: LeaderEpoch::NONE.into(), is_read_committed: false };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
-        let slice = reader.read(pass, Offset(offset), limits).ok()?.slice?;
-        let mut bytes = vec![0; slice.len_bytes()];
-        read_exact(&slice, &mut bytes, 0).ok().map(|()| bytes)
+        let slice = match reader.read(pass, Offset(offset), limits) {
+            // Damage does not pass, and would hold up the group for ever.
+            Ok((_, Some(awaited))) if !matches!(awaited.failure, Some(TierError::Damaged { .. })) => {
+                reader.watch_awaited(pass, &awaited, waiter);
+                return Poll::Pending;
+            }
+            Ok((read, _)) => read.slice,
+            Err(_) => None,
+        };
+        Poll::Ready(slice.and_then(|slice| {
+            let mut bytes = vec![0; slice.len_bytes()];
+            read_exact(&slice, &mut bytes, 0).ok().map(|()| bytes)
+        }))
     }
 
     /// Adds the next letters whose records are in `original`.

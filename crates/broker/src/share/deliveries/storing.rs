@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 use super::{Deliveries, Inner, Stored};
 use crate::clock::now_ms;
 use crate::limits::DEAD_LETTERS_AT_ONCE;
-use crate::partitions::reading::find_by_time;
 
 type Asker = oneshot::Sender<Result<(), ErrorCode>>;
 
@@ -161,13 +160,13 @@ impl Deliveries {
         let reader = self.reader(&settings);
         let bounds = reader.bounds().map_err(|error| error.code())?;
         let first = match settings.offset_reset {
-            OffsetReset::Earliest => bounds.log_start.0,
+            OffsetReset::Earliest => bounds.log_start,
             _ if !bounds.is_settled => return Err(ErrorCode::OffsetNotAvailable),
             OffsetReset::Latest => bounds.end,
             OffsetReset::ByDuration(age_ms) => {
                 let lookup = reader.by_time(Some(now_ms().saturating_sub(age_ms).max(0)));
-                let found = find_by_time(vec![lookup], None).await.remove(0);
-                found.map_err(|error| error.code())?.map_or(bounds.end, |found| found.offset)
+                let found = self.services.partitions.find_by_time(vec![lookup], None, None).await.remove(0);
+                found?.map_or(bounds.end, |found| found.offset)
             }
         };
         Ok(first.0)

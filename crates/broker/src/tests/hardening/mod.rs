@@ -33,6 +33,7 @@ mod static_keys;
 pub mod streams_groups;
 pub mod support;
 mod throttling;
+mod tiered_reads;
 mod tokens;
 mod transaction_coordinator;
 mod transaction_traffic;
