@@ -62,7 +62,7 @@ pub fn alter_tiers_request(
     AlterTiersRequest {
         broker_id: broker.0,
         broker_epoch,
-        changes: changes.iter().map(TierRequest::to_wire).collect(),
+        changes: changes.iter().map(TierRequest::as_wire).collect(),
         emptied: emptied.collect(),
         ..AlterTiersRequest::default()
     }
@@ -89,7 +89,7 @@ impl TierRequest {
         })
     }
 
-    fn to_wire(&self) -> RequestedTierChange {
+    fn as_wire(&self) -> RequestedTierChange {
         let named = RequestedTierChange {
             topic_id: self.topic_id,
             partition_index: self.partition,
