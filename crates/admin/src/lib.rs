@@ -22,6 +22,7 @@ pub mod record_json;
 pub mod refusals;
 pub mod reset;
 pub mod schemas;
+pub mod tiers;
 pub mod times;
 pub mod units;
 pub mod why;

@@ -39,7 +39,7 @@ pub async fn is_protected(admin: &Admin, topic: &str) -> bool {
     setting(admin, topic, PROTECTION).await.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-async fn setting(admin: &Admin, topic: &str, key: &str) -> Option<String> {
+pub(crate) async fn setting(admin: &Admin, topic: &str, key: &str) -> Option<String> {
     let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await.ok()?;
     entries.into_iter().find(|entry| entry.key == key)?.value
 }

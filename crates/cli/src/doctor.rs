@@ -1,6 +1,7 @@
 //! `ottla doctor`: checks a connection step by step, and says what mends each step that fails.
 
 mod advertised;
+mod bucket;
 mod check;
 mod clock;
 mod closed;
@@ -77,6 +78,8 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
         }
         checks.push(clock::check(first).await);
         checks.extend(registry::of_broker(first, limit).await);
+        let answering = first.cluster.brokers.iter().filter(|broker| !report.has_failed_at(broker.id));
+        checks.extend(bucket::check(&options, &Vec::from_iter(answering), limit).await);
     } else {
         let asked = [args.topic.map(|_| Step::Topic), args.group.map(|_| Step::Group), Some(Step::Clock)];
         checks.extend(asked.into_iter().flatten().map(|step| step.unreached(&addresses[0])));
@@ -135,6 +138,10 @@ impl Report<'_> {
 
     fn has(&self, step: Step, status: Status) -> bool {
         self.checks.iter().any(|check| check.step == step && check.status == status)
+    }
+
+    fn has_failed_at(&self, broker: i32) -> bool {
+        self.checks.iter().any(|check| check.broker == Some(broker) && check.status == Status::Failed)
     }
 
     fn end(self) -> Result<ExitCode> {

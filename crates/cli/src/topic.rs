@@ -14,6 +14,7 @@ use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::placement::place_new_partitions;
 use ottla_admin::purge::{PROTECTION, is_protected};
+use ottla_admin::tiers::{self, RemoteSizes};
 use ottla_client_sdk::{
     Admin, ConfigChange, EligibleReplicas, Error, ErrorCode, Isolation, NewPartitions, NewTopic, Position,
     Resource, Topic, TopicPartition,
@@ -331,6 +332,10 @@ struct PartitionRow<'a> {
     beginning: Option<i64>,
     end: Option<i64>,
     size_bytes: Option<i64>,
+    /// The next three are null unless the topic is tiered.
+    local_start: Option<i64>,
+    uploaded_end: Option<i64>,
+    remote_bytes: Option<i64>,
     /// Whether a copy has closed the topic.
     is_closed: bool,
 }
@@ -376,16 +381,18 @@ async fn eligible(admin: &Admin, topic: &str) -> Result<BTreeMap<i32, EligibleRe
     }
 }
 
-/// The size of each partition's largest replica. Some brokers do not report sizes; the offsets are useful without.
-async fn sizes(admin: &Admin) -> BTreeMap<TopicPartition, i64> {
+/// The size of each partition's largest replica, and of what it has in the bucket. Some brokers do not report sizes; the offsets are useful
+/// without.
+async fn sizes(admin: &Admin) -> (BTreeMap<TopicPartition, i64>, RemoteSizes) {
     let directories = admin.describe_log_directories().await.unwrap_or_default();
     crate::cluster::remark_on_offline(&directories);
+    let remote = tiers::remote_sizes(&directories);
     let mut sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for (place, bytes) in directories.into_iter().flat_map(|directory| directory.replicas) {
         let size = sizes.entry(place).or_default();
         *size = (*size).max(bytes);
     }
-    sizes
+    (sizes, remote)
 }
 
 async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session) -> Result<()> {
@@ -397,7 +404,7 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
             Err(error) => failures.add(error)?,
         }
     }
-    let (sizes, closed) = if topics.is_empty() {
+    let ((sizes, remote), closed) = if topics.is_empty() {
         Default::default()
     } else {
         tokio::join!(sizes(&admin), copies::closed(&admin))
@@ -406,7 +413,7 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
         if index > 0 {
             session.out.line("")?;
         }
-        describe(topic, &sizes, &closed, session).await?;
+        describe(topic, &sizes, &remote, &closed, session).await?;
     }
     failures.end()
 }
@@ -414,12 +421,14 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
 async fn describe(
     topic: &Topic,
     sizes: &BTreeMap<TopicPartition, i64>,
+    remote: &RemoteSizes,
     closed: &BTreeSet<String>,
     session: &mut Session,
 ) -> Result<()> {
     let (admin, name) = (session.admin(), topic.name.as_str());
     let eligible = eligible(&admin, name).await?;
     let bounds = bounds(&admin, topic).await?;
+    let tiers = tiers::of(&admin, topic, remote).await;
     let rows: Vec<PartitionRow> = topic
         .partitions
         .iter()
@@ -437,6 +446,9 @@ async fn describe(
             beginning: bounds.get(&partition.index).map(|(beginning, _)| *beginning),
             end: bounds.get(&partition.index).map(|(_, end)| *end),
             size_bytes: sizes.get(&TopicPartition::new(name, partition.index)).copied(),
+            local_start: tiers.get(&partition.index).and_then(|one| one.local_start),
+            uploaded_end: tiers.get(&partition.index).and_then(|one| one.uploaded_end),
+            remote_bytes: tiers.get(&partition.index).and_then(|one| one.remote_bytes),
             is_closed: closed.contains(name),
         })
         .collect();
@@ -461,6 +473,11 @@ async fn describe(
         Column::new("end", "END"),
         Column::new("size_bytes", "BYTES"),
     ];
+    if !tiers.is_empty() {
+        columns.push(Column::new("local_start", "LOCAL START"));
+        columns.push(Column::new("uploaded_end", "UPLOADED END"));
+        columns.push(Column::new("remote_bytes", "IN BUCKET"));
+    }
     // Only exist while too few replicas are in sync.
     if eligible.values().any(|one| !one.eligible.is_empty() || !one.last_eligible.is_empty()) {
         columns.push(Column::new("eligible_leader_replicas", "ELIGIBLE"));

@@ -63,8 +63,8 @@ pub use admin::{
     EligibleReplicas, ErrorFilter, Fault, FaultAction, FaultEvent, FaultRule, Feature, Finding,
     FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
     LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
-    QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError, Report, Resource,
-    ShareOffset, TopicWriter, User,
+    QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError, RemoteStorage, Report,
+    Resource, ShareOffset, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

@@ -22,8 +22,8 @@ const LIST_OFFSETS_VERSIONS: (i16, i16) = (1, 8);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-/// The first version that supports `MAX_TIMESTAMP`; earlier ones would read it as a timestamp.
-const MAX_TIMESTAMP_SINCE: i16 = 7;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,6 +63,35 @@ pub enum Position {
     /// The record with the highest timestamp; the end when there is none. Kafka before 3.0 does not support this
     /// ([`Error::Unsupported`]).
     MaxTimestamp,
+    /// The first record on the leader's disk. In a tiered topic, earlier ones are only in remote storage (KIP-405).
+    /// Kafka before 3.5 does not support this.
+    LocalBeginning,
+    /// The first record that is not in remote storage; the beginning when none is there (KIP-1005). Kafka before 3.9
+    /// does not support this.
+    AfterUploaded,
+}
+
+impl Position {
+    /// The first version of ListOffsets that supports it; earlier ones would read it as a timestamp.
+    fn since(self) -> i16 {
+        match self {
+            Position::Beginning | Position::End | Position::Offset(_) | Position::Timestamp(_) => {
+                LIST_OFFSETS_VERSIONS.0
+            }
+            Position::MaxTimestamp => 7,
+            Position::LocalBeginning => 8,
+            Position::AfterUploaded => 9,
+        }
+    }
+
+    /// What counts where the broker finds nothing.
+    fn fallback(self) -> Option<Position> {
+        match self {
+            Position::Timestamp(_) | Position::MaxTimestamp => Some(Position::End),
+            Position::AfterUploaded => Some(Position::Beginning),
+            Position::Beginning | Position::End | Position::Offset(_) | Position::LocalBeginning => None,
+        }
+    }
 }
 
 /// The result of looking up a [`Position`].
@@ -86,8 +115,8 @@ pub(crate) async fn find_once(
 ) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
     let cluster = client.cluster();
     let mut found = Vec::with_capacity(wanted.len());
-    // Separate requests for `MaxTimestamp`: brokers that do not support it can still answer the rest.
-    let mut by_leader: BTreeMap<(i32, bool), Vec<(TopicPartition, Position)>> = BTreeMap::new();
+    // Separate requests for newer positions: brokers that do not support them can still answer the rest.
+    let mut by_leader: BTreeMap<(i32, i16), Vec<(TopicPartition, Position)>> = BTreeMap::new();
     for (place, position) in wanted {
         if let Position::Offset(offset) = position {
             found.push((
@@ -100,8 +129,7 @@ pub(crate) async fn find_once(
         let leader = known.and_then(|topic| topic.partition(place.partition)).and_then(|p| p.leader);
         match leader {
             Some(leader) => {
-                let is_new = *position == Position::MaxTimestamp;
-                by_leader.entry((leader, is_new)).or_default().push((place.clone(), *position));
+                by_leader.entry((leader, position.since())).or_default().push((place.clone(), *position));
             }
             None => {
                 let code = ErrorCode::LeaderNotAvailable;
@@ -129,16 +157,26 @@ async fn find_at(
     places: &[(TopicPartition, Position)],
     isolation: Isolation,
 ) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
-    let is_by_time = |position: Position| matches!(position, Position::Timestamp(_) | Position::MaxTimestamp);
-    let by_time = places.iter().filter(|(_, position)| is_by_time(*position));
-    let ends: Vec<_> = by_time.map(|(place, _)| (place.clone(), Position::End)).collect();
+    let fallbacks = places.iter().filter_map(|(place, position)| Some((place.clone(), position.fallback()?)));
+    let fallbacks: Vec<_> = fallbacks.collect();
     let mut found = BTreeMap::new();
-    if !ends.is_empty() {
-        // The answer where no record is as late as requested. Requested first, so that records appended in between are
-        // not skipped.
-        found.extend(answers(&ends, &ask(client, leader, &ends, isolation).await));
+    if !fallbacks.is_empty() {
+        // Requested first, so that records appended in between are not skipped.
+        found.extend(answers(&fallbacks, &ask(client, leader, &fallbacks, isolation).await));
     }
-    found.extend(answers(places, &ask(client, leader, places, isolation).await));
+    // Each request has positions of one version.
+    let is_after_uploaded = places.iter().any(|(_, position)| *position == Position::AfterUploaded);
+    for (place, mut answer) in answers(places, &ask(client, leader, places, isolation).await) {
+        if is_after_uploaded && let Ok(last) = answer {
+            // The broker names the last uploaded record, which may have been deleted since.
+            if matches!(found.get(&place), Some(Ok(beginning)) if beginning.offset > last.offset) {
+                continue;
+            }
+            let offset = last.offset.saturating_add(1);
+            answer = Ok(FoundOffset { offset, timestamp_ms: None, leader_epoch: -1 });
+        }
+        found.insert(place, answer);
+    }
     found.into_iter().collect()
 }
 
@@ -259,6 +297,8 @@ async fn ask(
                 Position::End | Position::Offset(_) => LATEST,
                 Position::Timestamp(timestamp) => *timestamp,
                 Position::MaxTimestamp => MAX_TIMESTAMP,
+                Position::LocalBeginning => EARLIEST_LOCAL,
+                Position::AfterUploaded => LATEST_TIERED,
             },
             ..ListOffsetsPartition::default()
         };
@@ -267,11 +307,9 @@ async fn ask(
     for (name, partitions) in by_topic {
         request.topics.push(ListOffsetsTopic { name: name.clone(), partitions, ..Default::default() });
     }
-    let (mut first, last) = LIST_OFFSETS_VERSIONS;
-    if places.iter().any(|(_, position)| *position == Position::MaxTimestamp) {
-        first = MAX_TIMESTAMP_SINCE;
-    }
-    client.call_promptly(leader, &request, (first, last)).await
+    let (oldest, usual) = LIST_OFFSETS_VERSIONS;
+    let first = places.iter().map(|(_, position)| position.since()).max().unwrap_or(oldest);
+    client.call_promptly(leader, &request, (first, usual.max(first))).await
 }
 
 /// The offsets found by one request. A partition is missing when no record is as late as requested.

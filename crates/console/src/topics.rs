@@ -8,6 +8,7 @@ mod partitions;
 mod purge;
 mod safeguards;
 mod settings;
+mod tiers;
 mod why;
 
 use axum::Router;

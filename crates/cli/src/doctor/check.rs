@@ -15,6 +15,7 @@ pub enum Step {
     Group,
     Clock,
     Registry,
+    Bucket,
 }
 
 impl Step {
@@ -31,6 +32,7 @@ impl Step {
             Step::Group => "group",
             Step::Clock => "clock",
             Step::Registry => "registry",
+            Step::Bucket => "bucket",
         }
     }
 

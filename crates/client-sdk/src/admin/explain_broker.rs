@@ -146,6 +146,16 @@ pub struct ClosedTopic {
     pub origin: Option<String>,
 }
 
+/// The bucket in which a broker keeps tiered topics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemoteStorage {
+    /// Its `ottla.remote.storage`; `None` if it has none.
+    pub place: Option<String>,
+    /// Why it cannot use that place, or needs one; `None` if all is well.
+    pub problem: Option<String>,
+}
+
 impl Admin {
     /// The errors that the brokers have lately answered, the most recent first. Those of other users need Describe on the cluster.
     ///
@@ -243,6 +253,22 @@ impl Admin {
         let request = ExplainBrokerRequest::default();
         let (response, _) = self.client.call_broker(broker, &request, EXPLAIN_BROKER_VERSIONS).await?;
         judge(&response).map(|()| response.software_version.to_string())
+    }
+
+    /// Has a broker try its bucket, which takes some seconds if that hangs.
+    ///
+    /// # Errors
+    /// As for [`Admin::broker_version`]; [`Error::Refused`] without Describe on the cluster.
+    pub async fn check_remote_storage(&self, broker: i32) -> Result<RemoteStorage, Error> {
+        // A broker tries its bucket when it is asked for its budgets.
+        let request = ExplainBrokerRequest { include_budgets: true, ..Default::default() };
+        let (response, _) = self.client.call_broker(broker, &request, EXPLAIN_BROKER_VERSIONS).await?;
+        judge(&response)?;
+        let text = |text: Option<Str>| text.map(|text| text.to_string());
+        Ok(RemoteStorage {
+            place: text(response.remote_storage),
+            problem: text(response.remote_storage_problem),
+        })
     }
 
     /// Asks all online brokers at once, and again only if none has answered.

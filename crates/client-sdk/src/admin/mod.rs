@@ -24,7 +24,9 @@ pub use acls::{Acl, AclFilter};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym, Resource};
 pub use directories::FutureReplica;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
-pub use explain_broker::{BudgetUsage, ClosedTopic, ErrorFilter, RememberedError, Report, TopicWriter};
+pub use explain_broker::{
+    BudgetUsage, ClosedTopic, ErrorFilter, RememberedError, RemoteStorage, Report, TopicWriter,
+};
 pub use faults::{Fault, FaultAction, FaultEvent, FaultRule};
 pub use findings::{Cause, Finding};
 pub use groups::{DescribedGroup, GroupListing, GroupMember, GroupType};

@@ -145,6 +145,9 @@ pub struct LogDirectory {
     pub replicas: Vec<(TopicPartition, i64)>,
     /// The replicas that are being moved into it. Until that is done, they are among the `replicas` of another directory.
     pub future_replicas: Vec<FutureReplica>,
+    /// For those of the `replicas` that are tiered, the bytes that the partition has in remote storage. Only Ottla
+    /// reports them.
+    pub remote_sizes: Vec<(TopicPartition, i64)>,
     /// Why the broker cannot describe it: `KafkaStorageError` if it is offline. It then has no replicas and no sizes.
     pub error: Option<ErrorCode>,
 }
@@ -388,7 +391,8 @@ impl Admin {
         let mut directories = Vec::new();
         for (broker, response) in self.ask_brokers(&request, DESCRIBE_LOG_DIRS_VERSIONS, judge).await? {
             for result in response.results {
-                let (mut replicas, mut future_replicas) = (Vec::new(), Vec::new());
+                let (mut replicas, mut future_replicas, mut remote_sizes) =
+                    (Vec::new(), Vec::new(), Vec::new());
                 for topic in &result.topics {
                     for partition in &topic.partitions {
                         let place = TopicPartition {
@@ -399,6 +403,8 @@ impl Admin {
                         if partition.is_future_key {
                             future_replicas.push(FutureReplica { place, size_bytes, offset_lag });
                         } else {
+                            remote_sizes
+                                .extend(known(partition.remote_bytes).map(|bytes| (place.clone(), bytes)));
                             replicas.push((place, size_bytes));
                         }
                     }
@@ -410,6 +416,7 @@ impl Admin {
                     usable_bytes: known(result.usable_bytes),
                     replicas,
                     future_replicas,
+                    remote_sizes,
                     error: Some(code_of(result.error_code)).filter(|code| *code != ErrorCode::None),
                 });
             }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use maud::{Markup, html};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
+use ottla_admin::tiers::{RemoteSizes, remote_sizes};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{
     Admin, Error, ErrorCode, FoundOffset, Isolation, Partition, Position, Topic, TopicPartition,
@@ -16,10 +17,12 @@ use crate::format;
 /// For how many partitions a page looks up offsets.
 const PARTITIONS_MAX: usize = 50_000;
 
+#[derive(Default)]
 pub(super) struct Figures {
     offsets: BTreeMap<TopicPartition, Range<i64>>,
     /// Of the leaders' replicas.
     sizes: BTreeMap<TopicPartition, i64>,
+    pub remote_sizes: RemoteSizes,
     /// Why figures are missing.
     gaps: Vec<String>,
 }
@@ -30,7 +33,7 @@ impl Figures {
         for topic in topics {
             leaders.extend(topic.partitions.iter().filter_map(|one| Some((place(topic, one), one.leader?))));
         }
-        let mut figures = Figures { offsets: BTreeMap::new(), sizes: BTreeMap::new(), gaps: Vec::new() };
+        let mut figures = Figures::default();
         if leaders.is_empty() {
             return figures;
         }
@@ -48,6 +51,7 @@ impl Figures {
         figures.gaps.extend(lookups.gaps.first().map(|(_, why)| format!("Offsets are missing: {why}.")));
         match directories {
             Ok(Ok(directories)) => {
+                figures.remote_sizes = remote_sizes(&directories);
                 for directory in directories {
                     let replicas = directory.replicas.into_iter();
                     figures
@@ -86,7 +90,7 @@ impl Figures {
         html! {
             p.muted.small {
                 @for gap in &self.gaps { strong { (gap) } " " }
-                "Records are counted by offsets, so compacted ones and transaction markers count, too. Sizes are of one replica."
+                "Records are counted by offsets, so compacted ones and transaction markers count, too. Sizes are of one replica on its disk."
             }
         }
     }
@@ -137,7 +141,7 @@ mod tests {
         let figures = Figures {
             offsets: [(known.clone(), 3..10)].into(),
             sizes: [(known, 0)].into(),
-            gaps: Vec::new(),
+            ..Figures::default()
         };
         assert_eq!(figures.records(&topic, &topic.partitions[..1]), Some(7));
         assert_eq!(figures.size(&topic, &topic.partitions[..1]), Some(0));

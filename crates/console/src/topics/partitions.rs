@@ -10,7 +10,7 @@ use ottla_client_sdk::{Partition, Topic};
 use tokio::time::{sleep, timeout};
 
 use super::figures::{Figures, or_unknown};
-use super::{Tab, form_card, frame, health, health_rank, positive, question, replication_factor};
+use super::{Tab, form_card, frame, health, health_rank, positive, question, replication_factor, tiers};
 use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
 use crate::table::Table;
@@ -35,6 +35,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
     let topic = admin.describe_topic(visit.query.required("name")?).await?;
     let figures = Figures::of(&admin, &[&topic]).await;
+    let tiered = ottla_admin::tiers::of(&admin, &topic, &figures.remote_sizes).await;
     let table = Table::new(&visit, HEADERS);
     let mut partitions: Vec<&Partition> = topic.partitions.iter().collect();
     table.sort(&mut partitions, |partition| {
@@ -75,8 +76,10 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             (page::stat("Replicas", &replication_factor(&topic).to_string()))
             (page::stat("Records", &figures.records_text(&topic, &topic.partitions)))
             (page::stat("Size", &figures.size_text(&topic, &topic.partitions)))
+            (tiers::stat(&tiered))
         }
         (page::card("", table.render(rows)))
+        (tiers::card(&tiered, paging.of(&partitions)))
         (paging.links(&visit))
         (figures.footnote())
         @if !visit.read_only { (page::card("More partitions", count_form(&visit, &topic))) }

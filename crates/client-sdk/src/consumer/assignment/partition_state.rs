@@ -50,7 +50,12 @@ impl PartitionState {
         let Start { position: start, leader_epoch } = start;
         let offset = match start {
             Position::Offset(offset) => Some(offset),
-            Position::Beginning | Position::End | Position::Timestamp(_) | Position::MaxTimestamp => None,
+            Position::Beginning
+            | Position::End
+            | Position::Timestamp(_)
+            | Position::MaxTimestamp
+            | Position::LocalBeginning
+            | Position::AfterUploaded => None,
         };
         PartitionState {
             topic_id: Uuid::ZERO,

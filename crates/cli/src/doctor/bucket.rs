@@ -1,0 +1,45 @@
+//! Whether the brokers can use the bucket of tiered storage. They try it themselves: it need not be reachable from here.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client_sdk::{Broker, ClientOptions, RemoteStorage};
+
+use super::check::{Check, Step};
+use crate::failure::UNHEALTHY;
+
+/// How much longer than other steps this one may take: a broker waits some seconds for a bucket that hangs.
+const PROBE_MAX: Duration = Duration::from_secs(5);
+
+/// A check for each broker that has a bucket or needs one, if the user may describe the cluster.
+pub async fn check(options: &ClientOptions, brokers: &[&Broker], limit: Duration) -> Vec<Check> {
+    if brokers.is_empty() {
+        return Vec::new();
+    }
+    let limit = limit.saturating_add(PROBE_MAX);
+    // Other steps tell of brokers that do not answer.
+    let Ok(client) = options.clone().request_max(limit).call_max(limit).connect().await else {
+        return Vec::new();
+    };
+    let admin = client.admin();
+    let answers = join_all(brokers.iter().map(|broker| admin.check_remote_storage(broker.id))).await;
+    brokers.iter().zip(answers).filter_map(|(broker, answer)| judge(broker, answer.ok()?)).collect()
+}
+
+fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {
+    let id = broker.id;
+    let step = Check { broker: Some(id), ..Step::Bucket.at(&format!("{}:{}", broker.host, broker.port)) };
+    Some(match (storage.place, storage.problem) {
+        (None, None) => return None,
+        (Some(place), None) => step.ok(format!("broker {id} can use {place}")),
+        (Some(place), Some(problem)) => {
+            step.failed(UNHEALTHY, format!("broker {id} cannot use {place}")).evidence(problem).remedy(
+                "check the store, and the broker's address and credentials for it: until then its disks fill up, and old records cannot be read",
+            )
+        }
+        (None, Some(problem)) => step
+            .failed(UNHEALTHY, format!("broker {id} has no bucket"))
+            .evidence(problem)
+            .remedy("start it with remote.log.storage.system.enable=true and the ottla.remote.storage of the other brokers"),
+    })
+}
