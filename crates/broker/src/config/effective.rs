@@ -307,7 +307,8 @@ mod tests {
     #[test]
     fn the_defaults_of_a_log_are_kafkas() {
         let defaults = log_config(&topic(&config(&[]), &MetadataImage::default(), "t"));
-        assert_eq!(defaults, LogConfig::default());
+        let log = LogConfig::default();
+        assert_eq!(defaults, LogConfig { local_retention_ms: log.retention_ms, ..log });
     }
 
     #[test]
