@@ -6,6 +6,7 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_partition::Partition;
 use ottla_partition::tiered::TierView;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::records::Batches;
 use ottla_tier::{Added, BuiltObject, ObjectBuilder, Stamp, Store as _, TierError};
 
 use super::round::Running;
@@ -113,7 +114,12 @@ fn build_object(
             let own_end = segment_ends.iter().find(|it| **it > next).copied().unwrap_or(end);
             aborted.retain(|aborted| aborted.last_offset < own_end);
         }
-        builder.push(&batches, &aborted).map_err(UpkeepError::Damaged)?;
+        if let Err(why) = builder.push(&batches, &aborted) {
+            // Then a sound replica takes over. Else nothing would be uploaded until a follower happens to fetch that batch.
+            let sound = Batches::new(&batches).verifying().map_while(Result::ok).last();
+            partition.confirm_damage(sound.map_or(next, |batch| batch.header().next_offset()));
+            return Err(UpkeepError::Damaged(why));
+        }
         next = builder.next_offset();
         segment_end = segment_ends.iter().find(|it| **it >= next).copied().unwrap_or(end);
     };
