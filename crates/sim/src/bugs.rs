@@ -83,6 +83,18 @@ const ALL: &[(Shows, &[Planted])] = &[
         &[Storage(storage::Bug::CopiedProducersKept), Cluster(cluster::Bug::RepeatedCopyAnsweredEarly)],
     ),
     (|it| it.moves, &[Storage(storage::Bug::MovedUnsynced)]),
+    (
+        |it| it.tiering,
+        &[
+            Cluster(cluster::Bug::RemovedBeforeUpload),
+            Cluster(cluster::Bug::RemovedUnconfirmed),
+            Cluster(cluster::Bug::FailedUploadCommitted),
+            Cluster(cluster::Bug::UploadNotFenced),
+            Cluster(cluster::Bug::SweepTakesPending),
+        ],
+    ),
+    (|it| it.tiering && !it.deletion, &[Cluster(cluster::Bug::BucketIgnored)]),
+    (|it| it.tiering && it.transactions, &[Cluster(cluster::Bug::CrossingAbortsForgotten)]),
 ];
 
 fn all() -> impl Iterator<Item = (Shows, Planted)> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::bucket::Bucket;
 use crate::message::{Address, ControlRequest, Correlation, Message, Timer};
 use crate::queue::Queue;
 use crate::random::Random;
@@ -64,6 +65,7 @@ pub(crate) struct Env {
     pub random: Random,
     pub trace: Trace,
     pub net: Network,
+    pub bucket: Bucket,
     /// Whether there are no more faults, now and later.
     pub is_healed: bool,
     queue: Queue,
@@ -77,7 +79,7 @@ pub(crate) const CLIENTS_FROM: Address = 1001;
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
 const LATE_US: u64 = 8_000_000;
-/// One in this many messages about transactions or share state arrives again later, and one in as many of those only then.
+/// One in this many messages about transactions, share state or tiers arrives again later, and one in as many of those only then.
 const STRAGGLER_ODDS: u64 = 8;
 
 impl Env {
@@ -87,6 +89,7 @@ impl Env {
             random: Random::new(seed.wrapping_mul(0x9e37_79b9).wrapping_add(seed)),
             trace: Trace::new(verbose),
             net: Network::default(),
+            bucket: Bucket::default(),
             is_healed: false,
             queue: Queue::default(),
             correlations: 0,

@@ -11,8 +11,10 @@ use ottla_protocol::generated::alter_partition_reassignments::{
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::files::faulty::{DeviceFault, Survival};
+use ottla_tier::MemoryStore;
 
 use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
+use crate::bucket::{self, Outage};
 use crate::disk::Disk;
 use crate::env::Env;
 use crate::message::{Address, ControlRequest, Timer};
@@ -34,6 +36,8 @@ pub(crate) enum TemporaryFault {
     Coordinator,
     /// A partition of the topic under test moves away from its leader, until that crashes and the move is cancelled.
     Move(i32, Address),
+    Bucket,
+    Unshared,
 }
 
 /// The active faults, and the time of the next one.
@@ -77,6 +81,12 @@ const ROT_ODDS: u64 = 4;
 
 /// One in this many moves between log directories loses power in its last step.
 const MOVE_CRASH_ODDS: u64 = 8;
+
+/// With a tiered topic, the bucket fails besides one in this many faults.
+const BUCKET_ODDS: u64 = 4;
+
+/// How far a wall clock may be wrong.
+const SKEW_MS_MAX: i64 = 3_600_000;
 
 impl Faults {
     pub(crate) fn new(env: &mut Env) -> Self {
@@ -137,6 +147,31 @@ impl World {
         let rots = self.may_rot() && self.env.random.one_in(ROT_ODDS);
         let kind = if rots { "rot" } else { self.faults.draw(&mut self.env) };
         self.begin(kind);
+        if self.config.tier.is_some() && self.env.random.one_in(BUCKET_ODDS) {
+            self.fail_bucket();
+        }
+    }
+
+    /// Begins an outage of the bucket, or starts a broker with another bucket.
+    fn fail_bucket(&mut self) {
+        let victim = self.any_broker();
+        let may_be_unshared = self.config.tier.is_some_and(|tier| tier.may_be_unshared)
+            && self.env.bucket.unshared.is_none()
+            && self.brokers.values().all(|broker| broker.damaged.is_none());
+        if may_be_unshared && self.env.random.one_in(2) {
+            self.env.trace.count("unshared buckets");
+            self.env.trace.tell(|| format!("fault: broker {victim} gets a bucket of its own"));
+            self.crash(victim, false);
+            self.env.bucket.unshared = Some((victim, MemoryStore::default()));
+            self.faults.add(&mut self.env, 20_000_000, TemporaryFault::Unshared);
+        } else {
+            let of = self.env.random.one_in(2).then_some(victim);
+            let outage = Outage { of, odds: if self.env.random.one_in(2) { 1 } else { 4 } };
+            self.env.trace.count("bucket outages");
+            self.env.trace.tell(|| format!("fault: {outage:?} of the bucket"));
+            self.env.bucket.outage = Some(outage);
+            self.faults.add(&mut self.env, 8_000_000, TemporaryFault::Bucket);
+        }
     }
 
     /// Lets a broker end its move between log directories. The power may fail at any operation of that, before anybody is told.
@@ -203,8 +238,8 @@ impl World {
             }
             "wipe" => self.wipe(victim),
             "clock" => {
-                let hour_ms = 3_600_000;
-                let skew_ms = self.env.random.below(2 * hour_ms).cast_signed() - hour_ms.cast_signed();
+                let skew_ms =
+                    self.env.random.below(2 * SKEW_MS_MAX.unsigned_abs()).cast_signed() - SKEW_MS_MAX;
                 self.broker(victim).wall_skew_ms = skew_ms;
             }
             "controller" => {
@@ -482,6 +517,8 @@ impl World {
                 self.brokers[&broker].disk.files.set_device_fault(Path::new(below), None);
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
+            TemporaryFault::Bucket => self.env.bucket.outage = None,
+            TemporaryFault::Unshared => bucket::share_again(&mut self.env, &mut self.history),
             TemporaryFault::Move(number, leader) => {
                 if self.brokers.values().all(|broker| broker.damaged.is_none()) {
                     // Where unclean elections are allowed, cancelling removes the replica that keeps what is only in memory.
@@ -509,6 +546,10 @@ impl World {
         self.env.paused.values_mut().for_each(|until| *until = now_us);
         for broker in self.brokers.values_mut() {
             broker.hangs_until_us = 0;
+            if self.config.tier.is_some() {
+                // Garbage waits for a clock that was set back, longer than a run lasts.
+                broker.wall_skew_ms = SKEW_MS_MAX;
+            }
             if broker.process.is_none() {
                 broker.start_after(&mut self.env, 100_000);
             }

@@ -1,5 +1,5 @@
 //! Simulates clusters of brokers. These run the real state machines, drivers and storage (`ottla_cluster`, `ottla_drivers`,
-//! `ottla_partition`, `ottla_storage`) on a simulated network, disk and clock. The seed determines everything: which faults occur and
+//! `ottla_partition`, `ottla_storage`) on a simulated network, disk, bucket and clock. The seed determines everything: which faults occur and
 //! when, and how long everything takes. After every event the invariants are checked (`history`, one file each). At the
 //! end all faults are healed, and the cluster must serve.
 //!
@@ -9,6 +9,7 @@
 //! traces.
 
 mod broker;
+mod bucket;
 #[cfg(feature = "planted-bugs")]
 mod bugs;
 mod client;

@@ -15,6 +15,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
+use ottla_protocol::generated::alter_tiers::{AlterTiersRequest, AlterTiersResponse};
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use ottla_protocol::generated::create_topics::CreateTopicsRequest;
@@ -22,7 +23,9 @@ use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
-/// The address of a node: brokers start at 1, coordinators at 101, clients at 1001.
+use crate::bucket::{BucketAnswer, Landing};
+
+/// The address of a node: brokers start at 1, coordinators at 101, the bucket is 201, clients start at 1001.
 pub(crate) type Address = u32;
 
 /// The number of a request, which its answer repeats.
@@ -72,6 +75,7 @@ pub(crate) enum ControlRequest {
     Reassign(AlterPartitionReassignmentsRequest),
     Assign(BrokerId, i64, DirectoryAssignment),
     Copies(AlterCopiesRequest),
+    Tiers(AlterTiersRequest),
 }
 
 /// An answer of the controller.
@@ -81,6 +85,7 @@ pub(crate) enum ControlAnswer {
     Heartbeat(BrokerHeartbeatResponse),
     Alter(AlterPartitionResponse),
     Copies(AlterCopiesResponse),
+    Tiers(AlterTiersResponse),
     Done,
 }
 
@@ -103,10 +108,12 @@ impl Message {
         }
     }
 
-    /// Whether it is a request that may change a transaction or the state of a share partition, or the answer to one.
+    /// Whether it is a request that may change a transaction or the state of a share partition, or the answer to one; or a request
+    /// that changes a tier.
     pub(crate) fn may_straggle(&self) -> bool {
         use ClientRequest::{Marker, ShareState, Transaction, Write};
         matches!(self, Self::Ask(_, Transaction { .. } | Write(_) | Marker { .. } | ShareState(_)))
+            || matches!(self, Self::Control(_, request) if matches!(**request, ControlRequest::Tiers(_)))
             || matches!(
                 self,
                 Self::Answer(
@@ -256,6 +263,14 @@ pub(crate) enum Timer {
     Proposed(Correlation),
     /// The pause before this question to a transaction coordinator is over, or its answer is late.
     Verify(Correlation),
+    /// A request reaches the bucket.
+    Land(Box<Landing>),
+    /// The bucket's answer to this call arrives, or its deadline.
+    Stored(Correlation, Box<BucketAnswer>),
+    /// The pause of a future is over.
+    Resume(Correlation),
+    /// The answer to this change of a tier is late.
+    AlterLate(Correlation),
     /// The controller's next tick.
     Tick(u64),
     /// The proposal of this term is committed.

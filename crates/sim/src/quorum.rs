@@ -432,6 +432,10 @@ fn decide_one(
             let outcome = controller.alter_copies(&request);
             (outcome.records, ControlAnswer::Copies(outcome.response))
         }
+        ControlRequest::Tiers(request) => {
+            let outcome = controller.alter_tiers(&request);
+            (outcome.records, ControlAnswer::Tiers(outcome.response))
+        }
         ControlRequest::Reassign(request) => {
             (controller.alter_partition_reassignments(&request).records, ControlAnswer::Done)
         }

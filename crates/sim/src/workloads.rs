@@ -17,6 +17,8 @@ pub(crate) struct Workloads {
     pub moves: bool,
     /// Whether each partition has several producers. Otherwise it has a slow one.
     pub many_producers: bool,
+    /// The topic under test is tiered.
+    pub tiering: bool,
 }
 
 impl Workloads {
@@ -31,6 +33,7 @@ impl Workloads {
             moves: random.one_in(4),
             many_producers: random.one_in(3),
             deletion: random.below(5) < 2,
+            tiering: random.one_in(4),
         }
     }
 

@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use ottla_cluster::replica::Durability;
+use ottla_partition::Partition;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::ids::ProducerId;
+use ottla_protocol::ids::{BrokerId, ProducerId};
 
-use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig};
+use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig, TierConfig};
+use crate::bucket;
 use crate::client::{
     Client, Committer, Consumer, ConsumerMember, Copier, Deleter, Member, Places, Producer, Reader,
     SHARE_MEMBERS, ShareMember, TRANSACTIONAL_IDS, Transactor, Workload,
@@ -16,7 +19,7 @@ use crate::client::{
 use crate::env::{CLIENTS_FROM, Env, Event, EventKind};
 use crate::faults::{Faults, HEALED_US};
 use crate::history::History;
-use crate::message::{Address, ControlRequest, Message, Timer};
+use crate::message::{Address, ControlRequest, Message, Timer, Tp};
 use crate::quorum::{COORDINATORS, Quorum};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
@@ -98,8 +101,11 @@ impl World {
             compacts: env.random.one_in(2),
             allows_unclean: false,
             journal: JournalConfig::draw(&mut env, seed),
+            tier: workloads.tiering.then(|| TierConfig::draw(&mut env)),
         };
-        let allows_unclean = config.cleanup == Cleanup::Keep && env.random.one_in(4);
+        // Only a log start that the controller keeps survives an unclean election.
+        let allows_unclean = (config.cleanup == Cleanup::Keep || workloads.tiering)
+            && env.random.one_in(if workloads.tiering { 2 } else { 4 });
         let config = RunConfig { allows_unclean, ..config };
         env.trace.tell(|| format!("{config:?}"));
         let quorum = Quorum::new(&mut env);
@@ -159,6 +165,7 @@ impl World {
         match kind {
             EventKind::Fault => self.fault(),
             EventKind::Timer { life, timer: Timer::EndMove } => self.end_move(to, life),
+            EventKind::Timer { timer: Timer::Land(landing), .. } => bucket::land(env, history, *landing),
             EventKind::Message { from, message, .. } if is_coordinator => {
                 quorum.message(env, to, from, message);
             }
@@ -202,11 +209,12 @@ impl World {
             };
             let least = set("min.insync.replicas", min_insync_replicas.to_string());
             let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
-            let configs = vec![
+            let mut configs = vec![
                 set("unclean.leader.election.enable", allows_unclean.to_string()),
                 set("ottla.durability", durability.to_owned()),
                 least.clone(),
             ];
+            configs.extend(self.config.tier.map(|_| set("remote.storage.enable", "true".to_owned())));
             let topic = |name: &str, num_partitions, configs| CreatableTopic {
                 name: name.into(),
                 num_partitions,
@@ -264,7 +272,8 @@ impl World {
             if wanted.many_producers {
                 workloads.push(Box::new(Producer::new(*tp, None, 400_000)));
             }
-            workloads.push(Box::new(Consumer::new(*tp, self.config.cleanup != Cleanup::Keep)));
+            workloads
+                .push(Box::new(Consumer::new(*tp, self.config.cleanup != Cleanup::Keep || wanted.tiering)));
             if self.config.cleanup == Cleanup::DeleteRecords {
                 workloads.push(Box::new(Deleter::new(*tp)));
             }
@@ -298,10 +307,17 @@ impl World {
         }
     }
 
+    fn replica(&self, id: BrokerId, tp: Tp) -> Option<Arc<Partition>> {
+        let broker = self.brokers.values().find(|broker| broker.id == id)?;
+        broker.process.as_ref()?.partitions.get(&tp).cloned()
+    }
+
     /// Checks that after healing all replicas are in sync, and equal once nothing is written any more. The
     /// transactions that the clients leave open time out meanwhile.
     fn check_replicas(&mut self) {
         self.clients.clear();
+        let leader = |tp: Tp| self.replica(self.quorum.image().partition(tp.0, tp.1)?.leader, tp);
+        let backlogs = self.history.backlogs(&self.env, leader);
         let until_us = END_US + 3_000_000;
         while let Some(event) = self.env.next(until_us) {
             self.handle(event);
@@ -320,12 +336,13 @@ impl World {
                 }
                 let tp = (topic.id, number);
                 let replicas = self.brokers.values().filter(|broker| partition.isr.contains(&broker.id));
-                let replicas = replicas.filter_map(|broker| {
-                    let process = broker.process.as_ref()?;
-                    Some((broker.address(), process.partitions.get(&tp)?.clone()))
-                });
+                let replicas =
+                    replicas.filter_map(|broker| Some((broker.address(), self.replica(broker.id, tp)?)));
                 let replicas: Vec<_> = replicas.collect();
                 self.history.compare_replicas(&mut self.env, tp, &replicas);
+                if let Some((config, backlog)) = self.config.tier.zip(backlogs.get(&tp)) {
+                    self.history.check_caught_up(&mut self.env, tp, &config, backlog, &replicas);
+                }
             }
         }
         self.history.check_whole(&mut self.env);

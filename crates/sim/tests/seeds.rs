@@ -25,6 +25,7 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "aborted batches dropped",
         "acknowledged",
         "assignments",
+        "bucket outages",
         "commits",
         "committed batches read",
         "controllers",
@@ -34,6 +35,7 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "duplicates",
         "elections",
         "epochs exhausted",
+        "files deleted from the bucket",
         "group loads",
         "isr changes",
         "journal files retired",
@@ -43,6 +45,7 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "new owners",
         "power losses",
         "producer epochs",
+        "reads from the bucket",
         "redeliveries",
         "share acknowledgements",
         "stable offsets",
@@ -54,9 +57,19 @@ fn nothing_is_lost_whatever_goes_wrong() {
         "transactions timed out",
         "truncations",
         "twice",
+        "unshared buckets",
+        "uploads that transactions cross",
         "zombies",
     ];
     for what in needed {
         assert!(seen.get(what).copied().unwrap_or(0) > 0, "{what} never happened: {seen:?}");
     }
+}
+
+/// In this seed a bit flips in a segment that the leader has yet to upload, and that no follower reads again.
+#[test]
+fn a_leader_that_cannot_upload_damaged_records_hands_over() {
+    let report = run(164, false);
+    assert!(report.violations.is_empty(), "{:#?}", report.violations);
+    assert!(report.seen.contains_key("damage met by uploads"), "choose another seed: {:?}", report.seen);
 }

@@ -48,6 +48,11 @@ impl Process {
         let now_ms = self.wall_ms(env);
         let epoch = partition.bounds(LeaderEpoch::NONE, now_ms)?.epoch;
         let upto = Offset(partition.high_watermark().0 / DELETED_SHARE);
+        if let Some(request) = partition.check_deletion(upto, now_ms)? {
+            // The answer waits for this replica's log start, too.
+            self.alter_tier(env, request);
+            return Ok((upto, epoch));
+        }
         let start = partition.delete_records(upto, now_ms)?;
         if self.checkpoint(env) { Ok((start, epoch)) } else { Err(PartitionError::NoSpace) }
     }

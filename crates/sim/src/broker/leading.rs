@@ -14,6 +14,7 @@ use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 use ottla_storage::log::LogSlice;
 
 use super::shard::Asker;
+use super::tiering::Recipient;
 use super::{PendingControl, Process, Shards};
 use crate::env::Env;
 use crate::history::History;
@@ -100,6 +101,9 @@ impl Process {
                     (self.partitions.get(&tp).ok_or(PartitionError::NotLeader), self.wall_ms(env));
                 let read =
                     partition.and_then(|partition| read_committed(partition, offset, epoch.into(), now_ms));
+                if let Err(error @ PartitionError::Tiered { .. }) = &read {
+                    return self.read_tiered(env, tp, error, Recipient::CommittedReader(asker));
+                }
                 ClientAnswer::FetchedCommitted(read.map_err(|error| failure(&error)))
             }
             ClientRequest::Transaction { request, sent_us } => {
@@ -228,7 +232,7 @@ impl Process {
 
     pub(super) fn answer_fetches(&mut self, env: &mut Env) {
         let (me, now_ms) = (self.address(), self.wall_ms(env));
-        let partitions = &self.partitions;
+        let (partitions, mut tiered) = (&self.partitions, Vec::new());
         self.fetches.retain(|parked| {
             let read = match partitions.get(&parked.tp) {
                 Some(partition) => partition.read(parked.offset, LIMITS, parked.epoch, now_ms),
@@ -237,11 +241,18 @@ impl Process {
             let answer = match read {
                 Ok(read) if read.slice.is_none() && env.now_us < parked.until_us => return true,
                 Ok(read) => Ok((read.slice.map_or(Bytes::new(), |slice| whole(&slice)), read.high_watermark)),
+                Err(error @ PartitionError::Tiered { .. }) => {
+                    tiered.push((parked.tp, error, (parked.to, parked.correlation)));
+                    return false;
+                }
                 Err(error) => Err(failure(&error)),
             };
             env.send(me, parked.to, Message::Answer(parked.correlation, ClientAnswer::Fetched(answer)));
             false
         });
+        for (tp, error, asker) in tiered {
+            self.read_tiered(env, tp, &error, Recipient::Consumer(asker));
+        }
     }
 
     pub(super) fn answer_proposal(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cluster::controller::{DirectoryAssignment, FULL_DIRECTORY, LOST_DIRECTORY};
-use ottla_cluster::features::Features;
+use ottla_cluster::features::{Features, REMOTE_STORAGE_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use ottla_cluster::replica::{Following, Leadership, ProposalAnswer, ProposalError};
 use ottla_partition::copied::CopyState;
@@ -71,11 +71,17 @@ impl Process {
             max_supported_version: levels.max,
             ..Feature::default()
         });
+        let bucket = self.config.tier.map(|_| Feature {
+            name: REMOTE_STORAGE_FEATURE.into(),
+            min_supported_version: 1,
+            max_supported_version: 1,
+            ..Feature::default()
+        });
         let request = BrokerRegistrationRequest {
             broker_id: self.id.0,
             cluster_id: CLUSTER.into(),
             incarnation_id: Uuid(self.incarnation),
-            features: features.collect(),
+            features: features.chain(bucket).collect(),
             log_dirs: directories.iter().map(|directory| directory.meta().directory_id).collect(),
             previous_broker_epoch: self.last_epoch(),
             ..BrokerRegistrationRequest::default()
@@ -160,6 +166,9 @@ impl Process {
                     Message::Answer(correlation, ClientAnswer::Copies(Box::new(response))),
                 );
             }
+            (Some(PendingControl::Tier(change)), ControlAnswer::Tiers(response)) => {
+                self.tier_altered(env, correlation, change, &response);
+            }
             _ => {}
         }
     }
@@ -211,6 +220,7 @@ impl Process {
                 drop(partition.open_now(self.wall_ms(env)));
             }
         }
+        self.resume_applied(env);
         if !delta.is_empty() {
             self.leaders = None;
         }
@@ -256,9 +266,13 @@ impl Process {
                 let partition = self.partition_of(&topic.name, tp);
                 self.settle_duplicates(&name_of(&partition), tp);
                 self.partitions.insert(tp, partition.clone());
+                if let Some(tier) = topic.tier(tp.1) {
+                    self.begin_tiering(tp, &partition, &tier);
+                }
                 partition
             }
         };
+        partition.set_tier(topic.tier(tp.1), now_ms);
         partition.set_copy(match topic.copy_epoch() {
             Some(epoch) => CopyState::Closed { epoch },
             None if topic.copy.is_some() => CopyState::Opened { mark: Offset(topic.copy_end(tp.1)) },
@@ -336,6 +350,7 @@ impl Process {
             _ => {}
         }
         self.syncing.remove(&tp);
+        self.rounds.remove(&tp);
         drop(partition.retire());
         history.gone(self.address(), tp);
         let name = name_of(&partition);

@@ -11,9 +11,12 @@ mod markers;
 mod metadata;
 mod moving;
 mod owner;
+mod port;
 mod shard;
 mod sharing;
 mod syncing;
+mod tasks;
+mod tiering;
 mod transactions;
 mod verifying;
 
@@ -26,6 +29,7 @@ use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
 use ottla_cluster::share::state::ShareStateShard;
+use ottla_cluster::tiering::TierRequest;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
 use ottla_drivers::verification::Question;
@@ -60,10 +64,14 @@ use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
 use moving::Move;
 use owner::{Owner, PartitionEvent};
+use port::Reply;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
 use sharing::Deliveries;
 use syncing::Syncing;
+use tasks::Task;
+use tiering::Rounds;
+pub(crate) use tiering::{TierConfig, committed_read, path_of};
 use verifying::ParkedWrite;
 
 /// Paths of the log directories.
@@ -105,6 +113,7 @@ pub(crate) struct RunConfig {
     /// Whether replicas that are not in sync may be elected if no other can.
     pub allows_unclean: bool,
     pub journal: Option<JournalConfig>,
+    pub tier: Option<TierConfig>,
 }
 
 /// A broker with its disk.
@@ -172,6 +181,9 @@ pub(crate) struct Process {
     shards: Shards,
     deliveries: Option<Deliveries>,
     moving: Option<Move>,
+    rounds: BTreeMap<Tp, Rounds>,
+    /// By the number of the call that they wait for.
+    tasks: BTreeMap<Correlation, Task>,
     /// The index of the directory in which a move has left a second log of a partition.
     spares: BTreeMap<Tp, usize>,
     /// Damage that was found since the history last looked.
@@ -206,6 +218,7 @@ enum PendingControl {
     Heartbeat,
     Proposals(Vec<(Tp, Proposal)>),
     Forwarded(Asker),
+    Tier(TierRequest),
 }
 
 impl Broker {
@@ -299,6 +312,8 @@ impl Broker {
             shards: Shards::default(),
             deliveries: None,
             moving: None,
+            rounds: BTreeMap::new(),
+            tasks: BTreeMap::new(),
             spares: BTreeMap::new(),
             damage: Vec::new(),
             writes: BTreeMap::new(),
@@ -467,8 +482,12 @@ impl Process {
             Timer::Verify(correlation) => self.handle_verification(env, correlation, &Outcomes::unanswered()),
             Timer::Move => self.continue_move(env),
             Timer::EndMove => self.end_move(env),
+            Timer::Stored(call, answer) => self.resume(env, call, Reply::Bucket(*answer)),
+            Timer::Resume(call) => self.resume(env, call, Reply::Paused),
+            Timer::AlterLate(call) => self.alter_timed_out(env, call),
             Timer::Upkeep => {
                 self.upkeep(env);
+                self.begin_rounds(env);
                 self.delete_spares();
                 self.begin_move(env, history);
                 self.wait(env, UPKEEP_US, Timer::Upkeep);
@@ -573,15 +592,18 @@ impl Process {
         };
         let is_internal = &**name != crate::TOPIC;
         let is_compacted = self.config.compacts && is_internal && &**name != crate::COPY;
+        let tier = self.config.tier.filter(|_| !is_internal);
         let settings = TopicSettings {
             log: LogConfig {
                 compact_enabled: is_compacted,
                 delete_enabled: !is_compacted,
                 delete_retention_ms: 1000,
-                segment_bytes: self.config.segment_bytes,
+                segment_bytes: tier.map_or(self.config.segment_bytes, |tier| tier.segment_bytes),
                 index_interval_bytes: 512,
                 retention_bytes,
                 retention_ms: -1,
+                local_retention_bytes: tier.map_or(-1, |tier| tier.local_retention_bytes),
+                local_retention_ms: if tier.is_some_and(|tier| tier.expires_locally) { 1000 } else { -1 },
                 file_delete_delay_ms: 1000,
                 ..LogConfig::default()
             },

@@ -32,6 +32,7 @@ pub(super) enum PartitionEvent {
     NoRoom,
     Propose(Tp, Proposal),
     Ticks(Tp),
+    Tiering(Tp),
     Report(Tp, Following, Offset),
 }
 
@@ -189,6 +190,10 @@ impl ReplicationObserver for Owner {
 
     fn wants_ticks(&self, partition: &Arc<Partition>) {
         self.push(PartitionEvent::Ticks(tp(partition.key())));
+    }
+
+    fn wants_tiering(&self, partition: &Arc<Partition>) {
+        self.push(PartitionEvent::Tiering(tp(partition.key())));
     }
 
     fn report_due(&self, key: &PartitionKey, following: Following, durable: Offset) {

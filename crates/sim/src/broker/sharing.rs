@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use ottla_cluster::share::partition::{AcknowledgeType, Acknowledgement, Demand, LogBatch, SharePartition};
 use ottla_cluster::share::settings::{OffsetReset, ShareSettings};
 use ottla_cluster::share::state::{Operation, Reply, ShareStateShard};
@@ -14,6 +15,7 @@ use ottla_protocol::records::Batches;
 use super::Process;
 use super::leading::{LIMITS, whole};
 use super::shard::{Asker, Comparison, Hosted};
+use super::tiering::Recipient;
 use crate::client::share_key;
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::History;
@@ -55,6 +57,8 @@ pub(super) struct Deliveries {
     /// Acknowledgements that are in that request, and those that wait for the next.
     writing: Vec<(Asker, Vec<Acknowledgement>)>,
     waiting: Vec<(Asker, Vec<Acknowledgement>)>,
+    /// The batches that were last read from the bucket, from this offset on.
+    tiered: Option<(Offset, Bytes)>,
 }
 
 impl Process {
@@ -80,6 +84,7 @@ impl Process {
             asked: None,
             writing,
             waiting,
+            tiered: None,
         });
         let acknowledge = |machine: &mut SharePartition| {
             machine.acknowledge(&member.into(), &acknowledgements, &SETTINGS, now_ms)
@@ -102,19 +107,27 @@ impl Process {
         member: &'static str,
     ) -> Option<Vec<Range<i64>>> {
         let now = self.times(env);
-        let Deliveries { tp, epoch, machine, .. } = self.deliveries.as_mut()?;
+        let Deliveries { tp, epoch, machine, tiered, .. } = self.deliveries.as_mut()?;
         let machine = machine.as_mut()?;
         machine.expire(&SETTINGS, now.steady_ms);
         let from = machine.next_offset(&SETTINGS, true)?;
-        let slice = match self.partitions.get(tp)?.read(Offset(from), LIMITS, *epoch, now.wall_ms) {
-            Ok(read) => read.slice,
+        let bytes = match self.partitions.get(tp)?.read(Offset(from), LIMITS, *epoch, now.wall_ms) {
+            Ok(read) => read.slice.as_ref().map(whole).unwrap_or_default(),
             Err(PartitionError::OffsetOutOfRange { start, .. }) => {
+                history.check_ranged(env, *tp, start);
                 machine.skip_to(start.0);
-                None
+                Bytes::new()
             }
+            Err(error @ PartitionError::Tiered { asked, .. }) => match tiered.take() {
+                Some((from, batches)) if from == asked => batches,
+                Some(_) | None => {
+                    let tp = *tp;
+                    self.read_tiered(env, tp, &error, Recipient::ShareGroup);
+                    return Some(Vec::new());
+                }
+            },
             Err(_) => return None,
         };
-        let bytes = slice.as_ref().map(whole).unwrap_or_default();
         let batches = Batches::new(&bytes).map_while(Result::ok).map(|batch| LogBatch {
             offsets: batch.header().base_offset.0..batch.header().next_offset().0,
             is_deliverable: !batch.header().attributes.is_control(),
@@ -128,6 +141,12 @@ impl Process {
         let locked = machine.acquire(demand, from, batches, &SETTINGS, now.steady_ms);
         locked.iter().for_each(|delivery| history.deliver(env, delivery.offsets.clone(), *epoch));
         Some(locked.into_iter().map(|delivery| delivery.offsets).collect())
+    }
+
+    pub(super) fn keep_for_deliveries(&mut self, from: Offset, batches: Option<Bytes>) {
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.tiered = batches.map(|batches| (from, batches));
+        }
     }
 
     /// Reads the state, or writes it if it has changed.

@@ -77,6 +77,7 @@ impl Process {
                 PartitionEvent::Ticks(tp) => {
                     self.ticking.insert(tp);
                 }
+                PartitionEvent::Tiering(tp) => self.hasten_round(tp),
                 PartitionEvent::Report(tp, following, durable) => reports.push((tp, following, durable)),
             }
         }

@@ -60,11 +60,18 @@ impl Workload for Consumer {
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         let ClientAnswer::Fetched(fetched) = answer else { return NextAction::look_again(env) };
+        if let Err(Failure::OutOfRange(start)) = fetched {
+            history.check_ranged(env, self.tp, start);
+        }
         match fetched {
             Ok((bytes, _)) => {
-                for batch in Batches::new(&bytes).verifying() {
-                    let batch = BatchSummary::from(batch.expect("a leader sends whole batches").header());
-                    self.take(env, history, batch);
+                for batch in Batches::new(&bytes) {
+                    let batch = batch.expect("a leader sends whole batches");
+                    // Records that were read before may be rotten by now.
+                    if !(self.begins_again && history.rotted.is_some()) {
+                        batch.verify_crc().expect("a leader sends sound batches");
+                    }
+                    self.take(env, history, BatchSummary::from(batch.header()));
                 }
                 self.served_us = env.now_us;
                 NextAction::after(1000)

@@ -46,6 +46,7 @@ impl Workload for Reader {
             }
             // Whether a log may begin or end there is the business of the other consumer.
             ClientAnswer::FetchedCommitted(Err(Failure::OutOfRange(start))) => {
+                history.check_ranged(env, self.tp, start);
                 self.furthest = if self.position < start { self.furthest.max(start) } else { start };
                 NextAction::after(1000)
             }

@@ -21,7 +21,10 @@ impl History {
                 altered.all(|partition| self.was_altered(topic.topic_id, partition))
             }),
             // Whether a broker is fenced may have changed since.
-            ControlAnswer::Heartbeat(_) | ControlAnswer::Copies(_) | ControlAnswer::Done => true,
+            ControlAnswer::Heartbeat(_)
+            | ControlAnswer::Copies(_)
+            | ControlAnswer::Tiers(_)
+            | ControlAnswer::Done => true,
         };
         if !is_committed {
             self.violate(env, format!("answered: broker {broker} is told what is not committed: {answer:?}"));

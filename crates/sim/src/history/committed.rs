@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::ids::{Offset, ProducerId};
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::{BatchSummary, History};
 use crate::env::Env;
@@ -29,10 +29,11 @@ impl Committed {
         &self.batches[self.batches.partition_point(|batch| batch.next <= start)..]
     }
 
-    /// Removes the first batch that a log lacks, and all after it; returns how many.
-    pub(super) fn cut_to(&mut self, found: &[BatchSummary]) -> usize {
+    /// Removes the first batch that a log lacks from its start on, and all after it; returns how many.
+    pub(super) fn cut_to(&mut self, start: Offset, found: &[BatchSummary]) -> usize {
         let is_there = |(one, other): &(&BatchSummary, &BatchSummary)| one == other;
-        let kept = self.batches.iter().zip(found).take_while(is_there).count();
+        let below = self.batches.len() - self.from(start).len();
+        let kept = below + self.from(start).iter().zip(found).take_while(is_there).count();
         let lost = self.batches.len() - kept;
         self.batches.truncate(kept);
         self.sequences.clear();
@@ -40,6 +41,22 @@ impl Committed {
             self.sequences.insert((batch.producer, batch.producer_epoch), batch.last_sequence());
         }
         lost
+    }
+
+    /// Replaces everything by one batch without a producer that ends at `end`.
+    pub(super) fn forget_below(&mut self, end: Offset) {
+        let unknown = BatchSummary {
+            base: Offset(0),
+            next: end,
+            epoch: LeaderEpoch::NONE,
+            crc: 0,
+            producer: ProducerId::NONE,
+            producer_epoch: -1,
+            sequence: -1,
+            is_transactional: false,
+        };
+        self.batches = Vec::from_iter((end > Offset(0)).then_some(unknown));
+        self.sequences.clear();
     }
 
     pub(crate) fn at(&self, base: Offset) -> Option<&BatchSummary> {

@@ -21,8 +21,11 @@ impl History {
         start <= upto
     }
 
+    /// Checks the local start of a replica, which is the log start unless the partition is tiered.
     pub(super) fn check_start(&mut self, env: &Env, broker: Address, tp: Tp, start: Offset) {
-        if !self.may_begin_at(tp, start) {
+        if let Some(tier) = self.tier(tp) {
+            self.check_removed(env, broker, tp, &tier, start);
+        } else if !self.may_begin_at(tp, start) {
             self.violate(env, format!("deleted: the log of broker {broker} begins at {start} in {}", tp.1));
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_storage::producers::ProducerStates;
 
 use super::{BatchSummary, History, ReplicaView, batches_of};
 use crate::client::IN_FLIGHT_MAX;
@@ -82,7 +83,7 @@ impl History {
     }
 
     /// The producer state according to the batches below a log's start.
-    fn deleted_producers(&self, tp: Tp, start: Offset) -> ProducerBatches {
+    pub(super) fn deleted_producers(&self, tp: Tp, start: Offset) -> ProducerBatches {
         let all = self.committed.get(&tp).map_or(&[][..], |committed| &committed.batches);
         let mut deleted = ProducerBatches::default();
         deleted.add(&all[..all.partition_point(|batch| batch.next <= start)]);
@@ -124,18 +125,12 @@ impl History {
         if self.is_internal(tp) {
             return;
         }
-        let written = |batch: &BatchSummary| {
-            (batch.producer, batch.producer_epoch, batch.sequence, batch.base, batch.next)
-        };
         let first = match knows_deleted && !self.may_lack_snapshots {
             true => Offset(0),
             false => producer_batches.first.unwrap_or(Offset(i64::MAX)),
         };
         let wrong = partition.with_open_log(|log| {
-            let known = log.producers().batches().map(|header| written(&BatchSummary::from(&header)));
-            let known = known.filter(|(.., base, _)| *base >= first);
-            let expected = producer_batches.last.values().flatten().filter(|batch| batch.base >= first);
-            let is_right = known.eq(expected.map(written));
+            let is_right = producer_batches.are_known_to(log.producers(), first);
             (!is_right).then(|| format!("{:?}", log.producers()))
         });
         if let Some(known) = wrong.flatten() {
@@ -158,6 +153,16 @@ pub(super) struct ProducerBatches {
 }
 
 impl ProducerBatches {
+    /// Whether a state has just these batches from `first` on.
+    pub(super) fn are_known_to(&self, producers: &ProducerStates, first: Offset) -> bool {
+        let written = |batch: &BatchSummary| {
+            (batch.producer, batch.producer_epoch, batch.sequence, batch.base, batch.next)
+        };
+        let known = producers.batches().map(|header| written(&BatchSummary::from(&header)));
+        let expected = self.last.values().flatten().filter(|batch| batch.base >= first);
+        known.filter(|(.., base, _)| *base >= first).eq(expected.map(written))
+    }
+
     fn add(&mut self, batches: &[BatchSummary]) {
         self.first = self.first.or(batches.first().map(|batch| batch.base));
         for batch in batches.iter().filter(|batch| batch.producer != ProducerId::NONE) {

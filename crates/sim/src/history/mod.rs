@@ -3,25 +3,34 @@
 mod acknowledged;
 mod answered;
 mod atomicity;
+mod caught_up;
 mod committed;
+mod continued;
 mod coordinators;
 mod copied;
 mod counted;
 mod damaged;
 mod deleted;
 mod directories;
+mod ending;
+mod fenced;
 mod groups;
 mod isolation;
 mod isr;
+mod kept;
 mod leaders;
 mod moved;
 mod owners;
 mod proposed;
+mod ranged;
+mod removed;
 mod replicas;
 mod shared;
 mod stable;
+mod tiers;
 mod transactions;
 mod unclean;
+mod uploaded;
 mod watermark;
 
 use std::cell::Cell;
@@ -43,6 +52,7 @@ use crate::small_map::SmallMap;
 pub(crate) use committed::Committed;
 use leaders::ProducerBatches;
 use shared::SharedRecord;
+use tiers::Tiers;
 pub(crate) use transactions::TransactionNumber;
 use transactions::{Entry, Ledger, Transaction};
 use unclean::UncleanElection;
@@ -99,6 +109,7 @@ struct ReplicaView {
     end: Offset,
     durable: Offset,
     high_watermark: Offset,
+    /// The local start: a tiered log has more in the bucket.
     start: Offset,
 }
 
@@ -150,6 +161,7 @@ pub(crate) struct History {
     pub(crate) rotted: Option<Address>,
     transactions: BTreeMap<TransactionNumber, Transaction>,
     ledgers: SmallMap<Tp, Ledger>,
+    tiers: Tiers,
     /// Violated invariants.
     pub(crate) violations: Vec<String>,
 }
@@ -183,6 +195,7 @@ impl History {
             rotted: None,
             transactions: BTreeMap::new(),
             ledgers: SmallMap::default(),
+            tiers: Tiers::default(),
             violations: Vec::new(),
         }
     }
@@ -197,7 +210,8 @@ impl History {
         self.note_eligible(env, image);
         self.note_unclean(env, image);
         self.check_moved(env, image);
-        self.image = image.clone();
+        let before = std::mem::replace(&mut self.image, image.clone());
+        self.follow_tiers(env, &before);
         for tp in self.committed.keys().copied().collect::<Vec<_>>() {
             self.check_isr(env, tp);
         }

@@ -45,7 +45,13 @@ impl History {
             }
             // The last records of groups may still be in flight.
             batches.retain(|batch| batch.next <= committed && batch.base >= cleaned_to);
-            // Replicas delete records at different times.
+            // Replicas delete records at different times. A tiered one may have none left.
+            if batches.is_empty()
+                && self.tier(tp).is_some()
+                && partition.with_open_log(|log| log.start_offset()) >= Some(committed)
+            {
+                continue;
+            }
             if let Some((_, known)) = &mut first {
                 let start = [&*known, &batches].iter().filter_map(|all| all.first()).map(|b| b.base).max();
                 known.retain(|batch| Some(batch.base) >= start);

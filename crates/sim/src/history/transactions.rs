@@ -133,6 +133,7 @@ impl History {
 
     /// Whether a replica may not know the sequences or the open transactions of some producers.
     pub(crate) fn may_forget_transactions(&self, tp: Tp) -> bool {
-        self.may_have_lost_transactions(tp) || (self.may_lack_snapshots && self.may_begin_at(tp, Offset(1)))
+        let may_lack_records = self.may_begin_at(tp, Offset(1)) || self.tier(tp).is_some();
+        self.may_have_lost_transactions(tp) || (self.may_lack_snapshots && may_lack_records)
     }
 }

@@ -101,13 +101,25 @@ impl History {
             return true;
         }
         let leads = self.leaders.get(&(tp, known)) == Some(&broker);
-        let Some(end) = partition.with_open_log(|log| log.end_offset()).filter(|_| leads) else {
+        let bounds = partition.with_open_log(|log| (log.start_offset(), log.end_offset()));
+        let Some((start, end)) = bounds.filter(|_| leads) else { return false };
+        // A leader that does not continue the bucket serves nobody until it does. The time does not matter if the log is open.
+        if self.tier(tp).is_some() && partition.bounds(known, 0).is_err() {
+            env.trace.count("looks at leaders behind the bucket");
             return false;
-        };
+        }
         let found = batches_of(partition, Offset(0), end);
+        let log_start = self.tier(tp).map(|tier| tier.log_start).filter(|start| *start > Offset(0));
         let committed = self.committed.get_or_default(tp);
-        let lost = committed.cut_to(&found);
+        let lost = committed.cut_to(start, &found);
+        if log_start.is_some_and(|log_start| committed.end() <= log_start) {
+            // The leader has nothing of this history. What it has deleted, and so its producers, may be of another.
+            env.trace.count("unclean losses down to the log start");
+            committed.forget_below(found.first().map_or(start, |first| first.base));
+            self.may_lack_snapshots = true;
+        }
         let (kept, needed) = (committed.end(), committed.transactional_end);
+        self.check_continued(env, broker, tp, (start, kept));
         if kept < needed && !self.may_have_lost_transactions(tp) {
             self.violate(
                 env,
