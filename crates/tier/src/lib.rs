@@ -15,6 +15,8 @@ mod reading;
 mod sealed;
 mod store;
 mod successor;
+#[cfg(test)]
+mod tests;
 mod transactions;
 
 pub use description::TopicDescription;
@@ -22,7 +24,7 @@ pub use entry::{ObjectEntry, TRAILER_BYTES};
 pub use footer::{Block, Footer, Span};
 pub use manifest::Manifest;
 pub use memory::{MemoryStore, at_once};
-pub use names::{PartitionPath, Stamp, TopicPath};
+pub use names::{PartitionPath, Stamp, TopicPath, cluster_directory};
 pub use object::{BLOCK_BYTES, BuiltObject, OBJECT_BYTES_MAX, ObjectBuilder, ParsedObject};
 pub use page::{Part, parse_page};
 pub use reading::{Run, find_by_time, first_by_time, read_batches};

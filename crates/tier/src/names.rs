@@ -79,6 +79,13 @@ impl TryFrom<String> for Stamp {
     }
 }
 
+/// An id may have `/`, and may be `..`. It cannot have the signs that stand for those here.
+#[must_use]
+pub fn cluster_directory(cluster_id: &str) -> String {
+    let name = cluster_id.replace('/', ",");
+    name.strip_prefix('.').map_or_else(|| name.clone(), |rest| format!("!{rest}"))
+}
+
 /// One generation of a topic: the time from switching tiering on until it is switched off.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPath {
@@ -93,12 +100,13 @@ impl TopicPath {
     pub fn parse(cluster: &str, directory: &str) -> Option<Self> {
         let (id, number) = directory.split_once('.')?;
         let generation = number.parse().ok().filter(|parsed: &i32| parsed.to_string() == number)?;
-        Some(Self { cluster_id: cluster.to_owned(), topic_id: Uuid::parse(id)?, generation })
+        let cluster_id = cluster.replace(',', "/").replace('!', ".");
+        Some(Self { cluster_id, topic_id: Uuid::parse(id)?, generation })
     }
 
     #[must_use]
     pub fn directory(&self) -> String {
-        format!("{}/{}.{}", self.cluster_id, self.topic_id, self.generation)
+        format!("{}/{}.{}", cluster_directory(&self.cluster_id), self.topic_id, self.generation)
     }
 
     #[must_use]

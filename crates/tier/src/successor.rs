@@ -60,7 +60,7 @@ impl Manifest {
             garbage.extend(dropped.map(|entry| path.object(&entry)));
         };
 
-        let mut pages = Vec::new();
+        let (mut pages, mut has_dropped) = (Vec::new(), false);
         for (index, part) in self.parts.iter().enumerate() {
             if part.page.is_none() {
                 break;
@@ -70,8 +70,12 @@ impl Manifest {
                 continue;
             }
             let mut entries = match self.entries(store, path, index).await {
-                // A lost page must not stop retention for ever. A sweep finds its objects by listing.
-                Err(TierError::Missing(_) | TierError::Damaged { .. }) if part.end <= log_start => continue,
+                // A lost page must not stop retention. It goes with its last object, and a sweep finds them by listing.
+                Err(TierError::Missing(_) | TierError::Damaged { .. }) => {
+                    has_dropped |= part.end <= log_start;
+                    pages.extend((part.end > log_start).then(|| Page::Kept(Box::new(*part))));
+                    continue;
+                }
                 entries => entries?.to_vec(),
             };
             drop_old(&mut entries);
@@ -80,7 +84,7 @@ impl Manifest {
             }
         }
         drop_old(&mut inline);
-        let has_dropped = !garbage.is_empty() || self.oldest().is_some_and(|oldest| oldest.end <= log_start);
+        has_dropped |= !garbage.is_empty();
 
         if inline.len() > INLINE_ENTRIES_MAX {
             let mut older = reopen_last(store, path, &mut pages).await?;
