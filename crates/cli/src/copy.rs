@@ -124,8 +124,9 @@ fn failed(error: Error) -> Result<ExitCode> {
         Error::NotFound(_) | Error::Replaced(_) => (NOT_FOUND, error.to_string()),
         Error::Refused(_) | Error::TakenOver(_) | Error::Archived(_) => (REFUSED, error.to_string()),
         Error::Differs(_) => (UNHEALTHY, error.to_string()),
-        Error::Damaged(files) => {
-            remark("ottla: the backup is damaged:");
+        Error::Unreachable(_) => (UNREACHABLE, error.to_string()),
+        Error::Damaged(files) | Error::DamagedTiers(files) => {
+            remark(&format!("ottla: {}", error.to_string().lines().next().unwrap_or_default()));
             files.iter().for_each(|file| remark(&format!("  {file}")));
             return Ok(ExitCode::from(UNHEALTHY));
         }

@@ -144,7 +144,7 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Backs up a running cluster to a directory or an S3 bucket; lists and verifies backups
     Backup(BackupArgs),
-    /// Restores a backup, or some of its topics, with every offset
+    /// Restores a backup or tiered storage, or some of its topics, with every offset
     Restore(RestoreArgs),
     /// Finds security gaps of a cluster
     Security(CheckArgs),

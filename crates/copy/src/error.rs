@@ -14,7 +14,7 @@ pub enum Error {
     Store {
         place: String,
         #[source]
-        source: crate::bucket::BucketError,
+        source: ottla_bucket::BucketError,
     },
     /// A file of a backup is in an archive such as Glacier, and cannot be read now.
     #[error(
@@ -39,4 +39,10 @@ pub enum Error {
     /// Each damaged or missing file of a backup, with what is wrong.
     #[error("the backup is damaged:\n{}", .0.join("\n"))]
     Damaged(Vec<String>),
+    /// The same of tiered topics.
+    #[error("the tiered storage is damaged:\n{}", .0.join("\n"))]
+    DamagedTiers(Vec<String>),
+    /// A file of a tiered topic cannot be read now.
+    #[error("{0}")]
+    Unreachable(String),
 }

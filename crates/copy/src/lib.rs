@@ -1,6 +1,6 @@
 //! Copies topics at their offsets, with positions, settings, rights and quotas: from a cluster to a cluster or a backup, and back.
 //!
-//! `engine` does the copying, between any two `ends`. `cluster` and `backup` are such ends.
+//! `engine` does the copying, between any two `ends`. `cluster` and `backup` are such ends, and `tiered` is one that is only read.
 //!
 //! # A copy of a topic
 //!
@@ -15,7 +15,6 @@
 //!    `ProducerStates` drops all producers at the mark, in appends and in every replay.
 
 mod backup;
-mod bucket;
 mod cluster;
 mod cut;
 mod ends;
@@ -24,19 +23,24 @@ mod error;
 mod model;
 mod options;
 mod report;
+mod restoring;
+mod tiered;
 mod transactions;
 
+pub use ottla_bucket::BucketError;
 use ottla_client_sdk::Client;
 
 #[doc(hidden)]
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
-pub use crate::bucket::BucketError;
 use crate::cluster::{ClusterSink, ClusterSource};
+use crate::ends::Source;
 pub use crate::error::Error;
 pub use crate::options::{Mode, Options, Pattern, Restore, Selection};
 pub use crate::report::{Note, Observer, Progress, Stage, Summary, TopicSummary};
+use crate::tiered::TieredSource;
+pub use crate::tiered::tiered_topics;
 
 /// Copies a running Kafka or Ottla to an Ottla.
 ///
@@ -73,7 +77,7 @@ pub async fn backup(
     engine::run(&source, &BackupSink::open(place, &source).await?, Mode::Once, options, observer).await
 }
 
-/// Copies a backup to an Ottla, after all of it that is needed was found whole.
+/// Copies a backup to an Ottla, after all of it that is needed was found whole. At a place without backups, the tiered topics are copied.
 ///
 /// # Errors
 /// See [`Error`].
@@ -84,10 +88,27 @@ pub async fn restore(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
-    let source = BackupSource::open(place, restore, &options.selection, observer).await?;
-    // Of the backup's own settings, one that is refused is only a note.
-    if let Some(topic) = source.topics().first().filter(|_| !restore.settings.is_empty()) {
+    let selection = &options.selection;
+    if let Some(shelf) = tiered::find(place).await? {
+        let source = TieredSource::open(shelf, restore, selection, observer).await?;
+        return restore_from(&source, target, restore, options, observer).await;
+    }
+    let source = BackupSource::open(place, restore, selection, observer).await?;
+    restore_from(&source, target, restore, options, observer).await
+}
+
+async fn restore_from(
+    source: &impl Source,
+    target: &Client,
+    restore: &Restore,
+    options: &Options,
+    observer: &dyn Observer,
+) -> Result<Summary, Error> {
+    // Of the stored settings, one that is refused is only a note.
+    if !restore.settings.is_empty()
+        && let Some(topic) = source.catalog().await?.topics.first()
+    {
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
-    engine::run(&source, &ClusterSink::new(target), Mode::Once, options, observer).await
+    engine::run(source, &ClusterSink::new(target), Mode::Once, options, observer).await
 }

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::Note;
 
+pub(crate) const TIERING: &str = "remote.storage.enable";
+
 /// Everything of a source but records and positions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
@@ -38,6 +40,10 @@ impl Topic {
     pub(crate) fn is_compacted(&self) -> bool {
         let policy = self.settings.get("cleanup.policy");
         policy.is_some_and(|policy| policy.value.split(',').any(|word| word.trim() == "compact"))
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.settings.get(TIERING).is_some_and(|setting| setting.value.trim().eq_ignore_ascii_case("true"))
     }
 
     pub(crate) fn each_partition(&self) -> impl Iterator<Item = Partition<'_>> {
@@ -73,6 +79,10 @@ impl std::fmt::Display for Partition<'_> {
 
 /// A value for each partition, by the name of its topic and its index.
 pub(crate) type ByPartition<T> = BTreeMap<String, Vec<T>>;
+
+pub(crate) fn by_partition<T>(topics: &[Topic], value: impl Fn(Partition<'_>) -> T) -> ByPartition<T> {
+    topics.iter().map(|topic| (topic.name.clone(), topic.each_partition().map(&value).collect())).collect()
+}
 
 /// Where a log begins and ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -111,6 +121,11 @@ impl Cut {
     /// The offset after the last batch of the copy.
     pub(crate) fn tail_end(&self) -> i64 {
         self.tail.values().map(|marker| marker + 1).fold(self.end, i64::max)
+    }
+
+    /// Those of a source that ends with this cut.
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { start: self.start, stable: self.tail_end(), end: self.tail_end() }
     }
 
     /// Whether the batch belongs to the copy.

@@ -1,4 +1,4 @@
-//! `ottla restore`: copies a backup into a cluster.
+//! `ottla restore`: copies a backup, or the topics in tiered storage, into a cluster.
 
 use std::process::ExitCode;
 
@@ -22,10 +22,11 @@ use crate::settings::Settings;
 #[command(after_help = "Examples:
   ottla restore /mnt/backups/ottla
   ottla restore s3://backups/ottla --topic orders --rename orders=orders-before --until 2026-01-31T12:00:00Z
+  ottla restore s3://tiers/ottla    # where ottla.remote.storage was: brings back the tiered topics
 
 Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged.")]
 pub struct RestoreArgs {
-    /// A directory, or s3://BUCKET/PREFIX
+    /// A directory, file:///DIR or s3://BUCKET/PREFIX, with backups or with tiered topics
     place: String,
     /// The backup with this number, as `ottla backup PLACE --list` shows it [default: the first one after --until, else the last
     /// complete one]
@@ -63,10 +64,17 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
         Restore { backup: args.backup, until_ms: args.until, renames: args.rename, settings: args.config };
     let mut notes = Vec::new();
     if options.selection.topics.is_some() || options.selection.groups.is_some() {
-        match ottla_copy::list(&place).await {
-            Ok(listed) => notes = check_patterns(&args.copy, &restore, &listed)?,
+        notes = match ottla_copy::tiered_topics(&place).await {
+            Ok(Some(topics)) => {
+                let names = Names { owner: "in tiered storage".to_owned(), topics, groups: Vec::new() };
+                matching::check(&args.copy, &names, Ending::Opening)?
+            }
+            Ok(None) => match ottla_copy::list(&place).await {
+                Ok(listed) => check_patterns(&args.copy, &restore, &listed)?,
+                Err(error) => return failed(error),
+            },
             Err(error) => return failed(error),
-        }
+        };
     }
     let target = connect(settings).await?;
     let reporter = Reporter::with_notes(out, &notes);

@@ -35,8 +35,13 @@ fn file(number: u64, extension: &str) -> String {
 }
 
 /// A time in ms since 1970, for people.
-pub(super) fn time(ms: i64) -> String {
+pub(crate) fn time(ms: i64) -> String {
     jiff::Timestamp::from_millisecond(ms).map_or_else(|_| format!("@{ms}"), |time| time.to_string())
+}
+
+/// Whether a backup was ever begun there.
+pub(crate) async fn has_backups(place: &Place) -> Result<bool, Error> {
+    Ok(!History::read(place).await?.backups.is_empty())
 }
 
 impl History {

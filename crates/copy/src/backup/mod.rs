@@ -2,20 +2,23 @@
 //!
 //! Nothing is ever replaced or deleted, and each run writes only files with its own number. So no run can damage another one's backup.
 
-mod address;
 mod chunk;
-mod directory;
 pub mod fuzzing;
 mod history;
 mod manifest;
 mod place;
 mod resume;
+#[cfg(test)]
+#[expect(dead_code, reason = "its own crate uses the rest")]
+#[path = "../../../bucket/src/s3/server.rs"]
+mod server;
 mod sink;
 mod source;
 #[cfg(test)]
 mod tests;
 mod verify;
 
+pub(crate) use history::{has_backups, time};
 pub use place::Place;
 pub(crate) use sink::BackupSink;
 pub(crate) use source::BackupSource;
@@ -24,11 +27,11 @@ pub use verify::{Condition, Listed, list, verify};
 /// Partitions or files that are looked at at a time.
 const PARALLEL_MAX: usize = 8;
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
 /// A setting of a topic that is a time, unless it is unlimited.
-fn setting_ms(topic: &crate::model::Topic, name: &str) -> Option<i64> {
+pub(crate) fn setting_ms(topic: &crate::model::Topic, name: &str) -> Option<i64> {
     topic.settings.get(name)?.value.trim().parse().ok().filter(|ms| *ms >= 0)
 }

@@ -4,25 +4,21 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use ottla_protocol::records::{BatchHeader, Batches};
 
+use super::PARALLEL_MAX;
 use super::chunk::{self, Chunk};
 use super::history::{History, time};
 use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
-use super::{PARALLEL_MAX, now_ms, setting_ms};
-use crate::cut::Planner;
 use crate::ends::Source;
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Setting, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, by_partition};
 use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
+use crate::restoring::{Survey, new_names};
 use crate::transactions;
-
-/// Of the partitions that a note names.
-const NAMED_MAX: usize = 10;
 
 /// The selected topics of one backup, under the names that they get.
 pub(crate) struct BackupSource {
@@ -57,37 +53,23 @@ impl BackupSource {
                 "backup {number} has no such topic; `ottla backup --list` shows the others, and --backup chooses one"
             )));
         }
-        let names = new_names(&manifest, &restore.renames)?;
+        let old_topics = || manifest.topics.iter().map(|stored| &stored.topic);
+        let names = new_names(old_topics(), &restore.renames, &format!("backup {number}"))?;
         let is_whole = manifest.topics.len() == count && names.iter().all(|(old, new)| old == new);
         let mut catalog = catalog_without_topics(&manifest, selection, is_whole);
         if restore.backup.is_none() && history.finished().next_back() == Some(number) {
             catalog.notes.extend(history.unfinished_note(number));
         }
-        let Findings { cuts, oldest, firsts, has_transactions } =
-            examine(place, &manifest.topics, restore.until_ms, observer).await?;
-        if has_transactions {
+        let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
+        let cuts =
+            manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
+        let mut survey = Survey::new(cuts, restore, "backup");
+        read_all(place, &manifest.topics, observer, |partition, batches| survey.feed(partition, batches))
+            .await?;
+        if survey.has_transactions {
             catalog.notes.extend(transactions::notes(Mode::Once));
         }
-
-        // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
-        let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
-        for StoredTopic { topic: old, .. } in &manifest.topics {
-            let origin = format!("{} from backup {number}{until}", old.origin);
-            let mut topic = Topic { name: names[&old.name].clone(), origin, ..old.clone() };
-            for (key, value) in &restore.settings {
-                topic.settings.insert(key.clone(), Setting { value: value.clone(), is_own: true });
-            }
-            catalog
-                .notes
-                .extend(oldest.get(&old.name).and_then(|oldest_ms| retention_note(&topic, *oldest_ms)));
-            if restore.until_ms.is_some() {
-                catalog.notes.extend(
-                    firsts.get(&old.name).and_then(|firsts| emptied_note(&topic, firsts, &cuts[&old.name])),
-                );
-            }
-            catalog.topics.push(topic);
-        }
-        catalog.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        let cuts = survey.finish(old_topics(), &names, &format!("backup {number}"), &mut catalog)?;
         if let Some(until_ms) = restore.until_ms {
             catalog.notes.extend(time_notes(&manifest, &catalog.topics, until_ms));
         }
@@ -110,10 +92,6 @@ impl BackupSource {
         })
     }
 
-    pub(crate) fn topics(&self) -> &[Topic] {
-        &self.catalog.topics
-    }
-
     fn chunks(&self, partition: Partition<'_>) -> &[Chunk] {
         &self.stored[&partition.topic.name].logs[partition.index as usize].chunks
     }
@@ -133,10 +111,7 @@ impl Source for BackupSource {
     }
 
     async fn bounds(&self, topics: &[Topic]) -> Result<ByPartition<Bounds>, Error> {
-        Ok(by_partition(topics, |partition| {
-            let cut = partition.of(&self.cuts);
-            Bounds { start: cut.start, stable: cut.tail_end(), end: cut.tail_end() }
-        }))
+        Ok(by_partition(topics, |partition| partition.of(&self.cuts).bounds()))
     }
 
     fn cuts(&self) -> Option<ByPartition<Cut>> {
@@ -177,10 +152,6 @@ impl Source for BackupSource {
     }
 }
 
-fn by_partition<T>(topics: &[Topic], value: impl Fn(Partition<'_>) -> T) -> ByPartition<T> {
-    topics.iter().map(|topic| (topic.name.clone(), topic.each_partition().map(&value).collect())).collect()
-}
-
 /// The first finished backup that was begun at this time or later, or an unreadable one that may be that.
 async fn first_after(history: &History, until_ms: i64) -> Result<Option<u64>, Error> {
     let numbers: Vec<u64> = history.finished().collect();
@@ -201,38 +172,6 @@ async fn first_after(history: &History, until_ms: i64) -> Result<Option<u64>, Er
         (low, high) = early.map_or((low, middle), |at| (at + 1, high));
     }
     Ok(numbers.get(low).copied())
-}
-
-/// For each topic of the manifest, the name that it gets.
-fn new_names(manifest: &Manifest, renames: &[(String, String)]) -> Result<BTreeMap<String, String>, Error> {
-    let old_names = manifest.topics.iter().map(|stored| &stored.topic.name);
-    let mut names: BTreeMap<String, String> = old_names.map(|name| (name.clone(), name.clone())).collect();
-    let mut seen = BTreeSet::new();
-    for (old, new) in renames {
-        let Some(name) = names.get_mut(old) else {
-            let number = manifest.number;
-            return Err(Error::NotFound(format!(
-                "topic {old} is to be renamed, but is not selected or not in backup {number}"
-            )));
-        };
-        if !seen.insert(old) {
-            return Err(Error::Refused(format!("topic {old} is renamed twice")));
-        }
-        // A target that lacks one of its own topics so far would create it, with the wrong partitions and cleanup.
-        if new != old && new.starts_with("__") {
-            return Err(Error::Refused(format!(
-                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, as the brokers' own do"
-            )));
-        }
-        name.clone_from(new);
-    }
-    let mut taken = BTreeSet::new();
-    if let Some(name) = names.values().find(|name| !taken.insert(*name)) {
-        return Err(Error::Refused(format!(
-            "two topics would be restored as {name}: rename the other, or leave it out"
-        )));
-    }
-    Ok(names)
 }
 
 /// Rights and quotas belong to the cluster as it was: only a restore that `is_whole` brings them back.
@@ -260,92 +199,6 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
         ));
     }
     catalog
-}
-
-struct Findings {
-    cuts: ByPartition<Cut>,
-    /// Of each topic, the time of its oldest batch.
-    oldest: BTreeMap<String, i64>,
-    /// Of each partition with records, the first batch of them in the backup.
-    firsts: BTreeMap<String, BTreeMap<i32, BatchHeader>>,
-    has_transactions: bool,
-}
-
-/// Checks all chunks.
-async fn examine(
-    place: &Place,
-    topics: &[StoredTopic],
-    until_ms: Option<i64>,
-    observer: &dyn Observer,
-) -> Result<Findings, Error> {
-    let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
-    let cuts: ByPartition<Cut> =
-        topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
-    let mut planner = until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
-    let mut oldest = BTreeMap::<String, i64>::new();
-    let (mut firsts, mut has_transactions) = (BTreeMap::<String, BTreeMap<i32, BatchHeader>>::new(), false);
-    read_all(place, topics, observer, |partition, batches| {
-        if let Some(planner) = &mut planner {
-            planner.feed(&partition.topic.name, partition.index, batches);
-        }
-        let start = partition.of(&cuts).start;
-        let kept = || {
-            let headers = Batches::new(batches).flatten().map(|batch| batch.header().clone());
-            headers.filter(|header| header.next_offset().0 > start)
-        };
-        has_transactions = has_transactions || kept().any(|header| header.attributes.is_transactional());
-        let has_records = |header: &BatchHeader| header.records_count > 0 && !header.attributes.is_control();
-        if let Some(first) = kept().find(has_records).filter(|first| partition.of(&cuts).has(first)) {
-            firsts.entry(partition.topic.name.clone()).or_default().entry(partition.index).or_insert(first);
-        }
-        let times = kept().map(|header| header.max_timestamp);
-        if let Some(ms) = times.filter(|ms| (0..=until_ms.unwrap_or(i64::MAX)).contains(ms)).min() {
-            oldest
-                .entry(partition.topic.name.clone())
-                .and_modify(|oldest| *oldest = ms.min(*oldest))
-                .or_insert(ms);
-        }
-    })
-    .await?;
-    Ok(Findings { cuts: planner.map_or(Ok(cuts), Planner::finish)?, oldest, firsts, has_transactions })
-}
-
-/// Names the partitions that have records in the backup, and none up to their cuts.
-fn emptied_note(topic: &Topic, firsts: &BTreeMap<i32, BatchHeader>, cuts: &[Cut]) -> Option<Note> {
-    let emptied = || {
-        firsts.iter().filter(|(index, first)| {
-            let cut = &cuts[**index as usize];
-            cut.tail_end() <= cut.start || !cut.has(first)
-        })
-    };
-    let earliest_ms = emptied().map(|(_, first)| first.max_timestamp).min()?;
-    let count = emptied().count();
-    let named: Vec<String> = emptied().take(NAMED_MAX).map(|(index, _)| index.to_string()).collect();
-    let (named, more) = (named.join(", "), if count > NAMED_MAX { ", ..." } else { "" });
-    Some(Note::new(
-        format!("topic {}", topic.name),
-        format!(
-            "--until leaves {count} of its {} partitions empty ({named}{more}): their records in the backup begin at {}",
-            topic.partitions,
-            time(earliest_ms)
-        ),
-        "if that is not meant, delete the topic, and restore it up to a later time, or from an earlier --backup",
-    ))
-}
-
-fn retention_note(topic: &Topic, oldest_ms: i64) -> Option<Note> {
-    let deletes = topic.settings.get("cleanup.policy").is_none_or(|policy| policy.value.contains("delete"));
-    let retention_ms = setting_ms(topic, "retention.ms")?;
-    (deletes && now_ms() - oldest_ms > retention_ms).then(|| {
-        Note::new(
-            format!("topic {}", topic.name),
-            format!(
-                "its records begin at {}, and those older than retention.ms={retention_ms} are deleted once it is open",
-                time(oldest_ms)
-            ),
-            "to keep them, restore with --config retention.ms=-1",
-        )
-    })
 }
 
 /// Where a restore up to a time is not the state of that time.

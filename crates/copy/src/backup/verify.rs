@@ -1,19 +1,18 @@
 //! Tells which backups a place has, and whether one is whole.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 
 use super::PARALLEL_MAX;
+use super::chunk::Chunk;
 use super::history::History;
 use super::manifest::{Manifest, StoredTopic};
 use super::place::Place;
 use crate::error::Error;
 use crate::model::Partition;
-use crate::report::{Observer, Progress, Stage};
-
-const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+use crate::report::Observer;
+use crate::restoring::Verifying;
 
 /// One backup at a place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,13 +119,9 @@ pub(super) async fn read_all(
         let logs = topics.iter().flat_map(StoredTopic::each_log);
         logs.flat_map(|(partition, log)| log.chunks.iter().map(move |chunk| (partition, *chunk)))
     };
-    let bytes_total: u64 = chunks().map(|(_, chunk)| chunk.bytes).sum();
-    let offsets_left =
-        chunks().map(|(_, chunk)| chunk.next.abs_diff(chunk.from)).fold(0, u64::saturating_add);
-    let mut progress = Progress { stage: Stage::Verifying, bytes: 0, offsets_left, time_left: None };
-    observer.progress(&progress);
-
-    let (began, mut told, mut damage) = (Instant::now(), Instant::now(), Vec::new());
+    let size = |chunk: Chunk| (chunk.bytes, chunk.next.abs_diff(chunk.from));
+    let mut verifying = Verifying::begin(observer, chunks().map(|(_, chunk)| size(chunk)));
+    let mut damage = Vec::new();
     let loads = stream::iter(chunks())
         .map(|(partition, chunk)| async move { (partition, chunk, chunk.load(place, partition).await) });
     let mut loads = loads.buffered(PARALLEL_MAX);
@@ -135,14 +130,7 @@ pub(super) async fn read_all(
             Ok(batches) => visit(partition, &batches),
             Err(line) => damage.push(line),
         }
-        progress.bytes += chunk.bytes;
-        progress.offsets_left = progress.offsets_left.saturating_sub(chunk.next.abs_diff(chunk.from));
-        if told.elapsed() >= PROGRESS_EVERY {
-            let share_left = (bytes_total - progress.bytes) as f64 / progress.bytes as f64;
-            progress.time_left = Duration::try_from_secs_f64(began.elapsed().as_secs_f64() * share_left).ok();
-            observer.progress(&progress);
-            told = Instant::now();
-        }
+        verifying.count(size(chunk));
     }
     if damage.is_empty() { Ok(()) } else { Err(Error::Damaged(damage)) }
 }

@@ -26,13 +26,14 @@ const WAIT_MS: i32 = 5000;
 /// Pauses for a quota that do not count towards the time limit of a read.
 const THROTTLES_MAX: usize = 100;
 
-/// See [`Source::read`](crate::ends::Source::read). `is_tiered` logs have no gaps: Kafka does not compact them.
+/// See [`Source::read`](crate::ends::Source::read). A log that `ends_with_batch` has no gap at its end, as tiered ones, which are
+/// not compacted.
 pub(super) async fn read(
     brokers: &Brokers,
     log: Log<'_>,
     mut from: i64,
     until: i64,
-    is_tiered: bool,
+    ends_with_batch: bool,
 ) -> Result<Run, Error> {
     let new_attempts = || Attempts::new(format!("reading {log}"), brokers.limits.call_max);
     let (mut attempts, mut throttles) = (new_attempts(), 0);
@@ -49,7 +50,7 @@ pub(super) async fn read(
                 None if data.high_watermark < until => {
                     lacks(&format!("its log ends at {}, but has ended at {until}", data.high_watermark))
                 }
-                None if is_tiered || data.records.size_bytes() > 0 => lacks("check the broker's log"),
+                None if ends_with_batch || data.records.size_bytes() > 0 => lacks("check the broker's log"),
                 // If there is nothing from here on, there is nothing at the last offset either.
                 None => match reader.fetch(data.high_watermark - 1).await {
                     Ok(last) if last.records.size_bytes() == 0 && last.high_watermark >= until => {

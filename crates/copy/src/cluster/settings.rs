@@ -12,7 +12,7 @@ use ottla_protocol::generated::describe_configs::{
 
 use super::catalog::REQUESTS_MAX;
 use crate::error::Error;
-use crate::model::{Setting, Topic};
+use crate::model::{Setting, TIERING, Topic};
 use crate::report::Note;
 
 type Settings = BTreeMap<String, Setting>;
@@ -38,6 +38,9 @@ const CARRIED: [&str; 14] = [
 const SEGMENT_BYTES: &str = "segment.bytes";
 /// Kafka before 4.0 allows less.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
+const LOCAL_RETENTION: &str = "local.retention.";
+/// The default of the local retention.
+const LIKE_RETENTION: i64 = -2;
 /// The state of a schema registry.
 const SCHEMAS_TOPIC: &str = "_schemas";
 const MIN_INSYNC: &str = "min.insync.replicas";
@@ -224,8 +227,10 @@ struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     fn new(topic: &'a Topic, brokers: i16) -> Plan<'a> {
-        let is_wanted =
-            |(key, setting): &(String, Setting)| setting.is_own || CARRIED.contains(&key.as_str());
+        let is_wanted = |(key, setting): &(String, Setting)| {
+            let limits_disk = key.starts_with(LOCAL_RETENTION) && number(setting) != Some(LIKE_RETENTION);
+            setting.is_own || CARRIED.contains(&key.as_str()) || key == TIERING || limits_disk
+        };
         let mut plan = Plan {
             topic,
             replication_factor: topic.replication_factor.min(brokers),
@@ -288,22 +293,15 @@ impl<'a> Plan<'a> {
                 "nothing to do: `ottla topic move` sets its own throttles",
             );
         }
-        let tiering = self.take(|key| key.starts_with("remote.") || key.starts_with("local.retention."));
-        if tiering
-            .iter()
-            .any(|(key, value)| key == "remote.storage.enable" && value.eq_ignore_ascii_case("true"))
-        {
-            self.note(
-                "remote.storage.enable is not copied: there is no tiered storage, so all of its records go to the brokers' disks",
-                "make room for what is in remote storage, too; the estimates of bytes leave that out",
-            );
+        if !self.topic.is_tiered() {
+            self.take(is_about_tiering);
         }
         let vendors = self.take(|key| key.starts_with("confluent.") && !is_about_schemas(key));
         if !vendors.is_empty() {
             let pairs: Vec<String> = vendors.iter().map(|(key, value)| format!("{key}={value}")).collect();
             self.note(
                 format!("Confluent's own settings are not copied: {}", pairs.join(", ")),
-                "check that nothing relies on them: Ottla places replicas by broker.rack, and has no tiered storage",
+                "check that nothing relies on them: Ottla places replicas by broker.rack, and tiers topics by remote.storage.enable",
             );
         }
     }
@@ -331,11 +329,12 @@ impl<'a> Plan<'a> {
     }
 
     /// The keys that are set on the target, but no longer on the source. Keys that the source lacks are the choice of whoever has created
-    /// the topic on the target, and so is the number of replicas in sync.
+    /// the topic on the target, and so are the number of replicas in sync and tiering.
     fn outdated(&self, present: &Settings) -> Vec<String> {
         let is_outdated = |(key, has): &(&String, &Setting)| {
             let is_unset = self.topic.settings.get(*key).is_some_and(|source| !source.is_own);
-            has.is_own && is_unset && !self.settings.contains_key(*key) && *key != MIN_INSYNC
+            let is_targets = *key == MIN_INSYNC || is_about_tiering(key);
+            has.is_own && is_unset && !self.settings.contains_key(*key) && !is_targets
         };
         present.iter().filter(is_outdated).map(|(key, _)| key.clone()).collect()
     }
@@ -389,10 +388,27 @@ impl<'a> Plan<'a> {
             return Ok((settings, Vec::new()));
         }
         let (mut accepted, mut notes) = (Vec::new(), Vec::new());
-        for setting in settings {
+        // Tiering is judged by the other settings, and its companions only count with it.
+        let (mut tiering, others): (Pairs, Pairs) =
+            settings.into_iter().partition(|(key, _)| is_about_tiering(key));
+        tiering.sort_by_key(|(key, _)| key != TIERING);
+        for setting in others.into_iter().chain(tiering.clone()) {
+            let is_switch = setting.0 == TIERING;
+            if is_switch && objection(&[&accepted[..], &tiering].concat()).await?.is_none() {
+                accepted.extend(tiering);
+                break;
+            }
             accepted.push(setting);
             if let Some(why) = objection(&accepted).await? {
                 let (key, value) = accepted.pop().expect("just pushed");
+                if is_switch {
+                    notes.push(Note::new(
+                        format!("topic {}", self.topic.name),
+                        format!("{TIERING} and its companions are not copied, so all records go to the brokers' disks: {why}"),
+                        "set up tiered storage on the target first, or make room for what is in remote storage, too",
+                    ));
+                    break;
+                }
                 notes.push(Note::new(
                     format!("topic {}", self.topic.name),
                     format!("{key}={value} is not copied: {why}"),
@@ -402,6 +418,10 @@ impl<'a> Plan<'a> {
         }
         Ok((accepted, notes))
     }
+}
+
+fn is_about_tiering(key: &str) -> bool {
+    key.starts_with("remote.") || key.starts_with(LOCAL_RETENTION)
 }
 
 fn is_about_schemas(key: &str) -> bool {
@@ -477,11 +497,46 @@ mod tests {
 
     #[test]
     fn what_belongs_to_the_sources_brokers_is_a_note() {
-        let source = "leader.replication.throttled.replicas=* remote.storage.enable=true local.retention.ms=5 \
+        let source = "leader.replication.throttled.replicas=* local.retention.ms=5 \
             confluent.value.schema.validation=true confluent.tier.enable=false confluent.tier.local.hotset.ms:1";
-        let noted = ["throttled", "tiered", ": confluent.tier.enable=false"];
+        let noted = ["throttled", ": confluent.tier.enable=false"];
         check(source, "", "confluent.value.schema.validation=true", &noted);
         check("follower.replication.throttled.replicas= remote.storage.enable=false", "", "", &[]);
+    }
+
+    #[test]
+    fn tiering_is_copied_and_that_of_the_target_stays() {
+        let source = "remote.storage.enable=true local.retention.ms:5 local.retention.bytes:-2";
+        check(source, "local.retention.bytes=9", "local.retention.ms=5 remote.storage.enable=true", &[]);
+        check(
+            "remote.storage.enable:false local.retention.ms:5",
+            "remote.storage.enable=true local.retention.ms=7",
+            "",
+            &[],
+        );
+    }
+
+    #[tokio::test]
+    async fn the_companions_of_tiering_go_with_it() {
+        let topic =
+            topic("local.retention.ms=5 remote.copy.lag.ms=9 remote.storage.enable=true segment.ms=7");
+        let plan = Plan::new(&topic, 3);
+        let refusing = async |is_refused: fn(&str) -> bool| {
+            let validate = async |settings: &[(String, String)]| {
+                let (topic, code) = ("t".to_owned(), ErrorCode::InvalidConfig);
+                let refusal = sdk::Error::Topic { topic, code, message: None };
+                if is_refused(&format!("{settings:?}")) { Err(refusal) } else { Ok(()) }
+            };
+            let (accepted, notes) = plan.accepted(plan.pairs(|_, _| true), validate).await.unwrap();
+            (Vec::from_iter(accepted.into_iter().map(|(key, _)| key)).join(" "), notes.len())
+        };
+        assert_eq!(refusing(|keys| keys.contains(TIERING)).await, ("segment.ms".to_owned(), 1));
+        let without_lag = "segment.ms remote.storage.enable local.retention.ms";
+        assert_eq!(refusing(|keys| keys.contains("lag")).await, (without_lag.to_owned(), 1));
+        let needs_local =
+            |keys: &str| keys.contains("segment") || keys.contains(TIERING) && !keys.contains("local");
+        let all = "remote.storage.enable local.retention.ms remote.copy.lag.ms";
+        assert_eq!(refusing(needs_local).await, (all.to_owned(), 1));
     }
 
     #[test]

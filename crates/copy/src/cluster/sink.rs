@@ -310,7 +310,8 @@ impl Sink for ClusterSink {
         let name = &partition.topic.name;
         let id = self.ids.borrow().get(name).copied().ok_or_else(|| self.brokers.deleted(name))?;
         let log = KnownTopic { name, id, partitions: partition.index + 1 }.log(partition.index);
-        fetch::read(&self.brokers, log, from, until, false).await
+        // A copy ends with a batch, and may be tiered on the target.
+        fetch::read(&self.brokers, log, from, until, true).await
     }
 
     async fn commit(&self, positions: &[Position], is_last: bool) -> Result<Vec<Note>, Error> {

@@ -81,7 +81,10 @@ impl Source for ClusterSource<'_> {
         else {
             return sizes;
         };
-        for (place, bytes) in directories.into_iter().flat_map(|directory| directory.replicas) {
+        // The two tiers overlap, so the larger one stands for the log.
+        let parts =
+            directories.into_iter().flat_map(|directory| [directory.replicas, directory.remote_sizes]);
+        for (place, bytes) in parts.flatten() {
             let of_topic = sizes.get_mut(place.topic.as_str());
             if let Some(size) = of_topic.and_then(|all| all.get_mut(usize::try_from(place.partition).ok()?)) {
                 *size = u64::try_from(bytes).unwrap_or(0).max(*size);
@@ -91,8 +94,7 @@ impl Source for ClusterSource<'_> {
     }
 
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
-        let tiering = partition.topic.settings.get("remote.storage.enable");
-        let is_tiered = tiering.is_some_and(|setting| setting.value.trim().eq_ignore_ascii_case("true"));
+        let is_tiered = partition.topic.is_tiered();
         fetch::read(&self.brokers, known(partition.topic).log(partition.index), from, until, is_tiered).await
     }
 }

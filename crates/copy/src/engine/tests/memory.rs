@@ -17,7 +17,7 @@ use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, 
 use crate::options::{Mode, Options, Selection};
 use crate::report::{Note, Observer, Progress, Summary};
 
-pub(super) type Logs = ByPartition<MemoryLog>;
+pub(crate) type Logs = ByPartition<MemoryLog>;
 type Step<'a> = Box<dyn FnMut(&mut Logs) + 'a>;
 
 #[derive(Default)]
@@ -113,7 +113,7 @@ impl Source for MemorySource<'_> {
 
 /// What a sink keeps from run to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(crate) struct Stored {
     pub logs: Logs,
     pub cuts: ByPartition<Cut>,
     pub opened: ByPartition<Cut>,
@@ -123,7 +123,7 @@ pub(super) struct Stored {
     pub committed_count: usize,
 }
 
-pub(super) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
+pub(crate) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
     stored: &'a RefCell<Stored>,
     claims: RefCell<BTreeMap<String, i32>>,
     /// It fails once, after so many steps: one before and one after each change.
@@ -131,7 +131,7 @@ pub(super) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
 }
 
 impl<'a, const IS_CONTINUED: bool> MemorySink<'a, IS_CONTINUED> {
-    pub(super) fn new(stored: &'a RefCell<Stored>) -> Self {
+    pub(crate) fn new(stored: &'a RefCell<Stored>) -> Self {
         Self { stored, claims: RefCell::default(), steps_left: Cell::new(None) }
     }
 
@@ -272,7 +272,7 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
 }
 
 #[derive(Default)]
-pub(super) struct Heard {
+pub(crate) struct Heard {
     pub progress: RefCell<Vec<(Instant, Progress)>>,
     pub notes: RefCell<Vec<Note>>,
 }
@@ -287,7 +287,7 @@ impl Observer for Heard {
     }
 }
 
-pub(super) fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         selection: Selection::default(),
         is_dry_run: false,

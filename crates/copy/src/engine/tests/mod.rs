@@ -1,7 +1,7 @@
 //! The engine between a source and a sink in memory, on a paused clock.
 
 pub(crate) mod logs;
-mod memory;
+pub(crate) mod memory;
 mod modes;
 mod random;
 mod support;

@@ -1,0 +1,208 @@
+//! What restores from backups and from tiered storage share: they read all batches first, and make of them and of the user's wishes the
+//! topics and their cuts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ottla_protocol::records::{BatchHeader, Batches};
+
+use crate::backup::{now_ms, setting_ms, time};
+use crate::cut::Planner;
+use crate::error::Error;
+use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic};
+use crate::options::Restore;
+use crate::report::{Note, Observer, Progress, Stage};
+
+/// Of the partitions that a note names.
+const NAMED_MAX: usize = 10;
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+
+/// For each topic of `owner`, the name that it gets.
+pub(crate) fn new_names<'a>(
+    topics: impl Iterator<Item = &'a Topic>,
+    renames: &[(String, String)],
+    owner: &str,
+) -> Result<BTreeMap<String, String>, Error> {
+    let old_names = topics.map(|topic| &topic.name);
+    let mut names: BTreeMap<String, String> = old_names.map(|name| (name.clone(), name.clone())).collect();
+    let mut seen = BTreeSet::new();
+    for (old, new) in renames {
+        let Some(name) = names.get_mut(old) else {
+            return Err(Error::NotFound(format!(
+                "topic {old} is to be renamed, but is not selected or not in {owner}"
+            )));
+        };
+        if !seen.insert(old) {
+            return Err(Error::Refused(format!("topic {old} is renamed twice")));
+        }
+        // A target that lacks one of its own topics so far would create it, with the wrong partitions and cleanup.
+        if new != old && new.starts_with("__") {
+            return Err(Error::Refused(format!(
+                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, as the brokers' own do"
+            )));
+        }
+        name.clone_from(new);
+    }
+    let mut taken = BTreeSet::new();
+    if let Some(name) = names.values().find(|name| !taken.insert(*name)) {
+        return Err(Error::Refused(format!(
+            "two topics would be restored as {name}: rename the other, or leave it out"
+        )));
+    }
+    Ok(names)
+}
+
+/// What the batches tell. Topics have their stored names here.
+pub(crate) struct Survey<'a> {
+    restore: &'a Restore,
+    /// `backup` or `bucket`.
+    kind: &'static str,
+    cuts: ByPartition<Cut>,
+    planner: Option<Planner>,
+    /// Of each topic, the time of its oldest batch.
+    oldest: BTreeMap<String, i64>,
+    /// Of each partition with records, the first batch of them.
+    firsts: BTreeMap<String, BTreeMap<i32, BatchHeader>>,
+    pub has_transactions: bool,
+}
+
+impl<'a> Survey<'a> {
+    /// `cuts` are those of all that is stored.
+    pub(crate) fn new(cuts: ByPartition<Cut>, restore: &'a Restore, kind: &'static str) -> Self {
+        let planner = restore.until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
+        let (oldest, firsts) = (BTreeMap::new(), BTreeMap::new());
+        Self { restore, kind, cuts, planner, oldest, firsts, has_transactions: false }
+    }
+
+    /// Takes whole batches, those of a partition in order.
+    pub(crate) fn feed(&mut self, partition: Partition<'_>, batches: &[u8]) {
+        let (name, cut) = (&partition.topic.name, partition.of(&self.cuts));
+        if let Some(planner) = &mut self.planner {
+            planner.feed(name, partition.index, batches);
+        }
+        let kept = || {
+            let headers = Batches::new(batches).flatten().map(|batch| batch.header().clone());
+            headers.filter(|header| header.next_offset().0 > cut.start)
+        };
+        self.has_transactions =
+            self.has_transactions || kept().any(|header| header.attributes.is_transactional());
+        let has_records = |header: &BatchHeader| header.records_count > 0 && !header.attributes.is_control();
+        if let Some(first) = kept().find(has_records).filter(|first| cut.has(first)) {
+            self.firsts.entry(name.clone()).or_default().entry(partition.index).or_insert(first);
+        }
+        let times = kept().map(|header| header.max_timestamp);
+        if let Some(ms) =
+            times.filter(|ms| (0..=self.restore.until_ms.unwrap_or(i64::MAX)).contains(ms)).min()
+        {
+            self.oldest.entry(name.clone()).and_modify(|oldest| *oldest = ms.min(*oldest)).or_insert(ms);
+        }
+    }
+
+    /// Adds the topics of `owner` to the catalog as they are restored, with their notes. Returns the cuts by the stored names.
+    pub(crate) fn finish<'t>(
+        self,
+        topics: impl Iterator<Item = &'t Topic>,
+        names: &BTreeMap<String, String>,
+        owner: &str,
+        catalog: &mut Catalog,
+    ) -> Result<ByPartition<Cut>, Error> {
+        let Self { restore, kind, cuts, planner, oldest, firsts, .. } = self;
+        let cuts = planner.map_or(Ok(cuts), Planner::finish)?;
+        // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
+        let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
+        for old in topics {
+            let origin = format!("{} from {owner}{until}", old.origin);
+            let mut topic = Topic { name: names[&old.name].clone(), origin, ..old.clone() };
+            for (key, value) in &restore.settings {
+                topic.settings.insert(key.clone(), Setting { value: value.clone(), is_own: true });
+            }
+            catalog
+                .notes
+                .extend(oldest.get(&old.name).and_then(|oldest_ms| retention_note(&topic, *oldest_ms)));
+            if let Some(firsts) = firsts.get(&old.name).filter(|_| restore.until_ms.is_some()) {
+                catalog.notes.extend(emptied_note(&topic, firsts, &cuts[&old.name], kind));
+            }
+            catalog.topics.push(topic);
+        }
+        catalog.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(cuts)
+    }
+}
+
+/// Tells how far the reading of all files has come.
+pub(crate) struct Verifying<'a> {
+    observer: &'a dyn Observer,
+    progress: Progress,
+    bytes_total: u64,
+    began: Instant,
+    told: Instant,
+}
+
+impl<'a> Verifying<'a> {
+    /// Takes the bytes and the number of offsets of each file.
+    pub(crate) fn begin(observer: &'a dyn Observer, files: impl Iterator<Item = (u64, u64)>) -> Self {
+        let (bytes_total, offsets_left) = files.fold((0, 0), |sum: (u64, u64), file| {
+            (sum.0.saturating_add(file.0), sum.1.saturating_add(file.1))
+        });
+        let progress = Progress { stage: Stage::Verifying, bytes: 0, offsets_left, time_left: None };
+        observer.progress(&progress);
+        Self { observer, progress, bytes_total, began: Instant::now(), told: Instant::now() }
+    }
+
+    pub(crate) fn count(&mut self, (bytes, offsets): (u64, u64)) {
+        let progress = &mut self.progress;
+        progress.bytes += bytes;
+        progress.offsets_left = progress.offsets_left.saturating_sub(offsets);
+        if self.told.elapsed() >= PROGRESS_EVERY {
+            let share_left = (self.bytes_total - progress.bytes) as f64 / progress.bytes as f64;
+            progress.time_left =
+                Duration::try_from_secs_f64(self.began.elapsed().as_secs_f64() * share_left).ok();
+            self.observer.progress(progress);
+            self.told = Instant::now();
+        }
+    }
+}
+
+/// Names the partitions that have records, and none up to their cuts.
+fn emptied_note(
+    topic: &Topic,
+    firsts: &BTreeMap<i32, BatchHeader>,
+    cuts: &[Cut],
+    kind: &str,
+) -> Option<Note> {
+    let emptied = || {
+        firsts.iter().filter(|(index, first)| {
+            let cut = &cuts[**index as usize];
+            cut.tail_end() <= cut.start || !cut.has(first)
+        })
+    };
+    let earliest_ms = emptied().map(|(_, first)| first.max_timestamp).min()?;
+    let count = emptied().count();
+    let named: Vec<String> = emptied().take(NAMED_MAX).map(|(index, _)| index.to_string()).collect();
+    let otherwise = if kind == "backup" { ", or from an earlier --backup" } else { "" };
+    let (named, more) = (named.join(", "), if count > NAMED_MAX { ", ..." } else { "" });
+    Some(Note::new(
+        format!("topic {}", topic.name),
+        format!(
+            "--until leaves {count} of its {} partitions empty ({named}{more}): their records in the {kind} begin at {}",
+            topic.partitions,
+            time(earliest_ms)
+        ),
+        format!("if that is not meant, delete the topic, and restore it up to a later time{otherwise}"),
+    ))
+}
+
+fn retention_note(topic: &Topic, oldest_ms: i64) -> Option<Note> {
+    let deletes = topic.settings.get("cleanup.policy").is_none_or(|policy| policy.value.contains("delete"));
+    let retention_ms = setting_ms(topic, "retention.ms")?;
+    (deletes && now_ms() - oldest_ms > retention_ms).then(|| {
+        Note::new(
+            format!("topic {}", topic.name),
+            format!(
+                "its records begin at {}, and those older than retention.ms={retention_ms} are deleted once it is open",
+                time(oldest_ms)
+            ),
+            "to keep them, restore with --config retention.ms=-1",
+        )
+    })
+}

@@ -1,0 +1,162 @@
+//! Finds the tiered topics at a place, which is that of the brokers, the directory of one cluster in it, or that of one topic.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_protocol::ids::Uuid;
+use ottla_protocol::text::printable;
+use ottla_tier::{Store, StoreError, TierError, TopicDescription, TopicPath};
+
+use super::PARALLEL_MAX;
+use crate::error::Error;
+
+/// Only root may look into it, and many a mounted directory has one.
+const LOST_AND_FOUND: &str = "lost+found";
+const PARTITIONS_MAX: i32 = 1 << 20;
+
+/// The topics of one cluster.
+pub(crate) struct Shelf<S> {
+    pub(super) store: Within<S>,
+    place: String,
+    /// Several of one name are different topics or generations.
+    pub(super) topics: BTreeMap<String, Vec<(TopicPath, TopicDescription)>>,
+    /// Descriptions that are missing or damaged.
+    pub(super) unnamed: Vec<TierError>,
+}
+
+impl<S: Store> Shelf<S> {
+    pub(super) async fn find(store: S, place: &str) -> Result<Self, Error> {
+        let (above, paths) = topic_paths(&store, place).await?;
+        let store = Within { store, above };
+        let read = stream::iter(paths).map(async |path| (TopicDescription::read(&store, &path).await, path));
+        let read: Vec<_> = read.buffered(PARALLEL_MAX).collect().await;
+        let mut shelf = Self { store, place: place.to_owned(), topics: BTreeMap::new(), unnamed: Vec::new() };
+        for (description, path) in read {
+            match description {
+                Ok(it) if (1..=PARTITIONS_MAX).contains(&it.partitions) => {
+                    shelf.topics.entry(it.name.clone()).or_default().push((path, it));
+                }
+                Ok(it) => {
+                    let why = format!("it names {} partitions", it.partitions);
+                    shelf.unnamed.push(TierError::Damaged { name: path.description(), why });
+                }
+                Err(TierError::Store(cause)) => return Err(Error::Unreachable(cause)),
+                Err(flaw) => shelf.unnamed.push(flaw),
+            }
+        }
+        Ok(shelf)
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.topics.keys().cloned().collect()
+    }
+
+    /// The indexes of the partitions that have files.
+    pub(super) async fn partitions(&self, topic: &TopicPath) -> Result<Vec<i32>, Error> {
+        let names = self.store.directories(&topic.directory()).await.map_err(failed)?;
+        let index = |name: &String| name.parse().ok().filter(|index| (0..PARTITIONS_MAX).contains(index));
+        Ok(names.iter().filter_map(index).collect())
+    }
+
+    /// A file or directory as the user names it.
+    pub(super) fn address(&self, name: &str) -> String {
+        below(&self.place, self.store.name(name))
+    }
+
+    /// What is wrong with a file. Fails if the file is not to blame.
+    pub(super) fn flaw(&self, error: TierError) -> Result<String, Error> {
+        match error {
+            TierError::Missing(name) => Ok(format!("{} is missing", self.address(&name))),
+            TierError::Damaged { name, why } => Ok(format!("{} is damaged: {why}", self.address(&name))),
+            TierError::Store(cause) => Err(Error::Unreachable(cause)),
+        }
+    }
+}
+
+/// The beginning of the paths that is part of the place, and the paths.
+async fn topic_paths(store: &impl Store, place: &str) -> Result<(String, Vec<TopicPath>), Error> {
+    let nothing =
+        |more: String| Error::NotFound(format!("there is no backup at {place}, and no tiered topic{more}"));
+    // The place has just answered, so this is a directory that does not exist.
+    let directories = store.directories("").await.map_err(|error| nothing(format!(": {error}")))?;
+    let paths_in = |cluster: &str, names: &[String]| {
+        let mut paths: Vec<_> = names.iter().filter_map(|name| TopicPath::parse(cluster, name)).collect();
+        paths.sort();
+        paths
+    };
+
+    let last_part = place.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    let unknown = TopicPath { cluster_id: String::new(), topic_id: Uuid::ZERO, generation: 0 };
+    let own = TopicPath::parse("", last_part).unwrap_or(unknown);
+    let files = store.files("").await.map_err(failed)?;
+    if files.iter().any(|name| own.description() == format!("{}/{name}", own.directory())) {
+        return Ok((own.directory(), vec![own]));
+    }
+    let of_one_cluster = paths_in("", &directories);
+    if !of_one_cluster.is_empty() {
+        return Ok((String::new(), of_one_cluster));
+    }
+
+    let listed = stream::iter(directories.iter().filter(|name| *name != LOST_AND_FOUND))
+        .map(async |name| Ok((name, paths_in(name, &store.directories(name).await?))));
+    let mut clusters: BTreeMap<_, _> = listed.buffered(PARALLEL_MAX).try_collect().await.map_err(failed)?;
+    clusters.retain(|_, paths| !paths.is_empty());
+    if clusters.len() > 1 {
+        let each =
+            clusters.iter().map(|(name, paths)| format!("{} ({} topics)", below(place, name), paths.len()));
+        return Err(Error::Refused(format!(
+            "{place} has the tiered topics of {} clusters: restore from one of {}",
+            clusters.len(),
+            each.collect::<Vec<_>>().join(", ")
+        )));
+    }
+    clusters.pop_first().map(|(_, paths)| (String::new(), paths)).ok_or_else(|| nothing(String::new()))
+}
+
+fn below(place: &str, name: &str) -> String {
+    format!("{}/{}", place.trim_end_matches('/'), printable(name))
+}
+
+fn failed(error: StoreError) -> Error {
+    Error::Unreachable(error.to_string())
+}
+
+/// Takes the names of the brokers' place to a place further down. A cluster's directory that is part of the place has no name.
+pub(super) struct Within<S> {
+    store: S,
+    above: String,
+}
+
+impl<S> Within<S> {
+    fn name<'a>(&self, name: &'a str) -> &'a str {
+        name.strip_prefix(&self.above).unwrap_or(name).trim_start_matches('/')
+    }
+}
+
+impl<S: Store> Store for Within<S> {
+    async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        self.store.read(self.name(name), bytes_max).await
+    }
+
+    async fn read_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.store.read_range(self.name(name), range).await
+    }
+
+    async fn files(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        self.store.files(self.name(directory)).await
+    }
+
+    async fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+        self.store.directories(self.name(directory)).await
+    }
+
+    async fn write(&self, _: &str, _: Bytes) -> Result<(), StoreError> {
+        unreachable!("a restore changes nothing at its place")
+    }
+
+    async fn delete(&self, _: &[String]) -> Result<(), StoreError> {
+        unreachable!("a restore changes nothing at its place")
+    }
+}

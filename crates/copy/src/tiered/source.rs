@@ -1,0 +1,350 @@
+//! Reads tiered topics for a restore.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use ottla_protocol::ids::Offset;
+use ottla_protocol::records::Batches;
+use ottla_protocol::text::printable;
+use ottla_tier::{Footer, ObjectEntry, Store, TierError, TopicDescription, TopicPath};
+
+use super::PARALLEL_MAX;
+use super::log::Log;
+use super::shelf::Shelf;
+use crate::backup::time;
+use crate::ends::Source;
+use crate::engine::PARTITIONS_AT_ONCE;
+use crate::error::Error;
+use crate::model::{
+    Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Setting, Topic, by_partition,
+};
+use crate::options::{Restore, Selection};
+use crate::report::{Note, Observer};
+use crate::restoring::{Survey, Verifying, new_names};
+
+const RUN_BYTES_MAX: usize = 4 << 20;
+/// Objects that are read whole at a time.
+const VERIFIED_AT_ONCE: usize = 4;
+const OWNER: &str = "tiered storage";
+
+/// The selected topics of one cluster, under the names that they get.
+pub(crate) struct TieredSource<S> {
+    shelf: Shelf<S>,
+    catalog: Catalog,
+    cuts: ByPartition<Cut>,
+    stored: BTreeMap<String, Stored>,
+    /// Of objects that were read in part, the oldest first.
+    begun: RefCell<VecDeque<(ObjectEntry, Footer)>>,
+}
+
+/// A topic as the bucket has it.
+struct Stored {
+    path: TopicPath,
+    topic: Topic,
+    logs: Vec<Log>,
+}
+
+impl<S: Store> TieredSource<S> {
+    /// Reads and checks all that the restore needs.
+    pub(crate) async fn open(
+        shelf: Shelf<S>,
+        restore: &Restore,
+        selection: &Selection,
+        observer: &dyn Observer,
+    ) -> Result<Self, Error> {
+        if restore.backup.is_some() {
+            return Err(Error::Refused(
+                "this place has tiered topics, and no backups: leave out --backup".to_owned(),
+            ));
+        }
+        let (mut catalog, mut damage) = (Catalog::default(), Vec::new());
+        for error in &shelf.unnamed {
+            let flaw = shelf.flaw(error.clone())?;
+            // A missing one is also what a late upload to a deleted topic leaves.
+            if selection.topics.is_none() && matches!(error, TierError::Damaged { .. }) {
+                damage.push(format!("{flaw}; --topic restores the other topics"));
+            } else {
+                let advice = "unless the topic was deleted, bring that file back and restore again";
+                catalog.notes.push(Note::new(
+                    "a topic of unknown name",
+                    format!("it is left out: {flaw}"),
+                    advice,
+                ));
+            }
+        }
+        let mut stored = Vec::new();
+        for (name, candidates) in shelf.topics.iter().filter(|(name, _)| selection.has_topic(name)) {
+            let [(path, description)] = &candidates[..] else {
+                return Err(ambiguity(&shelf, name, candidates).await?);
+            };
+            stored.push(Stored::read(&shelf, path, description, &mut damage).await?);
+        }
+        if stored.is_empty() && damage.is_empty() {
+            let unnamed =
+                catalog.notes.first().map(|note| format!("; of one, {}", note.problem)).unwrap_or_default();
+            return Err(Error::NotFound(format!("there is no such topic in {OWNER}{unnamed}")));
+        }
+        let topics = || stored.iter().map(|stored| &stored.topic);
+        let names = new_names(topics(), &restore.renames, OWNER)?;
+        let cuts_of = |stored: &Stored| stored.logs.iter().map(|log| log.cut.clone()).collect();
+        let cuts = stored.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
+        let mut survey = Survey::new(cuts, restore, "bucket");
+        read_all(&shelf, &stored, observer, &mut survey, &mut damage).await?;
+        if !damage.is_empty() {
+            return Err(Error::DamagedTiers(damage));
+        }
+        catalog.notes.extend(limits(survey.has_transactions));
+        catalog.notes.extend(stored.iter().flat_map(|stored| stored.notes(&names[&stored.topic.name])));
+        let cuts = survey.finish(topics(), &names, OWNER, &mut catalog)?;
+        catalog.notes.extend(default_retention_note(&catalog.topics));
+        Ok(Self {
+            shelf,
+            catalog,
+            cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect(),
+            stored: stored.into_iter().map(|stored| (names[&stored.topic.name].clone(), stored)).collect(),
+            begun: RefCell::default(),
+        })
+    }
+
+    fn log(&self, partition: Partition<'_>) -> &Log {
+        &self.stored[&partition.topic.name].logs[partition.index as usize]
+    }
+
+    /// Batches from `from` on, and where to read on. None of them in a gap at the object's end.
+    async fn read_object(
+        &self,
+        partition: Partition<'_>,
+        entry: &ObjectEntry,
+        from: i64,
+    ) -> Result<(Bytes, i64), TierError> {
+        let (store, path) =
+            (&self.shelf.store, self.stored[&partition.topic.name].path.partition(partition.index));
+        let at = self.begun.borrow().iter().position(|(begun, _)| begun == entry);
+        let begun = at.and_then(|at| self.begun.borrow_mut().remove(at));
+        let footer = match begun {
+            Some((_, footer)) => footer,
+            None => Footer::read(store, &path, entry).await?,
+        };
+        let Some(run) = footer.read_run(store, &path, entry, Offset(from), RUN_BYTES_MAX).await? else {
+            return Ok((Bytes::new(), entry.end.0));
+        };
+        if run.next < entry.end {
+            let mut begun = self.begun.borrow_mut();
+            if begun.len() == PARTITIONS_AT_ONCE {
+                begun.pop_front();
+            }
+            begun.push_back((*entry, footer));
+        }
+        Ok((run.batches, run.next.0))
+    }
+}
+
+impl<S: Store> Source for TieredSource<S> {
+    async fn catalog(&self) -> Result<Catalog, Error> {
+        Ok(self.catalog.clone())
+    }
+
+    async fn positions(&self, _: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
+        Ok((Vec::new(), Vec::new()))
+    }
+
+    async fn bounds(&self, topics: &[Topic]) -> Result<ByPartition<Bounds>, Error> {
+        Ok(by_partition(topics, |partition| partition.of(&self.cuts).bounds()))
+    }
+
+    fn cuts(&self) -> Option<ByPartition<Cut>> {
+        Some(self.cuts.clone())
+    }
+
+    async fn sizes(&self, topics: &[Topic]) -> ByPartition<u64> {
+        by_partition(topics, |partition| {
+            let end = partition.of(&self.cuts).tail_end();
+            self.log(partition)
+                .objects
+                .iter()
+                .filter(|entry| entry.start.0 < end)
+                .map(|entry| entry.bytes)
+                .sum()
+        })
+    }
+
+    async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
+        let (log, log_start) = (self.log(partition), partition.of(&self.cuts).start.min(until));
+        let from = from.max(log_start);
+        let object = log.objects.get(log.objects.partition_point(|entry| entry.end.0 <= from));
+        let marker = usize::try_from(from - log.cut.end).ok().and_then(|index| log.markers.get(index));
+        let (mut batches, next) = match (object, marker) {
+            (Some(entry), _) => match self.read_object(partition, entry, from).await {
+                Ok(read) => read,
+                Err(error) => return Err(Error::DamagedTiers(vec![self.shelf.flaw(error)?])),
+            },
+            (None, Some(marker)) => (marker.clone(), from + 1),
+            (None, None) => (Bytes::new(), until),
+        };
+        let wanted = Batches::new(&batches)
+            .flatten()
+            .take_while(|batch| from.max(batch.header().base_offset.0) < until);
+        let bytes = wanted.map(|batch| batch.header().size_bytes()).sum();
+        batches.truncate(bytes);
+        Ok(Run { batches, next: next.min(until), log_start })
+    }
+}
+
+impl Stored {
+    /// A partition with `damage` is empty.
+    async fn read(
+        shelf: &Shelf<impl Store>,
+        path: &TopicPath,
+        description: &TopicDescription,
+        damage: &mut Vec<String>,
+    ) -> Result<Self, Error> {
+        let indexes = shelf.partitions(path).await?;
+        // The description may be older than the last partition.
+        let partitions = indexes.iter().map(|index| index + 1).fold(description.partitions, i32::max);
+        let mut logs: Vec<Log> = (0..partitions).map(|_| Log::default()).collect();
+        let reads = stream::iter(indexes)
+            .map(async |index| (index, Log::read(&shelf.store, &path.partition(index)).await));
+        let mut reads = std::pin::pin!(reads.buffered(PARALLEL_MAX));
+        while let Some((index, read)) = reads.next().await {
+            match read {
+                Ok(log) => logs[index as usize] = log,
+                Err(error) => {
+                    damage.push(format!("topic {}: {}", printable(&description.name), shelf.flaw(error)?))
+                }
+            }
+        }
+        let own =
+            |(key, value): (&String, &String)| (key.clone(), Setting { value: value.clone(), is_own: true });
+        let topic = Topic {
+            name: description.name.clone(),
+            // Without the cluster's id, so that it is the same by whichever path the topic is named.
+            origin: format!("{}.{}", path.topic_id, path.generation),
+            partitions,
+            replication_factor: description.replication_factor,
+            settings: description.settings.iter().map(own).collect(),
+        };
+        Ok(Self { path: path.clone(), topic, logs })
+    }
+
+    fn notes(&self, name: &str) -> Vec<Note> {
+        let note = |problem: String, advice: &str| Note::new(format!("topic {name}"), problem, advice);
+        let logs = || self.logs.iter().enumerate();
+        let mut absent = logs().filter(|(_, log)| log.cut.end == 0);
+        let absent = absent.next().map(|(first, _)| {
+            let (count, all) = (absent.count() + 1, self.logs.len());
+            note(
+                format!("nothing was uploaded of {count} of its {all} partitions, such as {first}: they begin anew at offset 0"),
+                "their records were only on the brokers' disks",
+            )
+        });
+        let hole = logs().find_map(|(index, log)| Some((index, log.hole()?))).map(|(index, hole)| {
+            note(
+                format!(
+                    "the bucket lacks offsets {} to {} of partition {index}, which were never uploaded",
+                    hole.start, hole.end
+                ),
+                "nothing to do: consumers pass over such gaps",
+            )
+        });
+        absent.into_iter().chain(hole).collect()
+    }
+}
+
+/// Checks all objects, and shows their batches and the markers to the survey.
+async fn read_all(
+    shelf: &Shelf<impl Store>,
+    topics: &[Stored],
+    observer: &dyn Observer,
+    survey: &mut Survey<'_>,
+    damage: &mut Vec<String>,
+) -> Result<(), Error> {
+    let logs =
+        || topics.iter().flat_map(|it| it.topic.each_partition().zip(&it.logs).map(|log| (&it.path, log)));
+    let objects = || {
+        logs().flat_map(|(path, (partition, log))| {
+            log.objects.iter().map(move |entry| (path, partition, entry))
+        })
+    };
+    let size = |entry: &ObjectEntry| (entry.bytes, entry.end.0.abs_diff(entry.start.0));
+    let mut verifying = Verifying::begin(observer, objects().map(|(_, _, entry)| size(entry)));
+    let loads = stream::iter(objects()).map(|(path, partition, entry)| async move {
+        let (store, path) = (&shelf.store, path.partition(partition.index));
+        let load = async {
+            Footer::read(store, &path, entry)
+                .await?
+                .read_run(store, &path, entry, entry.start, usize::MAX)
+                .await
+        };
+        (partition, entry, load.await)
+    });
+    let mut loads = loads.buffered(VERIFIED_AT_ONCE);
+    while let Some((partition, entry, loaded)) = loads.next().await {
+        match loaded {
+            Ok(run) => survey.feed(partition, &run.map(|run| run.batches).unwrap_or_default()),
+            Err(error) => {
+                damage.push(format!("topic {}: {}", printable(&partition.topic.name), shelf.flaw(error)?))
+            }
+        }
+        verifying.count(size(entry));
+    }
+    logs().for_each(|(_, (partition, log))| survey.feed(partition, &log.markers.concat()));
+    Ok(())
+}
+
+/// The refusal to choose between topics of one name.
+async fn ambiguity(
+    shelf: &Shelf<impl Store>,
+    name: &str,
+    candidates: &[(TopicPath, TopicDescription)],
+) -> Result<Error, Error> {
+    let mut each = Vec::new();
+    for (path, description) in candidates {
+        let stored = Stored::read(shelf, path, description, &mut Vec::new()).await?;
+        let newest_ms = stored.logs.iter().flat_map(|log| &log.objects).map(|entry| entry.newest_ms).max();
+        let records =
+            newest_ms.map_or_else(|| "no records".to_owned(), |ms| format!("records up to {}", time(ms)));
+        each.push(format!("{} ({records})", shelf.address(&path.directory())));
+    }
+    Ok(Error::Refused(format!(
+        "{} topics are named {}, since it was made anew or tiered anew: restore it from one of {}, and the others with --exclude-topic",
+        each.len(),
+        printable(name),
+        each.join(", ")
+    )))
+}
+
+/// What no bucket has.
+fn limits(has_transactions: bool) -> Vec<Note> {
+    let mut notes = vec![
+        Note::new(
+            OWNER,
+            "it lacks the records that were not uploaded yet, whose offsets new records get, and topics without uploads. It may still have \
+             records that were deleted last",
+            "producers have to send the newest records again",
+        ),
+        Note::new(
+            "positions, rights and quotas",
+            format!("they are not in {OWNER}"),
+            "set them with `ottla group reset`, `ottla acl` and `ottla quota`; a position that an application keeps may lie beyond the end",
+        ),
+    ];
+    notes.extend(has_transactions.then(|| {
+        Note::new(
+            "transactions",
+            "each partition ends with its last upload, so only a part of a committed transaction may be restored. Aborted ones stay hidden",
+            "check the newest transactions of applications that need them whole",
+        )
+    }));
+    notes
+}
+
+fn default_retention_note(topics: &[Topic]) -> Option<Note> {
+    let topic = topics.iter().find(|topic| !topic.settings.contains_key("retention.ms"))?;
+    Some(Note::new(
+        format!("topics without a retention.ms of their own, such as {}", topic.name),
+        "the old brokers' defaults are not known, and those of the target delete old records once a topic is open",
+        "to keep them, restore with --config retention.ms=-1",
+    ))
+}
