@@ -55,7 +55,7 @@ pub(crate) struct Tiering {
     tier: PartitionTier,
     /// End of the last manifest that the owner has read.
     confirmed: Offset,
-    /// A follower goes on once this much is confirmed.
+    /// A follower goes on once this much is confirmed; 0 when it has.
     awaited: Offset,
     /// Whether the open log, when last compared, did not continue the bucket or ended below the log start.
     is_cut_off: bool,
@@ -81,8 +81,10 @@ impl Tiering {
         }
     }
 
+    /// Until it has gone on, a follower wants each new upload confirmed: by its next fetch, the leader may have deleted that, too.
     fn is_waiting(&self) -> bool {
-        self.confirmed < self.awaited && Some(self.awaited) <= self.uploaded_end()
+        let is_open = |end| self.confirmed < end && self.awaited <= end;
+        self.awaited > Offset(0) && self.uploaded_end().is_some_and(is_open)
     }
 
     fn call_owner(&self) {

@@ -47,6 +47,7 @@ impl Inner {
         let Some(end) = relied_on.filter(|_| !planted(Bug::RemovedUnconfirmed)) else { return true };
         if let Some(tiering) = &mut self.tiering {
             if end <= tiering.confirmed {
+                tiering.awaited = Offset(0);
                 return true;
             }
             tiering.awaited = end;

@@ -192,6 +192,23 @@ fn a_new_replica_skips_to_the_local_start_once_it_has_confirmed_the_upload() {
 }
 
 #[test]
+fn a_waiting_follower_confirms_later_uploads_before_its_next_fetch() {
+    let (leader, follower) = (leader(3), Node::on(2, FaultyFiles::new(), config()));
+    leader.offload(5, 0);
+    follower.follow(1, 0);
+    follower.learn(tier(0, 5, 0));
+    assert_eq!(leader.serve(&follower).unwrap(), FetchEffect::Dropped);
+    follower.confirm(5);
+    leader.offload(10, 0);
+    follower.learn(tier(0, 10, 0));
+    assert!(follower.view().wants_confirmation, "else it would always be an upload behind");
+    follower.confirm(10);
+    leader.catch_up(&follower);
+    follower.learn(tier(0, 15, 0));
+    assert!(!follower.partition.tier_view(NOW).unwrap().unwrap().wants_confirmation, "it has gone on");
+}
+
+#[test]
 fn a_follower_keeps_what_only_its_leader_has_removed() {
     let (leader, follower) = (leader(3), node(2));
     follower.follow(1, 0);
