@@ -22,7 +22,6 @@ pub struct Added {
 #[derive(Clone, Debug)]
 pub struct Successor {
     pub manifest: Manifest,
-    pub oldest: Option<ObjectEntry>,
     /// Full names of what is needless once the manifest is committed: dropped objects, replaced pages and the old manifest.
     pub garbage: Vec<String>,
     pub has_dropped: bool,
@@ -117,7 +116,7 @@ impl Manifest {
         let epochs = epochs_from(log_start.min(end), epochs.copied());
         let manifest = Self { stamp, log_start, end, epochs, parts, inline: inline.into() };
         sealed::write(store, &path.manifest(stamp), manifest.encode()).await?;
-        Ok(Successor { oldest: manifest.oldest().copied(), manifest, garbage, has_dropped })
+        Ok(Successor { manifest, garbage, has_dropped })
     }
 }
 

@@ -134,7 +134,9 @@ impl<H: Host> Running<'_, H> {
         let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
         let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
         self.upkeep.upload = None;
-        self.commit(epoch, &newest, &[]).await?;
+        // As it is. A deposed leader gets here, too, once its manifest is swept: if it wrote a successor with each attempt, its old
+        // records would soon have the highest revision, and a restore would take them.
+        self.propose(epoch, &newest, true).await?;
         let end = newest.end();
         self.done
             .notes
@@ -202,25 +204,37 @@ impl<H: Host> Running<'_, H> {
         let start = tier.log_start.max(first.unwrap_or(manifest.log_start));
         let earlier = self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
         let next = manifest.successor(self.host.store(), &self.job.path, stamp, start, added).await?;
-        let uploaded = Uploaded {
-            revision: stamp.revision,
-            epoch,
-            nonce: stamp.nonce,
-            start,
-            end: next.manifest.end(),
-            end_epoch: next.manifest.end_epoch(),
-            bytes: next.manifest.bytes(),
-            oldest_end: next.oldest.as_ref().map_or(start, |oldest| oldest.end),
-            oldest_ms: next.oldest.as_ref().map_or(0, |oldest| oldest.newest_ms),
-            oldest_bytes: next.oldest.as_ref().map_or(0, |oldest| oldest.bytes),
-            has_garbage: next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage),
-        };
-        let previous = tier.uploaded.map(|before| (before.revision, before.nonce));
-        self.alter(epoch, TierChange::Commit { previous, uploaded }).await?;
+        let has_garbage = next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage);
+        self.propose(epoch, &next.manifest, has_garbage).await?;
         self.upkeep.sweeps.end_writing(earlier);
         self.upkeep.sweeps.add_garbage(next.garbage, settings, self.host.now_ms());
         self.manifest = Some(Arc::new(next.manifest));
         Ok(())
+    }
+
+    /// Has the controller commit a manifest that is in the bucket.
+    async fn propose(
+        &mut self,
+        epoch: LeaderEpoch,
+        manifest: &Manifest,
+        has_garbage: bool,
+    ) -> Result<(), UpkeepError> {
+        let (stamp, start, oldest) = (manifest.stamp, manifest.log_start, manifest.oldest());
+        let uploaded = Uploaded {
+            revision: stamp.revision,
+            epoch: stamp.epoch,
+            nonce: stamp.nonce,
+            start,
+            end: manifest.end(),
+            end_epoch: manifest.end_epoch(),
+            bytes: manifest.bytes(),
+            oldest_end: oldest.map_or(start, |oldest| oldest.end),
+            oldest_ms: oldest.map_or(0, |oldest| oldest.newest_ms),
+            oldest_bytes: oldest.map_or(0, |oldest| oldest.bytes),
+            has_garbage,
+        };
+        let previous = self.view.tier.uploaded.map(|before| (before.revision, before.nonce));
+        self.alter(epoch, TierChange::Commit { previous, uploaded }).await
     }
 
     /// The committed manifest; an empty one before the first upload.

@@ -20,8 +20,8 @@ pub(super) struct Sweeps {
     /// Files with the time until which readers of earlier manifests may use them.
     garbage: VecDeque<(i64, Vec<String>)>,
     litter: Option<Litter>,
-    /// The leadership in which a listing has found what earlier ones have left.
-    listed_in: Option<LeaderEpoch>,
+    /// The leadership in which a listing has found what earlier ones have left, and whether that was after its first commit.
+    listed_in: Option<(LeaderEpoch, bool)>,
 }
 
 /// Files may have been left behind, up to this revision.
@@ -46,7 +46,7 @@ impl Sweeps {
         let Some(uploaded) = view.tier.uploaded else { return false };
         // The first commit of a leadership turns what earlier ones have begun into garbage.
         let may_inherit = |led| uploaded.has_garbage || uploaded.epoch == led;
-        let is_inherited = view.led.is_some_and(may_inherit) && view.led != self.listed_in;
+        let is_inherited = view.led.is_some_and(may_inherit) && phase(view) != self.listed_in;
         is_inherited || self.is_litter_due(uploaded.revision, now_ms)
     }
 
@@ -57,7 +57,7 @@ impl Sweeps {
     /// The revision of which a leader can tell the controller that all dropped objects are gone.
     fn swept_revision(&self, view: &TierView) -> Option<i64> {
         let uploaded = view.tier.uploaded.filter(|uploaded| uploaded.has_garbage)?;
-        let knows_all = view.led.is_some() && view.led == self.listed_in && self.litter.is_none();
+        let knows_all = view.led.is_some() && phase(view) == self.listed_in && self.litter.is_none();
         (knows_all && self.garbage.is_empty()).then_some(uploaded.revision)
     }
 
@@ -78,6 +78,11 @@ impl Sweeps {
             self.garbage.push_back((now_ms.saturating_add(settings.file_delete_delay_ms), garbage));
         }
     }
+}
+
+/// The leadership, and whether it has committed a manifest.
+fn phase(view: &TierView) -> Option<(LeaderEpoch, bool)> {
+    view.led.map(|led| (led, view.tier.uploaded.is_some_and(|uploaded| uploaded.epoch == led)))
 }
 
 /// The litter that was known before a write.
@@ -115,7 +120,7 @@ impl<H: Host> Running<'_, H> {
         let found = names.iter().filter(is_garbage).map(|name| path.file(name));
         let found = found.filter(|name| !known.contains(name)).collect();
         sweeps.add_garbage(found, &self.job.settings, now_ms);
-        sweeps.listed_in = self.view.led;
+        sweeps.listed_in = phase(&self.view);
         if sweeps.is_litter_due(revision, now_ms) {
             sweeps.litter = None;
         }
