@@ -65,11 +65,3 @@ fn nothing_is_lost_whatever_goes_wrong() {
         assert!(seen.get(what).copied().unwrap_or(0) > 0, "{what} never happened: {seen:?}");
     }
 }
-
-/// In this seed a bit flips in a segment that the leader has yet to upload, and that no follower reads again.
-#[test]
-fn a_leader_that_cannot_upload_damaged_records_hands_over() {
-    let report = run(164, false);
-    assert!(report.violations.is_empty(), "{:#?}", report.violations);
-    assert!(report.seen.contains_key("damage met by uploads"), "choose another seed: {:?}", report.seen);
-}

@@ -1,4 +1,5 @@
-//! Invariant: no file that the committed manifest needs is deleted, and no file of a partition ever changes.
+//! Invariant: no file that the committed manifest needs is deleted, and no file of a partition ever changes. Nor is a revision more
+//! than one ahead of the committed one: a restore takes the highest.
 
 use bytes::Bytes;
 use ottla_tier::{MemoryStore, Stamp};
@@ -31,12 +32,13 @@ impl History {
         if store.get(name).is_some_and(|known| known != *contents) {
             self.violate(env, format!("kept: {name} is replaced"));
         }
-        let is_passed = self.tiered().iter().any(|(tp, tier)| {
-            tier.uploaded.is_some_and(|uploaded| uploaded.revision >= stamp.revision)
-                && name.starts_with(&path_of(*tp, tier).file(""))
-        });
-        if is_passed {
+        let mut tiered = self.tiered().into_iter();
+        let of = tiered.find(|(tp, tier)| name.starts_with(&path_of(*tp, tier).file("")));
+        let committed = of.and_then(|(_, tier)| tier.uploaded).map_or(0, |uploaded| uploaded.revision);
+        if stamp.revision <= committed {
             self.tiers.late.insert(name.to_owned());
+        } else if stamp.revision > committed + 1 {
+            self.violate(env, format!("kept: {name} is written while revision {committed} is committed"));
         }
     }
 }
