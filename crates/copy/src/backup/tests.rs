@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use super::chunk::{self, CHUNK_BYTES};
 use super::manifest::{Manifest, Unreadable, seal};
+use super::server::Server;
 use super::{BackupSink, BackupSource, Condition, Place, list, verify};
-use crate::bucket::tests::Server;
 use crate::ends::Source;
 use crate::engine;
 use crate::error::Error;

@@ -1,145 +1,11 @@
-//! A bucket on loopback.
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
-};
-use tokio::net::TcpListener;
-use tokio::task::{JoinHandle, JoinSet};
-
+use super::server::{KEYS, Server, environment};
 use super::*;
 
-pub(super) const KEYS: &str =
-    "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=hunter2 AWS_ENDPOINT_URL=http://127.0.0.1:1";
-
-pub(super) fn environment(words: &str) -> impl Iterator<Item = (String, String)> {
-    let pairs = words.split(' ').filter_map(|word| word.split_once('='));
-    pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
-}
-
-/// Sent instead of an answer. After the empty one and one that ends in `...` the connection stays open.
-type Fault = &'static str;
-
-#[derive(Default)]
-pub(crate) struct Contents {
-    pub objects: BTreeMap<String, Vec<u8>>,
-    pub archived: BTreeSet<String>,
-    faults: VecDeque<Fault>,
-    /// Of all requests.
-    heads: Vec<String>,
-}
-
-/// Serves the bucket `b`, also when it is asked as a proxy.
-pub(crate) struct Server {
-    pub contents: Arc<Mutex<Contents>>,
-    url: String,
-    task: JoinHandle<()>,
-}
-
 impl Server {
-    pub(crate) async fn start(tls: Option<tokio_rustls::TlsAcceptor>) -> Server {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url =
-            format!("{}://{}", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
-        let contents = Arc::<Mutex<Contents>>::default();
-        let shared = contents.clone();
-        let task = tokio::spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                let (contents, tls) = (shared.clone(), tls.clone());
-                connections.spawn(async move {
-                    match tls {
-                        Some(tls) => serve(tls.accept(stream).await?, &contents).await,
-                        None => serve(stream, &contents).await,
-                    }
-                });
-            }
-        });
-        Server { contents, url, task }
-    }
-
-    pub(crate) fn variables(&self, more: &str) -> Vec<(String, String)> {
-        environment(&format!("{KEYS} AWS_ENDPOINT_URL={} {more}", self.url)).collect()
-    }
-
     fn bucket(&self, more: &str) -> Bucket {
-        Bucket::new("b", "p", self.variables(more).into_iter()).unwrap()
-    }
-
-    fn heads(&self) -> Vec<String> {
-        std::mem::take(&mut self.contents.lock().unwrap().heads)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn serve(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    contents: &Mutex<Contents>,
-) -> std::io::Result<()> {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
-    while stream.read_line(&mut head).await? > 2 {}
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-    stream.read_exact(&mut body).await?;
-    let response = contents.lock().unwrap().respond(head, body);
-    stream.write_all(&response).await?;
-    stream.flush().await?;
-    if response.is_empty() || response.ends_with(b"...") {
-        std::future::pending::<()>().await;
-    }
-    stream.shutdown().await
-}
-
-impl Contents {
-    fn respond(&mut self, head: String, body: Vec<u8>) -> Vec<u8> {
-        self.heads.push(head.clone());
-        if let Some(fault) = self.faults.pop_front() {
-            return fault.into();
-        }
-        let target = head.split(' ').nth(1).unwrap();
-        let url = reqwest::Url::parse("http://127.0.0.1").unwrap().join(target).unwrap();
-        let key = url.path().trim_start_matches("/b/").to_owned();
-        let query: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
-        let error = |code: &str| format!("<Error><Code>{code}</Code></Error>").into_bytes();
-        let (status, body) = match (head.starts_with("PUT"), self.objects.get(&key)) {
-            _ if query.contains_key("prefix") => {
-                (200, self.page(&query["prefix"], query.get("continuation-token")))
-            }
-            (true, Some(_)) if head.contains("if-none-match") => (412, error("PreconditionFailed")),
-            (true, _) => {
-                self.objects.insert(key, body);
-                (200, Vec::new())
-            }
-            (false, _) if self.archived.contains(&key) => (403, error("InvalidObjectState")),
-            (false, Some(object)) => (200, object.clone()),
-            (false, None) => (404, error("NoSuchKey")),
-        };
-        let head = format!(
-            "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"1\"\r\ncontent-length: {}\r\n\r\n",
-            body.len()
-        );
-        [head.into_bytes(), body].concat()
-    }
-
-    /// Has one object.
-    fn page(&self, prefix: &str, after: Option<&String>) -> Vec<u8> {
-        let found = self.objects.iter().find(|(key, _)| key.starts_with(prefix) && Some(*key) > after);
-        let entry = found.map(|(key, object)| {
-            format!(
-                "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>2026-01-31T12:00:00Z</LastModified></Contents>\
-                 <NextContinuationToken>{key}</NextContinuationToken>",
-                object.len()
-            )
-        });
-        format!("<ListBucketResult>{}</ListBucketResult>", entry.unwrap_or_default()).into_bytes()
+        Bucket::new("b", "p", Purpose::Backups, self.variables(more).into_iter()).unwrap()
     }
 }
 
@@ -149,7 +15,7 @@ async fn every_request_gets_through_faults_and_hangs() {
     let mut bucket = server.bucket("");
     Arc::get_mut(&mut bucket.retries).unwrap().silence_max = Duration::from_millis(500);
     bucket.write("d/first", Bytes::new()).await.unwrap();
-    let fail = |fault| server.contents.lock().unwrap().faults.push_back(fault);
+    let fail = |fault| server.fail(fault);
     for (at, fault) in [
         "",
         "HTTP/1.1 200",
@@ -167,7 +33,7 @@ async fn every_request_gets_through_faults_and_hangs() {
         fail(fault);
         assert!(!bucket.create("d/first").await.unwrap());
         fail(fault);
-        assert_eq!(bucket.list("d").await.unwrap().len(), 2);
+        assert_eq!(bucket.list("d").await.unwrap().objects.len(), 2);
     }
     for half in
         ["HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n...", "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\nend"]
@@ -240,7 +106,8 @@ async fn the_certificate_of_a_proxy_is_trusted_besides_the_others() {
         for (server, is_trusted) in [(&server, true), (&other, trusts_other)] {
             let mut variables = server.variables(&format!("AWS_MAX_ATTEMPTS=1 {more}"));
             variables.push(("AWS_PROXY_CA_CERTIFICATE".to_owned(), pem.clone()));
-            let listed = Bucket::new("b", "p", variables.into_iter()).unwrap().list("d").await;
+            let listed =
+                Bucket::new("b", "p", Purpose::Backups, variables.into_iter()).unwrap().list("d").await;
             assert_eq!(listed.is_ok(), is_trusted, "{more}: {listed:?}");
         }
     }
@@ -250,7 +117,8 @@ async fn the_certificate_of_a_proxy_is_trusted_besides_the_others() {
 
 #[test]
 fn a_try_has_the_time_that_the_user_gives_it() {
-    let bucket = Bucket::new("b", "", environment(&format!("{KEYS} AWS_TIMEOUT=20m"))).unwrap();
+    let bucket =
+        Bucket::new("b", "", Purpose::Backups, environment(&format!("{KEYS} AWS_TIMEOUT=20m"))).unwrap();
     assert_eq!(bucket.retries.silence_max.as_secs(), 1200);
 }
 
@@ -283,10 +151,11 @@ fn wrong_variables_are_named_and_secrets_are_not_repeated() {
         "AWS_TIMEOUT=30",
         "AWS_PROXY_CA_CERTIFICATE=proxy.pem",
     ] {
-        let why = Bucket::new("b", "", environment(&format!("{KEYS} {wrong}"))).err().unwrap();
+        let why =
+            Bucket::new("b", "", Purpose::Backups, environment(&format!("{KEYS} {wrong}"))).err().unwrap();
         assert!(why.contains(wrong.split('=').next().unwrap()) && !why.contains("hunter2"), "{why}");
     }
-    let bucket = Bucket::new("b", "a b/c//", environment(KEYS)).unwrap();
+    let bucket = Bucket::new("b", "a b/c//", Purpose::Backups, environment(KEYS)).unwrap();
     assert_eq!(bucket.path("d/1.json").as_ref(), "a b/c/d/1.json");
     let answer = "<Error><Code>InvalidToken</Code><Message>Bad.</Message><Token-0>hunter2</Token-0></Error>";
     let error = BucketError::from(object_store::Error::Generic { store: "S3", source: answer.into() });

@@ -1,7 +1,12 @@
 //! Reads the text that names a place. What an env file, a crontab or a manifest has garbled would otherwise be the name of a new directory
 //! or a part of the keys, and the backup would be complete where nobody looks for it.
 
+use std::borrow::Cow;
+use std::path::Path;
+
 use ottla_protocol::text::printable;
+
+use crate::place::Purpose;
 
 /// Takes what stands before it as it is written.
 const LITERAL: &str = "/.";
@@ -11,24 +16,39 @@ const DOMAINS: [&str; 4] = [".amazonaws.com", ".googleapis.com", ".windows.net",
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Address<'a> {
-    Directory(&'a str),
+    Directory(Cow<'a, str>),
     Bucket { name: &'a str, prefix: &'a str },
 }
 
 impl Address<'_> {
     /// The error quotes nothing that may be a password.
-    pub(super) fn parse(text: &str) -> Result<Address<'_>, String> {
+    pub(super) fn parse(text: &str, purpose: Purpose) -> Result<Address<'_>, String> {
+        let usage = match purpose {
+            Purpose::Backups => "a place of backups is a directory or s3://BUCKET/PREFIX",
+            Purpose::Tiering => "a place of tiered storage is file:///DIR or s3://BUCKET/PREFIX",
+        };
         let literal = text.strip_suffix(LITERAL);
         let location = after(literal.unwrap_or(text), "s3://");
         if let Some(doubt) = doubt(text, location.is_some()).filter(|_| literal.is_none()) {
             let likely = likely(text).map(|likely| format!("; did you mean {}?", printable(&likely)));
             return Err(format!(
-                "a place of backups is a directory or s3://BUCKET/PREFIX, but this one {doubt}{} (If it is meant as it is written, \
-                 end it with {LITERAL})",
+                "{usage}, but this one {doubt}{} (If it is meant as it is written, end it with {LITERAL})",
                 likely.as_deref().unwrap_or(".")
             ));
         }
-        let Some(location) = location else { return Ok(Address::Directory(text)) };
+        let Some(location) = location else {
+            let path = match path_of_url(text) {
+                Some(path) if literal.is_none() => decoded(path).ok_or_else(|| {
+                    format!("{usage}, but this one has a % that stands for no character: write %25 for it")
+                })?,
+                path => path.unwrap_or(text).into(),
+            };
+            // A broker that is started elsewhere would find its bucket empty.
+            if purpose == Purpose::Tiering && !Path::new(&*path).is_absolute() {
+                return Err(format!("{usage}, but this one is a relative path"));
+            }
+            return Ok(Address::Directory(path));
+        };
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
             return Err("s3://BUCKET/PREFIX needs the name of a bucket; a server belongs into AWS_ENDPOINT_URL, and keys into \
@@ -37,6 +57,25 @@ impl Address<'_> {
         }
         Ok(Address::Bucket { name, prefix })
     }
+}
+
+/// Of `file:///DIR` (RFC 8089).
+fn path_of_url(text: &str) -> Option<&str> {
+    let path = after(text, "file://localhost").or_else(|| after(text, "file://"))?;
+    let rest = path.strip_prefix('/')?;
+    Some(if cfg!(windows) && rest.get(1..2) == Some(":") { rest } else { path })
+}
+
+/// Programs that make such URLs write `%20` for a blank.
+fn decoded(path: &str) -> Option<Cow<'_, str>> {
+    let mut parts = path.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok().filter(|path| !path.contains(char::is_control)).map(Cow::Owned)
 }
 
 /// Why the text can hardly be meant.
@@ -56,6 +95,13 @@ fn doubt(text: &str, is_bucket: bool) -> Option<&'static str> {
         "begins with a ~ that no shell has expanded to the home directory"
     } else if is_bucket && text.contains(['?', '#']) {
         "has options, which belong into variables such as AWS_REGION and AWS_ENDPOINT_URL"
+    } else if path_of_url(text).is_some() {
+        if !text.contains(['?', '#']) {
+            return None;
+        }
+        "has options or a comment, which a directory does not take"
+    } else if after(text, "file:").is_some() {
+        "needs three slashes, as in file:///DIR"
     } else if !is_bucket && is_remote(text) {
         "looks like another address (for another store that speaks S3, set AWS_ENDPOINT_URL)"
     } else {
@@ -103,7 +149,14 @@ fn likely(text: &str) -> Option<String> {
         Some(location) => {
             format!("s3://{}", location.trim_start_matches(['/', '\\']).split(['?', '#']).next()?)
         }
-        None => after(bare, "file://").or_else(|| after(bare, "file:")).unwrap_or(bare).to_owned(),
+        None => match after(bare, "file:") {
+            Some(path)
+                if path_of_url(bare).is_none() && !path.starts_with('.') && !path.starts_with("//.") =>
+            {
+                format!("file:///{}", path.trim_start_matches('/'))
+            }
+            _ => bare.to_owned(),
+        },
     };
     (!text.contains('@') && doubt(&likely, of_s3.is_some()).is_none()).then_some(likely)
 }
@@ -138,11 +191,13 @@ mod tests {
         ];
         let pairs = of_bucket.map(|text| (text, "s3://b/p"));
         for (text, meant) in pairs.into_iter().chain([
-            ("file:///mnt/b", "/mnt/b"),
+            ("file://mnt/b", "file:///mnt/b"),
+            ("file:/mnt/b", "file:///mnt/b"),
+            ("'file:///mnt/b'", "file:///mnt/b"),
             ("\"/mnt/b\"", "/mnt/b"),
             ("/mnt/b ", "/mnt/b"),
         ]) {
-            let why = Address::parse(text).unwrap_err();
+            let why = Address::parse(text, Purpose::Backups).unwrap_err();
             assert!(why.contains(&format!("did you mean {meant}?")), "{text}: {why}");
         }
         for text in [
@@ -168,11 +223,33 @@ mod tests {
             "\"s3://id:hunter2@b\"",
             "s3://b?key=hunter2",
             "s3://",
+            "file://./b",
+            "file://me:hunter2@host/b",
+            "file:///b?key=hunter2",
+            "file:///${DIR}",
+            "file:///5%",
+            "file:///a%00",
         ] {
-            let why = Address::parse(text).unwrap_err();
+            let why = Address::parse(text, Purpose::Backups).unwrap_err();
             assert!(!why.contains("did you mean") || why.contains("s3://b?"), "{text}: {why}");
             assert!(!why.contains("hunter2"), "{why}");
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_brokers_directory_is_a_url_or_an_absolute_path() {
+        for (text, path) in [
+            ("file:///mnt/b", "/mnt/b"),
+            ("FILE://localhost/mnt/b/", "/mnt/b/"),
+            ("file:///a%20b/%C3%A4 c", "/a b/ä c"),
+            ("file:///5%/.", "/5%/."),
+            ("/a%20b", "/a%20b"),
+        ] {
+            assert_eq!(Address::parse(text, Purpose::Tiering), Ok(Address::Directory(path.into())));
+        }
+        let why = Address::parse("bucket/prefix", Purpose::Tiering).unwrap_err();
+        assert!(why.contains("file:///DIR") && why.contains("relative"), "{why}");
     }
 
     #[test]
@@ -191,10 +268,10 @@ mod tests {
             "c$/b",
             "~/.",
         ] {
-            assert_eq!(Address::parse(text), Ok(Address::Directory(text)));
+            assert_eq!(Address::parse(text, Purpose::Backups), Ok(Address::Directory(text.into())));
         }
         for (text, prefix) in [("S3://b", ""), ("s3://b/a b/12:00/", "a b/12:00/"), ("s3://b/p?x/.", "p?x")] {
-            assert_eq!(Address::parse(text), Ok(Address::Bucket { name: "b", prefix }));
+            assert_eq!(Address::parse(text, Purpose::Backups), Ok(Address::Bucket { name: "b", prefix }));
         }
     }
 }

@@ -140,7 +140,7 @@ fn check(variables: &BTreeMap<String, String>) -> Result<(), String> {
 /// None of them sends a request.
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{KEYS, environment};
+    use super::super::server::{KEYS, environment};
     use super::*;
 
     #[test]

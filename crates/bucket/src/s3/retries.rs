@@ -1,4 +1,5 @@
 //! Repeats requests through an outage. A place that has never answered is more likely a wrong address, and is given up soon.
+//! A broker tries again by itself, and gets its error soon.
 //!
 //! object_store's own retries know no such difference, and repeat a signature that expires.
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::BucketError;
+use crate::place::Purpose;
 
 /// How long a request is repeated after it has first failed.
 const OUTAGE_MAX: Duration = Duration::from_secs(10 * 60);
@@ -21,10 +23,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const BYTES_PER_SECOND_MIN: f64 = 128.0 * 1024.0;
 /// Each try that hangs doubles those times, for slow servers and lines, up to this.
 const FACTOR_MAX: u32 = 16;
+/// A broker's tries of one request, and the time in which they begin.
+const BROKER_TRIES_MAX: u32 = 4;
+const BROKER_TRYING_MAX: Duration = Duration::from_secs(15);
+/// Gives a broker's largest object 30 s.
+const BROKER_BYTES_PER_SECOND_MIN: f64 = 820.0 * 1024.0;
 
 pub(super) struct Retries {
     tries_max: u32,
     pub silence_max: Duration,
+    pub purpose: Purpose,
     /// That of a first try: the highest that a slow answer has come with.
     factor: AtomicU32,
     has_answered: AtomicBool,
@@ -36,6 +44,7 @@ pub(super) struct Retries {
 #[derive(Clone, Copy)]
 pub(super) struct Limit {
     silence: Duration,
+    bytes_per_second: f64,
     factor: u32,
 }
 
@@ -46,7 +55,7 @@ impl Limit {
         answer: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, BucketError> {
         let limit =
-            (self.silence + Duration::from_secs_f64(sent_bytes as f64 / BYTES_PER_SECOND_MIN)) * self.factor;
+            (self.silence + Duration::from_secs_f64(sent_bytes as f64 / self.bytes_per_second)) * self.factor;
         let silent = |_| BucketError::Unanswered(format!("no answer within {} s", limit.as_secs()));
         Ok(timeout(limit, answer).await.map_err(silent)??)
     }
@@ -57,6 +66,7 @@ impl Retries {
         Self {
             tries_max,
             silence_max: SILENCE_MAX,
+            purpose: Purpose::Backups,
             factor: 1.into(),
             has_answered: false.into(),
             is_told: false.into(),
@@ -67,7 +77,37 @@ impl Retries {
     where
         F: Future<Output = Result<T, BucketError>>,
     {
-        let mut limit = Limit { silence: self.silence_max, factor: self.factor.load(Ordering::Relaxed) };
+        match self.purpose {
+            Purpose::Backups => self.run_through_outage(request).await,
+            Purpose::Tiering => self.run_briefly(request).await,
+        }
+    }
+
+    async fn run_briefly<T, F>(&self, request: impl Fn(Limit) -> F) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, BucketError>>,
+    {
+        let limit =
+            Limit { silence: self.silence_max, bytes_per_second: BROKER_BYTES_PER_SECOND_MIN, factor: 1 };
+        let (began, mut tries) = (Instant::now(), 0);
+        loop {
+            tries += 1;
+            match request(limit).await {
+                Err(BucketError::Unanswered(_) | BucketError::Busy(_))
+                    if tries < self.tries_max.min(BROKER_TRIES_MAX)
+                        && began.elapsed() < BROKER_TRYING_MAX => {}
+                outcome => return outcome,
+            }
+            sleep(PAUSE_MIN * (1 << (tries - 1))).await;
+        }
+    }
+
+    async fn run_through_outage<T, F>(&self, request: impl Fn(Limit) -> F) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, BucketError>>,
+    {
+        let factor = self.factor.load(Ordering::Relaxed);
+        let mut limit = Limit { silence: self.silence_max, bytes_per_second: BYTES_PER_SECOND_MIN, factor };
         let (mut tries, mut pause, mut first_failure) = (0, PAUSE_MIN, None);
         loop {
             let began = Instant::now();
@@ -149,6 +189,18 @@ mod tests {
         assert_eq!(outcome(&new(), Some(BucketError::Unanswered), MINUTE).await, (false, 6));
         assert_eq!(outcome(&new(), None, MINUTE).await, (false, 30));
         assert_eq!(outcome(&new(), None, Duration::from_secs(1)).await, (true, 10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_gets_through_a_short_fault_and_hears_of_a_long_one_within_half_a_minute() {
+        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(u32::MAX) };
+        assert_eq!(outcome(&retries, Some(BucketError::Busy), Duration::from_millis(500)).await, (true, 0));
+        assert_eq!(outcome(&retries, None, Duration::from_secs(1)).await, (true, 10));
+        assert_eq!(outcome(&retries, Some(BucketError::Unanswered), MINUTE).await, (false, 0));
+        assert_eq!(outcome(&retries, None, MINUTE).await, (false, 20));
+        let began = Instant::now();
+        retries.run(|limit| limit.wait::<()>(16 << 20, std::future::pending())).await.unwrap_err();
+        assert_eq!(began.elapsed().as_secs(), 29);
     }
 
     #[tokio::test(start_paused = true)]

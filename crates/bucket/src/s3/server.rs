@@ -1,0 +1,170 @@
+//! A bucket on loopback. The tests of `ottla-copy` include this file, so it imports nothing of this crate.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use tokio::net::TcpListener;
+use tokio::task::{JoinHandle, JoinSet};
+
+pub(super) const KEYS: &str =
+    "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=hunter2 AWS_ENDPOINT_URL=http://127.0.0.1:1";
+
+pub(super) fn environment(words: &str) -> impl Iterator<Item = (String, String)> {
+    let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
+}
+
+/// Sent instead of an answer. After the empty one and one that ends in `...` the connection stays open.
+type Fault = &'static str;
+
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    pub archived: BTreeSet<String>,
+    faults: VecDeque<Fault>,
+    /// Of all requests.
+    heads: Vec<String>,
+}
+
+/// Serves the bucket `b`, also when it is asked as a proxy.
+pub(crate) struct Server {
+    pub contents: Arc<Mutex<Contents>>,
+    pub url: String,
+    task: JoinHandle<()>,
+}
+
+impl Server {
+    pub(crate) async fn start(tls: Option<tokio_rustls::TlsAcceptor>) -> Server {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url =
+            format!("{}://{}", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
+        let contents = Arc::<Mutex<Contents>>::default();
+        let shared = contents.clone();
+        let task = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                let (contents, tls) = (shared.clone(), tls.clone());
+                connections.spawn(async move {
+                    match tls {
+                        Some(tls) => serve(tls.accept(stream).await?, &contents).await,
+                        None => serve(stream, &contents).await,
+                    }
+                });
+            }
+        });
+        Server { contents, url, task }
+    }
+
+    pub(crate) fn variables(&self, more: &str) -> Vec<(String, String)> {
+        environment(&format!("{KEYS} AWS_ENDPOINT_URL={} {more}", self.url)).collect()
+    }
+
+    pub(crate) fn fail(&self, fault: Fault) {
+        self.contents.lock().unwrap().faults.push_back(fault);
+    }
+
+    pub(crate) fn heads(&self) -> Vec<String> {
+        std::mem::take(&mut self.contents.lock().unwrap().heads)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    contents: &Mutex<Contents>,
+) -> std::io::Result<()> {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await? > 2 {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body).await?;
+    let response = contents.lock().unwrap().respond(head, body);
+    stream.write_all(&response).await?;
+    stream.flush().await?;
+    if response.is_empty() || response.ends_with(b"...") {
+        std::future::pending::<()>().await;
+    }
+    stream.shutdown().await
+}
+
+impl Contents {
+    fn respond(&mut self, head: String, body: Vec<u8>) -> Vec<u8> {
+        self.heads.push(head.clone());
+        if let Some(fault) = self.faults.pop_front() {
+            return fault.into();
+        }
+        let target = head.split(' ').nth(1).unwrap();
+        let url = reqwest::Url::parse("http://127.0.0.1").unwrap().join(target).unwrap();
+        let key = url.path().trim_start_matches("/b/").to_owned();
+        let query: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
+        let error = |code: &str| format!("<Error><Code>{code}</Code></Error>").into_bytes();
+        let range = head.lines().find_map(|line| line.strip_prefix("range: bytes=")?.split_once('-'));
+        let mut more = String::new();
+        let (status, body) = match (head.starts_with("PUT"), self.objects.get(&key)) {
+            _ if query.contains_key("prefix") => {
+                (200, self.page(&query["prefix"], query.get("continuation-token")))
+            }
+            _ if head.starts_with("POST") => {
+                for key in String::from_utf8(body).unwrap().split("<Key>").skip(1) {
+                    self.objects.remove(key.split('<').next().unwrap());
+                }
+                (200, b"<DeleteResult><Deleted><Key>k</Key></Deleted></DeleteResult>".to_vec())
+            }
+            // As Google's does.
+            _ if head.starts_with("DELETE") => match self.objects.remove(&key) {
+                Some(_) => (204, Vec::new()),
+                None => (404, error("NoSuchKey")),
+            },
+            (true, Some(_)) if head.contains("if-none-match") => (412, error("PreconditionFailed")),
+            (true, _) => {
+                self.objects.insert(key, body);
+                (200, Vec::new())
+            }
+            (false, _) if self.archived.contains(&key) => (403, error("InvalidObjectState")),
+            (false, Some(object)) => {
+                match range.map(|(first, last)| (first.parse().unwrap(), last.parse::<usize>().unwrap())) {
+                    None => (200, object.clone()),
+                    Some((first, _)) if first >= object.len() => (416, error("InvalidRange")),
+                    Some((first, last)) => {
+                        let last = last.min(object.len() - 1);
+                        more = format!("content-range: bytes {first}-{last}/{}\r\n", object.len());
+                        (206, object[first..=last].to_vec())
+                    }
+                }
+            }
+            (false, None) => (404, error("NoSuchKey")),
+        };
+        let head = format!(
+            "HTTP/1.1 {status} X\r\nconnection: close\r\n{more}etag: \"1\"\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        [head.into_bytes(), body].concat()
+    }
+
+    /// Has one object or directory.
+    fn page(&self, prefix: &str, after: Option<&String>) -> Vec<u8> {
+        let found = self.objects.iter().find(|(key, _)| key.starts_with(prefix) && Some(*key) > after);
+        let entry = found.map(|(key, object)| {
+            if let Some((directory, _)) = key[prefix.len()..].split_once('/') {
+                return format!(
+                    "<CommonPrefixes><Prefix>{prefix}{directory}/</Prefix></CommonPrefixes>\
+                     <NextContinuationToken>{prefix}{directory}/~</NextContinuationToken>"
+                );
+            }
+            format!(
+                "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>2026-01-31T12:00:00Z</LastModified></Contents>\
+                 <NextContinuationToken>{key}</NextContinuationToken>",
+                object.len()
+            )
+        });
+        format!("<ListBucketResult>{}</ListBucketResult>", entry.unwrap_or_default()).into_bytes()
+    }
+}
