@@ -27,7 +27,7 @@ const OF_COPY: [&str; 9] =
   ottla backup /mnt/backups/ottla --list
   ottla backup /mnt/backups/ottla --verify")]
 pub struct BackupArgs {
-    /// A directory, or s3://BUCKET/PREFIX
+    /// A directory, file:///DIR or s3://BUCKET/PREFIX
     place: String,
     /// Lists the backups that are there; needs no cluster
     #[arg(long, conflicts_with = "verify", conflicts_with_all = OF_COPY)]
