@@ -1,11 +1,12 @@
-//! Reads files: segments, indexes, snapshots, checkpoints and recordings. Ottla's and Kafka's have the same formats,
-//! except for the entries of the metadata log.
+//! Reads files: segments, indexes, snapshots, checkpoints, recordings and those of tiered topics.
+//! Ottla's and Kafka's have the same formats, except for the entries of the metadata log and for tiered topics.
 
 mod indexes;
 mod producers;
 mod recording;
 mod segment;
 mod text_files;
+mod tiered;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,6 +39,14 @@ pub enum FileKind {
     Json,
     /// Frames of recorded sessions.
     Recording,
+    /// Batches of a tiered partition, with their index.
+    TieredObject,
+    /// The objects of a tiered partition.
+    TieredManifest,
+    /// Older objects of a manifest.
+    TieredPage,
+    /// The name and the settings of a tiered topic.
+    TieredTopic,
 }
 
 /// Why a file cannot be shown.
@@ -81,7 +90,7 @@ pub struct FileOptions {
 }
 
 impl FileKind {
-    const NAMES: [(&'static str, Self); 13] = [
+    const NAMES: [(&'static str, Self); 17] = [
         ("segment", Self::Segment(Contents::Data)),
         ("offsets", Self::Segment(Contents::Offsets)),
         ("transactions", Self::Segment(Contents::Transactions)),
@@ -95,6 +104,10 @@ impl FileKind {
         ("checkpoint", Self::Checkpoint),
         ("properties", Self::Properties),
         ("frames", Self::Recording),
+        ("object", Self::TieredObject),
+        ("manifest", Self::TieredManifest),
+        ("page", Self::TieredPage),
+        ("topic", Self::TieredTopic),
     ];
 
     /// The type of the file at `path`, derived from its name and that of its directory.
@@ -108,6 +121,7 @@ impl FileKind {
             .unwrap_or(name);
         match name {
             "partition.metadata" => return Some(Self::Properties),
+            "topic.json" => return Some(Self::TieredTopic),
             "quorum-state" | ".kafka_cleanshutdown" => return Some(Self::Json),
             name if name.ends_with("-checkpoint") => return Some(Self::Checkpoint),
             _ => {}
@@ -121,6 +135,9 @@ impl FileKind {
             "snapshot" => Self::ProducerSnapshot,
             "properties" => Self::Properties,
             "frames" => Self::Recording,
+            "object" => Self::TieredObject,
+            "manifest" => Self::TieredManifest,
+            "page" => Self::TieredPage,
             // Damaged data that recovery has removed from a segment.
             kept if kept.starts_with("damaged-") => Self::Segment(Contents::of(path)),
             _ => return None,
@@ -167,18 +184,26 @@ pub fn show(path: &Path, options: &FileOptions, printer: &mut Printer) -> Result
         FileKind::Properties => text_files::properties(path, options.show_secrets, printer),
         FileKind::Json => text_files::json(path, printer),
         FileKind::Recording => recording::show(path, options, printer),
+        FileKind::TieredObject => tiered::object(path, printer),
+        FileKind::TieredManifest => tiered::manifest(path, printer),
+        FileKind::TieredPage => tiered::page(path, printer),
+        FileKind::TieredTopic => tiered::topic(path, options.show_secrets, printer),
     });
     shown.map_err(unreadable)
 }
 
 /// Reads a small file completely.
 fn read_small(path: &Path, printer: &mut Printer) -> io::Result<bytes::Bytes> {
+    let bytes = read_whole(path, crate::limits::SMALL_FILE_BYTES_MAX)?;
+    printer.progress(bytes.len());
+    Ok(bytes)
+}
+
+fn read_whole(path: &Path, bytes_max: u64) -> io::Result<bytes::Bytes> {
     let size = std::fs::metadata(path)?.len();
-    if size > crate::limits::SMALL_FILE_BYTES_MAX {
+    if size > bytes_max {
         let why = format!("{size} bytes are too many for a file of its kind: say with --as what it is");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
-    let bytes = std::fs::read(path)?;
-    printer.progress(bytes.len());
-    Ok(bytes.into())
+    Ok(std::fs::read(path)?.into())
 }

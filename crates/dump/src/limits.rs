@@ -10,6 +10,8 @@ pub const NESTING_MAX: usize = 4;
 pub const DECOMPRESSED_BYTES_MAX: u64 = 128 << 20;
 /// Maximum size of a batch in a file.
 pub const BATCH_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of a tiered object, which may be one batch and its footer.
+pub const OBJECT_BYTES_MAX: u64 = BATCH_BYTES_MAX as u64 + SMALL_FILE_BYTES_MAX;
 /// Maximum number of bytes shown of data that could not be decoded.
 pub const REST_BYTES_MAX: usize = 4 << 10;
 /// Maximum number of requests per connection that wait for a response; the oldest are dropped.

@@ -108,7 +108,7 @@ pub struct FileArgs {
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// What the files contain, if their names do not tell: segment, offsets, transactions, share-state, metadata, metadata-snapshot,
-    /// index, timeindex, txnindex, snapshot, checkpoint, properties, frames
+    /// index, timeindex, txnindex, snapshot, checkpoint, properties, frames; of a tiered topic: object, manifest, page, topic
     #[arg(long = "as", value_name = "KIND")]
     pub kind: Option<String>,
     /// How they are shown.

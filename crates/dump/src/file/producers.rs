@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 
+use bytes::Bytes;
 use nom::bytes::complete::tag;
 use nom::number::complete::{be_i16, be_i32, be_i64, be_u8, be_u32};
 use nom::{IResult, Parser};
@@ -21,24 +22,27 @@ const EARLIER_BYTES: usize = 24;
 
 /// Shows a snapshot, with one line per producer.
 pub(super) fn show(path: &Path, printer: &mut Printer) -> io::Result<bool> {
-    let bytes = read_small(path, printer)?;
-    let source = Source { bytes: &bytes, at: 0 };
-    let head: IResult<&[u8], (i16, u32, i32)> = (be_i16, be_u32, be_i32).parse(&bytes);
+    show_bytes(&read_small(path, printer)?, printer)
+}
+
+pub(super) fn show_bytes(bytes: &Bytes, printer: &mut Printer) -> io::Result<bool> {
+    let source = Source { bytes, at: 0 };
+    let head: IResult<&[u8], (i16, u32, i32)> = (be_i16, be_u32, be_i32).parse(bytes);
     let Ok((_, (version, crc, count))) = head else {
-        printer.failure(0, "fewer bytes than a head has", &bytes)?;
+        printer.failure(0, "fewer bytes than a head has", bytes)?;
         return Ok(false);
     };
     let computed = crc_fast::crc32_iscsi(&bytes[CRC_FROM..]);
     printer.title(&format!("version {version}, {count} producers, checksum {crc}"))?;
     if version != 1 || computed != crc {
         let why = format!("version {version} (1 is known), checksum {crc} stored and {computed} computed");
-        printer.failure(0, &why, &bytes)?;
+        printer.failure(0, &why, bytes)?;
         return Ok(false);
     }
     let whole = bytes[HEAD_BYTES..].chunks_exact(ENTRY_BYTES);
     let entries: Vec<_> = whole.take(usize::try_from(count).unwrap_or(0)).collect();
     let end = HEAD_BYTES + entries.len() * ENTRY_BYTES;
-    let mut earlier = earlier(&bytes, end, entries.len());
+    let mut earlier = earlier(bytes, end, entries.len());
     for (index, entry) in entries.iter().enumerate() {
         let at = HEAD_BYTES + index * ENTRY_BYTES;
         let Ok((_, mut parts)) = producer(entry, at) else { break };

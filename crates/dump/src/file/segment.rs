@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_protocol::records::HEADER_BYTES;
+use ottla_tier::Aborted;
 
 use crate::batch::{Batch, Header, Record, header};
 use crate::contents::Contents;
@@ -78,9 +79,9 @@ fn read_exact_at(mut file: &File, bytes: &mut [u8], position: u64) -> io::Result
 }
 
 impl Segment {
-    fn open(path: &Path) -> io::Result<Self> {
+    fn open(path: &Path, end: usize) -> io::Result<Self> {
         let mut segment = Self { file: File::open(path)?, size: 0, at: 0 };
-        segment.size = segment.len()?;
+        segment.size = segment.len()?.min(end);
         Ok(segment)
     }
 
@@ -142,11 +143,15 @@ impl Segment {
 /// The outcomes of transactions as far as the file contains them: by producer, the offsets of markers and whether they
 /// commit.
 #[derive(Default)]
-struct TransactionOutcomes(BTreeMap<i64, Vec<(i64, bool)>>);
+struct TransactionOutcomes<'a> {
+    markers: BTreeMap<i64, Vec<(i64, bool)>>,
+    /// From the footer of a tiered object, in which all other transactions are committed.
+    aborted: Option<&'a [Aborted]>,
+}
 
-impl TransactionOutcomes {
-    fn read(path: &Path) -> io::Result<Self> {
-        let mut segment = Segment::open(path)?;
+impl TransactionOutcomes<'_> {
+    fn read(path: &Path, end: usize) -> io::Result<Self> {
+        let mut segment = Segment::open(path, end)?;
         let mut outcomes = Self::default();
         while let Some(header) = segment.next_header()? {
             let Some(size) = header.size_bytes() else { break };
@@ -163,7 +168,7 @@ impl TransactionOutcomes {
         let Ok(batch) = Batch::parse(bytes, at, &mut DECOMPRESSED_BYTES_MAX.clone()) else { return };
         for record in batch.records().map_while(Result::ok) {
             let Some([_, _, 0, number @ (0 | 1)]) = record.key.as_deref() else { continue };
-            let markers = self.0.entry(batch.header.producer_id).or_default();
+            let markers = self.markers.entry(batch.header.producer_id).or_default();
             markers.push((record.offset, *number == 1));
         }
     }
@@ -172,7 +177,14 @@ impl TransactionOutcomes {
         if !header.attributes.is_transactional() {
             return Some(true);
         }
-        let markers = self.0.get(&header.producer_id)?;
+        if let Some(aborted) = self.aborted {
+            let has_it = |it: &Aborted| {
+                it.producer_id.0 == header.producer_id
+                    && (it.first_offset.0..=it.last_offset.0).contains(&offset)
+            };
+            return Some(!aborted.iter().any(has_it));
+        }
+        let markers = self.markers.get(&header.producer_id)?;
         let next = markers.partition_point(|(marker, _)| *marker < offset);
         markers.get(next).map(|(_, commits)| *commits)
     }
@@ -185,8 +197,20 @@ pub(super) fn show(
     show_secrets: bool,
     printer: &mut Printer,
 ) -> io::Result<bool> {
-    let outcomes = TransactionOutcomes::read(path)?;
-    let mut segment = Segment::open(path)?;
+    show_start(path, usize::MAX, None, contents, show_secrets, printer)
+}
+
+/// Shows the batches that a file has before the position `end`.
+pub(super) fn show_start(
+    path: &Path,
+    end: usize,
+    aborted: Option<&[Aborted]>,
+    contents: Contents,
+    show_secrets: bool,
+    printer: &mut Printer,
+) -> io::Result<bool> {
+    let outcomes = TransactionOutcomes { aborted, ..TransactionOutcomes::read(path, end)? };
+    let mut segment = Segment::open(path, end)?;
     let mut is_whole = true;
     loop {
         let at = segment.at;
@@ -219,7 +243,7 @@ fn show_batch(
     batch: &Batch,
     bytes: &Bytes,
     contents: Contents,
-    outcomes: &TransactionOutcomes,
+    outcomes: &TransactionOutcomes<'_>,
     show_secrets: bool,
     printer: &mut Printer,
 ) -> io::Result<bool> {
@@ -269,7 +293,7 @@ mod tests {
         file.as_file().write_all_at(&batch, 0)?;
         // Filler, which ends in the middle of the next batch.
         file.as_file().write_all_at(&[0xD6; 70], batch.len() as u64)?;
-        let mut segment = Segment::open(file.path())?;
+        let mut segment = Segment::open(file.path(), usize::MAX)?;
         assert!(matches!(segment.next()?, SegmentItem::Batch(bytes) if bytes == batch));
         segment.at = batch.len();
         assert!(matches!(segment.next()?, SegmentItem::Blank(70)));

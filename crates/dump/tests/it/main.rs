@@ -14,8 +14,13 @@ mod sessions;
 mod support;
 mod tables;
 mod texts;
+mod tiered;
 mod transactions;
 
 #[path = "../../../protocol/tests/codec/filler.rs"]
 #[allow(dead_code, reason = "the codec's tests use more of it")]
 mod filler;
+#[path = "../../../../fuzz/bodies/tiered_file.rs"]
+mod fuzz_body;
+#[path = "../../../../fuzz/replay.rs"]
+mod replay;
