@@ -229,6 +229,8 @@ tests:
       - {series: 'ottla_remote_errors_total{instance="b1", operation="read"}', values: "0+3x30"}
       - {series: 'ottla_remote_errors_total{instance="b2", operation="write"}', values: "0x10 1x20"}
       - {series: 'ottla_remote_partitions_failing{instance="b3"}', values: "1x30"}
+      - {series: 'ottla_remote_read_failures_total{instance="b2", cause="missing"}', values: "0x10 1x20"}
+      - {series: 'ottla_remote_read_failures_total{instance="b4", cause="damaged"}', values: "0+30x30"}
       - {series: 'ottla_remote_partitions_held{instance="b1"}', values: "2x30"}
       - {series: 'ottla_partition_transaction_oldest_open_seconds{instance="b1"}', values: "0+60x30"}
       - {series: 'ottla_remote_partitions_held{instance="b2"}', values: "1x30"}
@@ -242,6 +244,8 @@ tests:
             exp_annotations: {summary: "b1 keeps failing to use the bucket of tiered storage"}
           - exp_labels: {severity: warning, instance: b3}
             exp_annotations: {summary: "b3 keeps failing to use the bucket of tiered storage"}
+          - exp_labels: {severity: warning, instance: b4}
+            exp_annotations: {summary: "b4 keeps failing to use the bucket of tiered storage"}
       - eval_time: 25m
         alertname: OttlaUploadsHeldByTransaction
         exp_alerts:

@@ -150,6 +150,7 @@ groups:
         expr: >-
           max by (instance) (ottla_remote_partitions_failing) > 0
           or sum by (instance) (increase(ottla_remote_errors_total[5m])) > 0
+          or sum by (instance) (increase(ottla_remote_read_failures_total[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
