@@ -127,7 +127,7 @@ impl Bucket {
     pub(crate) async fn write(&self, name: &str, contents: Bytes) -> Result<(), BucketError> {
         let (path, contents) = (&self.path(name), &contents);
         let put = |limit: Limit| limit.wait(contents.len(), self.store.put(path, contents.clone().into()));
-        self.retries.run(put).await.map(drop)
+        self.retries.run_upload(contents.len(), put).await.map(drop)
     }
 
     /// Creates an empty object, and tells whether it is new. Of several who try at once, it is for at most one: who has lost the answer

@@ -26,14 +26,14 @@ const FACTOR_MAX: u32 = 16;
 /// A broker's tries of one request, and the time in which they begin.
 const BROKER_TRIES_MAX: u32 = 4;
 const BROKER_TRYING_MAX: Duration = Duration::from_secs(15);
-/// Gives a broker's largest object 30 s.
+/// Gives a broker's largest object 30 s at first.
 const BROKER_BYTES_PER_SECOND_MIN: f64 = 820.0 * 1024.0;
 
 pub(super) struct Retries {
     tries_max: u32,
     pub silence_max: Duration,
     pub purpose: Purpose,
-    /// That of a first try: the highest that a slow answer has come with.
+    /// That of a first try: the highest that a slow answer has come with. A broker's is only for the rate of uploads.
     factor: AtomicU32,
     has_answered: AtomicBool,
     /// Whether the present outage is in the log.
@@ -83,12 +83,38 @@ impl Retries {
         }
     }
 
+    /// A broker does not repeat a long upload here. So the next one gets more time, until one shows that the line is fast.
+    pub(super) async fn run_upload<T, F>(
+        &self,
+        bytes: usize,
+        request: impl Fn(Limit) -> F,
+    ) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, BucketError>>,
+    {
+        let (began, factor) = (Instant::now(), self.factor.load(Ordering::Relaxed));
+        let outcome = self.run(request).await;
+        if matches!(self.purpose, Purpose::Tiering) {
+            let took = began.elapsed();
+            match outcome {
+                Err(BucketError::Unanswered(_)) if took >= self.silence_max => {
+                    self.factor.fetch_max((factor * 2).min(FACTOR_MAX), Ordering::Relaxed);
+                }
+                Ok(_) if bytes as f64 > took.as_secs_f64() * BROKER_BYTES_PER_SECOND_MIN => {
+                    self.factor.store(1, Ordering::Relaxed);
+                }
+                _ => {}
+            }
+        }
+        outcome
+    }
+
     async fn run_briefly<T, F>(&self, request: impl Fn(Limit) -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, BucketError>>,
     {
-        let limit =
-            Limit { silence: self.silence_max, bytes_per_second: BROKER_BYTES_PER_SECOND_MIN, factor: 1 };
+        let bytes_per_second = BROKER_BYTES_PER_SECOND_MIN / f64::from(self.factor.load(Ordering::Relaxed));
+        let limit = Limit { silence: self.silence_max, bytes_per_second, factor: 1 };
         let (began, mut tries) = (Instant::now(), 0);
         loop {
             tries += 1;
@@ -201,6 +227,20 @@ mod tests {
         let began = Instant::now();
         retries.run(|limit| limit.wait::<()>(16 << 20, std::future::pending())).await.unwrap_err();
         assert_eq!(began.elapsed().as_secs(), 29);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_gets_its_uploads_through_a_slow_line_and_is_impatient_again_on_a_fast_one() {
+        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(u32::MAX) };
+        let mut outcomes = Vec::new();
+        for seconds in [80, 80, 80, 80, 1, 80] {
+            let sent = || async move {
+                sleep(Duration::from_secs(seconds)).await;
+                Ok(())
+            };
+            outcomes.push(retries.run_upload(16 << 20, |limit| limit.wait(16 << 20, sent())).await.is_ok());
+        }
+        assert_eq!(outcomes, [false, false, true, true, true, false]);
     }
 
     #[tokio::test(start_paused = true)]
