@@ -25,6 +25,8 @@ pub struct Successor {
     /// Full names of what is needless once the manifest is committed: dropped objects, replaced pages and the old manifest.
     pub garbage: Vec<String>,
     pub has_dropped: bool,
+    /// Whether a lost page was dropped, whose objects only a listing finds.
+    pub has_unnamed_garbage: bool,
 }
 
 /// A page of the next manifest.
@@ -59,7 +61,7 @@ impl Manifest {
             garbage.extend(dropped.map(|entry| path.object(&entry)));
         };
 
-        let (mut pages, mut has_dropped) = (Vec::new(), false);
+        let (mut pages, mut has_unnamed_garbage) = (Vec::new(), false);
         for (index, part) in self.parts.iter().enumerate() {
             if part.page.is_none() {
                 break;
@@ -71,7 +73,7 @@ impl Manifest {
             let mut entries = match self.entries(store, path, index).await {
                 // A lost page must not stop retention. It goes with its last object, and a sweep finds them by listing.
                 Err(TierError::Missing(_) | TierError::Damaged { .. }) => {
-                    has_dropped |= part.end <= log_start;
+                    has_unnamed_garbage |= part.end <= log_start;
                     pages.extend((part.end > log_start).then(|| Page::Kept(Box::new(*part))));
                     continue;
                 }
@@ -83,7 +85,7 @@ impl Manifest {
             }
         }
         drop_old(&mut inline);
-        has_dropped |= !garbage.is_empty();
+        let has_dropped = has_unnamed_garbage || !garbage.is_empty();
 
         if inline.len() > INLINE_ENTRIES_MAX {
             let mut older = reopen_last(store, path, &mut pages).await?;
@@ -116,7 +118,7 @@ impl Manifest {
         let epochs = epochs_from(log_start.min(end), epochs.copied());
         let manifest = Self { stamp, log_start, end, epochs, parts, inline: inline.into() };
         sealed::write(store, &path.manifest(stamp), manifest.encode()).await?;
-        Ok(Successor { manifest, garbage, has_dropped })
+        Ok(Successor { manifest, garbage, has_dropped, has_unnamed_garbage })
     }
 }
 

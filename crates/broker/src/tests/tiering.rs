@@ -41,7 +41,7 @@ async fn uploaded(broker: &TestBroker, topic: &str, count: u8) {
 }
 
 async fn explained(broker: &TestBroker) -> ExplainBrokerResponse {
-    let request = ExplainBrokerRequest { include_budgets: true, ..Default::default() };
+    let request = ExplainBrokerRequest { check_remote_storage: true, ..Default::default() };
     broker.client.call(&request, 0).await.unwrap()
 }
 
@@ -198,15 +198,26 @@ async fn idle_partitions_cause_no_request_and_a_changed_topic_one() {
     broker.produce("small", batch(1), -1).await;
     broker.configure("empty", "retention.ms", "77777777").await;
     broker.configure("t", "retention.ms", "77777777").await;
-    let is_described = |(path, _): &(std::path::PathBuf, u64)| {
-        path.ends_with("topic.json") && std::fs::read_to_string(path).unwrap().contains("77777777")
+    let describes = |text: &str| {
+        let mut descriptions = bucket.files().into_iter().filter(|(path, _)| path.ends_with("topic.json"));
+        descriptions.any(|(path, _)| std::fs::read_to_string(path).unwrap().contains(text))
     };
-    until("the description is written", || async { bucket.files().iter().any(is_described) }).await;
+    until("the description is written", || async { describes("77777777") }).await;
     assert_eq!(broker.bucket_requests(EVERYTHING), requests + 1);
     let state = broker.broker.state();
     let empty = state.partitions.partition_by_name(&state.image(), "empty", 0).unwrap();
     assert!(state.partitions.logs.directory_of(empty.key()).is_none());
     drop(empty);
+
+    broker.bucket_faults().fail(EVERYTHING);
+    broker.configure("t", "retention.ms", "88888888").await;
+    let files = broker.files.clone();
+    broker.stop().await;
+    let broker = bucket.broker(&files, &[]).await;
+    until("the change is made up for", || async { describes("88888888") }).await;
+    uploaded(&broker, "other", 1).await;
+    until("it has looked for garbage", || async { broker.bucket_requests(&[Operation::List]) > 0 }).await;
+    assert_eq!(broker.bucket_requests(&[Operation::List]), 1, "only where it has uploaded");
     broker.stop().await;
 }
 
@@ -243,11 +254,14 @@ async fn a_broker_starts_without_a_usable_bucket_and_says_so() {
     broker.stop().await;
 
     let (file, _) = bucket.files().remove(0);
-    let place = format!("ottla.remote.storage=file://{}", file.display());
-    let settings = ["log.dirs=/data", "remote.log.storage.system.enable=true", &place];
-    let broker = TestBroker::start_with(&files, &settings).await;
-    assert!(explained(&broker).await.remote_storage_problem.is_some());
-    broker.stop().await;
+    for (wrong, is_empty) in [(file, false), (bucket.path().join("mistyped"), true)] {
+        let place = format!("ottla.remote.storage=file://{}", wrong.display());
+        let settings = ["log.dirs=/data", "remote.log.storage.system.enable=true", &place];
+        let broker = TestBroker::start_with(&files, &settings).await;
+        let problem = explained(&broker).await.remote_storage_problem.unwrap();
+        assert_eq!(problem.contains("does not have what was uploaded"), is_empty, "{problem}");
+        broker.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

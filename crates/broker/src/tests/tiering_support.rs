@@ -96,7 +96,7 @@ impl TestBucket {
         let settings = settings.iter().map(String::as_str).chain(["log.dirs=/data"]);
         let settings: Vec<&str> = settings.chain(overrides.iter().copied()).collect();
         let broker = TestBroker::start_with(files, &settings).await;
-        assert_eq!(broker.remote().problem().await, None);
+        assert_eq!(broker.remote().problem(&broker.broker.state().partitions).await, None);
         broker
     }
 

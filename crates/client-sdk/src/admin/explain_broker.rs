@@ -260,8 +260,7 @@ impl Admin {
     /// # Errors
     /// As for [`Admin::broker_version`]; [`Error::Refused`] without Describe on the cluster.
     pub async fn check_remote_storage(&self, broker: i32) -> Result<RemoteStorage, Error> {
-        // A broker tries its bucket when it is asked for its budgets.
-        let request = ExplainBrokerRequest { include_budgets: true, ..Default::default() };
+        let request = ExplainBrokerRequest { check_remote_storage: true, ..Default::default() };
         let (response, _) = self.client.call_broker(broker, &request, EXPLAIN_BROKER_VERSIONS).await?;
         judge(&response)?;
         let text = |text: Option<Str>| text.map(|text| text.to_string());

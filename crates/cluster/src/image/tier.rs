@@ -37,6 +37,8 @@ pub struct Uploaded {
     pub end_epoch: LeaderEpoch,
     /// Of the batches in all objects.
     pub bytes: u64,
+    /// The highest in all objects, also of records below the log start; -1 if there is none.
+    pub max_timestamp: i64,
     /// Where the oldest object ends.
     pub oldest_end: Offset,
     /// The time from which the oldest object's retention counts.
@@ -66,6 +68,7 @@ impl PartitionTier {
             end_offset: uploaded.end.0,
             end_epoch: uploaded.end_epoch.0,
             bytes: uploaded.bytes.cast_signed(),
+            max_timestamp: uploaded.max_timestamp,
             oldest_end_offset: uploaded.oldest_end.0,
             oldest_timestamp_ms: uploaded.oldest_ms,
             oldest_bytes: uploaded.oldest_bytes.cast_signed(),
@@ -88,6 +91,7 @@ impl From<&CommittedManifest> for Uploaded {
             end: Offset(manifest.end_offset),
             end_epoch: LeaderEpoch(manifest.end_epoch),
             bytes: manifest.bytes.cast_unsigned(),
+            max_timestamp: manifest.max_timestamp,
             oldest_end: Offset(manifest.oldest_end_offset),
             oldest_ms: manifest.oldest_timestamp_ms,
             oldest_bytes: manifest.oldest_bytes.cast_unsigned(),

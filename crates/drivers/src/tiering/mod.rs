@@ -42,6 +42,9 @@ pub trait Host: Send + Sync {
     /// A random number, so that no two writes have one name.
     fn nonce(&self) -> i64;
 
+    /// Tells the operator at once, since the round may fail or be dropped later.
+    fn warn(&self, job: &Job, what: &str);
+
     /// Runs what may wait for the disk.
     fn blocking<T: Send + 'static>(
         &self,
@@ -92,8 +95,6 @@ pub struct Round {
     pub has_moved_start: bool,
     /// Whether another round is due at once.
     pub has_more: bool,
-    /// What an operator should know.
-    pub notes: Vec<String>,
 }
 
 /// Why a round has ended early. The next one goes on from there.
@@ -114,3 +115,6 @@ pub enum UpkeepError {
 pub fn manifest_stamp(uploaded: &Uploaded) -> Stamp {
     Stamp { revision: uploaded.revision, epoch: uploaded.epoch, nonce: uploaded.nonce }
 }
+
+#[cfg(test)]
+mod tests;

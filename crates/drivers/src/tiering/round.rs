@@ -10,6 +10,7 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_tier::{Added, Ending, Manifest, Stamp, TierError};
 
+use super::sweep::Earlier;
 use super::{Host, Job, Round, Upkeep, UpkeepError, due, manifest_stamp};
 
 /// A round under way.
@@ -65,7 +66,7 @@ impl<H: Host> Running<'_, H> {
             Some(end) if self.upload(epoch, end).await? => self.done.has_more = upload_end(self).is_some(),
             _ if due::is_manifest_outdated(&self.view) => {
                 let manifest = self.manifest().await?;
-                self.commit(epoch, &manifest, &[]).await?;
+                self.commit(epoch, &manifest, &[], None).await?;
             }
             _ => {}
         }
@@ -98,12 +99,13 @@ impl<H: Host> Running<'_, H> {
                 self.adopt_newest(epoch).await?;
             }
             Some(uploaded) if self.upkeep.has_unexplained_gap(view) => {
-                if !self.adopt_newest(epoch).await? {
+                let is_filled = self.adopt_newest(epoch).await?;
+                if !is_filled {
                     self.upkeep.known_gap = Some((epoch, uploaded.revision));
                     let note = format!(
                         "offsets {start} to {local_start} are neither on this disk nor in the bucket"
                     );
-                    self.done.notes.push(note);
+                    self.host.warn(self.job, &note);
                 }
             }
             Some(_)
@@ -127,9 +129,11 @@ impl<H: Host> Running<'_, H> {
 
     /// Commits the bucket's newest manifest, if that is ahead of the metadata.
     async fn adopt_newest(&mut self, epoch: LeaderEpoch) -> Result<bool, UpkeepError> {
-        let known = self.view.tier.uploaded;
-        let is_ahead = |newest: &Manifest| {
-            known.is_none_or(|known| newest.stamp.revision > known.revision && newest.end() >= known.end)
+        let (known, local_start) = (self.view.tier.uploaded, self.view.local_start);
+        let is_ahead = |newest: &Manifest| match known {
+            Some(known) => newest.stamp.revision > known.revision && newest.end() >= known.end,
+            // Otherwise it has nothing that has left the disk, and may be a dead leader's attempt.
+            None => newest.log_start < local_start,
         };
         let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
         let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
@@ -138,9 +142,10 @@ impl<H: Host> Running<'_, H> {
         // records would soon have the highest revision, and a restore would take them.
         self.propose(epoch, &newest, true).await?;
         let end = newest.end();
-        self.done
-            .notes
-            .push(format!("the bucket is ahead of the metadata: took its records up to offset {end}"));
+        self.host.warn(
+            self.job,
+            &format!("the bucket is ahead of the metadata: took its records up to offset {end}"),
+        );
         Ok(true)
     }
 
@@ -157,7 +162,7 @@ impl<H: Host> Running<'_, H> {
         });
         restarted.await?;
         self.done.has_moved_start = true;
-        self.done.notes.push(format!(
+        self.host.warn(self.job, &format!(
             "the local log, which ended at offset {local_end}, did not continue what is uploaded: it begins anew at {end}"
         ));
         self.look_again(epoch).await
@@ -171,11 +176,16 @@ impl<H: Host> Running<'_, H> {
         let (mut expiry, mut takes_all) = (due::expiry(&self.view, settings, now_ms), true);
         if due::oldest_object(&self.view).is_some() {
             let manifest = self.manifest().await?;
-            for part in 0..manifest.parts().len() {
-                let objects = manifest.entries(self.host.store(), &self.job.path, part).await?;
-                takes_all = objects
-                    .iter()
-                    .all(|it| expiry.takes(Extent { end: it.end, bytes: it.bytes, newest_ms: it.newest_ms }));
+            for (index, part) in manifest.parts().iter().enumerate() {
+                takes_all = match manifest.entries(self.host.store(), &self.job.path, index).await {
+                    // A lost page must not stop retention and uploads. Its objects go together.
+                    Err(TierError::Missing(_) | TierError::Damaged { .. }) => {
+                        expiry.takes(Extent { end: part.end, bytes: part.bytes, newest_ms: part.newest_ms })
+                    }
+                    objects => objects?.iter().all(|it| {
+                        expiry.takes(Extent { end: it.end, bytes: it.bytes, newest_ms: it.newest_ms })
+                    }),
+                };
                 if !takes_all {
                     break;
                 }
@@ -197,6 +207,7 @@ impl<H: Host> Running<'_, H> {
         epoch: LeaderEpoch,
         manifest: &Manifest,
         added: &[Added],
+        before_objects: Option<Earlier>,
     ) -> Result<(), UpkeepError> {
         let (tier, settings) = (self.view.tier, &self.job.settings);
         let stamp = Stamp { revision: manifest.stamp.revision + 1, epoch, nonce: self.host.nonce() };
@@ -206,7 +217,11 @@ impl<H: Host> Running<'_, H> {
         let next = manifest.successor(self.host.store(), &self.job.path, stamp, start, added).await?;
         let has_garbage = next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage);
         self.propose(epoch, &next.manifest, has_garbage).await?;
-        self.upkeep.sweeps.end_writing(earlier);
+        self.upkeep.sweeps.end_writing(before_objects.unwrap_or(earlier));
+        self.upkeep.sweeps.committed_in = Some(epoch);
+        if next.has_unnamed_garbage {
+            self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
+        }
         self.upkeep.sweeps.add_garbage(next.garbage, settings, self.host.now_ms());
         self.manifest = Some(Arc::new(next.manifest));
         Ok(())
@@ -228,6 +243,7 @@ impl<H: Host> Running<'_, H> {
             end: manifest.end(),
             end_epoch: manifest.end_epoch(),
             bytes: manifest.bytes(),
+            max_timestamp: manifest.max_timestamp(),
             oldest_end: oldest.map_or(start, |oldest| oldest.end),
             oldest_ms: oldest.map_or(0, |oldest| oldest.newest_ms),
             oldest_bytes: oldest.map_or(0, |oldest| oldest.bytes),

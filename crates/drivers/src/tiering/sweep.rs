@@ -22,6 +22,8 @@ pub(super) struct Sweeps {
     litter: Option<Litter>,
     /// The leadership in which a listing has found what earlier ones have left, and whether that was after its first commit.
     listed_in: Option<(LeaderEpoch, bool)>,
+    /// The leadership of the last commit. The metadata cannot tell: a lone broker keeps its epochs when it restarts.
+    pub(super) committed_in: Option<LeaderEpoch>,
 }
 
 /// Files may have been left behind, up to this revision.
@@ -34,7 +36,10 @@ struct Litter {
 
 impl Sweeps {
     pub(super) fn is_blank(&self) -> bool {
-        self.garbage.is_empty() && self.litter.is_none() && self.listed_in.is_none()
+        self.garbage.is_empty()
+            && self.litter.is_none()
+            && self.listed_in.is_none()
+            && self.committed_in.is_none()
     }
 
     pub(super) fn is_due(&self, view: &TierView, now_ms: i64) -> bool {
@@ -45,9 +50,14 @@ impl Sweeps {
     pub(super) fn needs_listing(&self, view: &TierView, now_ms: i64) -> bool {
         let Some(uploaded) = view.tier.uploaded else { return false };
         // The first commit of a leadership turns what earlier ones have begun into garbage.
-        let may_inherit = |led| uploaded.has_garbage || uploaded.epoch == led;
-        let is_inherited = view.led.is_some_and(may_inherit) && phase(view) != self.listed_in;
+        let may_inherit = |led| uploaded.has_garbage || self.committed_in == Some(led);
+        let is_inherited = view.led.is_some_and(may_inherit) && self.phase(view) != self.listed_in;
         is_inherited || self.is_litter_due(uploaded.revision, now_ms)
+    }
+
+    /// The leadership, and whether it has committed a manifest.
+    fn phase(&self, view: &TierView) -> Option<(LeaderEpoch, bool)> {
+        view.led.map(|led| (led, self.committed_in == Some(led)))
     }
 
     fn is_litter_due(&self, revision: i64, now_ms: i64) -> bool {
@@ -57,7 +67,7 @@ impl Sweeps {
     /// The revision of which a leader can tell the controller that all dropped objects are gone.
     fn swept_revision(&self, view: &TierView) -> Option<i64> {
         let uploaded = view.tier.uploaded.filter(|uploaded| uploaded.has_garbage)?;
-        let knows_all = view.led.is_some() && phase(view) == self.listed_in && self.litter.is_none();
+        let knows_all = view.led.is_some() && self.phase(view) == self.listed_in && self.litter.is_none();
         (knows_all && self.garbage.is_empty()).then_some(uploaded.revision)
     }
 
@@ -80,26 +90,22 @@ impl Sweeps {
     }
 }
 
-/// The leadership, and whether it has committed a manifest.
-fn phase(view: &TierView) -> Option<(LeaderEpoch, bool)> {
-    view.led.map(|led| (led, view.tier.uploaded.is_some_and(|uploaded| uploaded.epoch == led)))
-}
-
 /// The litter that was known before a write.
 pub(super) struct Earlier(Option<Litter>);
 
 impl<H: Host> Running<'_, H> {
     pub(super) async fn sweep(&mut self) -> Result<(), UpkeepError> {
         let (store, now_ms) = (self.host.store(), self.host.now_ms());
-        if self.upkeep.sweeps.needs_listing(&self.view, now_ms) {
-            self.find_garbage(now_ms).await?;
-        }
+        // Known garbage goes also if a page is lost, without which no more can be found.
+        let needs_listing = self.upkeep.sweeps.needs_listing(&self.view, now_ms);
+        let listed = if needs_listing { self.find_garbage(now_ms).await } else { Ok(()) };
         let is_expired = |(due_ms, _): &&(i64, Vec<String>)| *due_ms <= now_ms;
         while let Some((_, names)) = self.upkeep.sweeps.garbage.front().filter(is_expired) {
             delete(store, names).await?;
             self.done.deleted_files += names.len() as u64;
             self.upkeep.sweeps.garbage.pop_front();
         }
+        listed?;
         match (self.view.led, self.upkeep.sweeps.swept_revision(&self.view)) {
             (Some(epoch), Some(revision)) => self.alter(epoch, TierChange::Swept { revision }).await,
             _ => Ok(()),
@@ -120,9 +126,14 @@ impl<H: Host> Running<'_, H> {
         let found = names.iter().filter(is_garbage).map(|name| path.file(name));
         let found = found.filter(|name| !known.contains(name)).collect();
         sweeps.add_garbage(found, &self.job.settings, now_ms);
-        sweeps.listed_in = phase(&self.view);
+        sweeps.listed_in = sweeps.phase(&self.view);
         if sweeps.is_litter_due(revision, now_ms) {
             sweeps.litter = None;
+        }
+        // An upload that was dropped with its upkeep becomes garbage only with a later commit.
+        let highest = names.iter().filter_map(|name| Stamp::of_file(name)).map(|stamp| stamp.revision).max();
+        if let Some(pending) = highest.filter(|highest| *highest > revision) {
+            sweeps.begin_writing(pending, &self.job.settings, now_ms);
         }
         Ok(())
     }

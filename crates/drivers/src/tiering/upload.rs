@@ -78,8 +78,7 @@ impl<H: Host> Running<'_, H> {
         }
         let added = self.upkeep.upload.iter().flat_map(|upload| &upload.added);
         let added: Vec<Added> = added.filter(|added| added.entry.end > start).cloned().collect();
-        self.commit(epoch, &manifest, &added).await?;
-        self.upkeep.sweeps.end_writing(earlier);
+        self.commit(epoch, &manifest, &added, Some(earlier)).await?;
         self.upkeep.upload = None;
         self.done.uploaded_bytes += added.iter().map(|added| added.entry.bytes).sum::<u64>();
         Ok(true)

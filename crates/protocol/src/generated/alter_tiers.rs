@@ -94,6 +94,8 @@ pub struct ProposedManifest {
     /// (versions 0+)
     pub bytes: i64,
     /// (versions 0+)
+    pub max_timestamp: i64,
+    /// (versions 0+)
     pub oldest_end_offset: i64,
     /// (versions 0+)
     pub oldest_timestamp_ms: i64,
@@ -116,6 +118,7 @@ impl ProposedManifest {
         out.end_offset = r.i64();
         out.end_epoch = r.i32();
         out.bytes = r.i64();
+        out.max_timestamp = r.i64();
         out.oldest_end_offset = r.i64();
         out.oldest_timestamp_ms = r.i64();
         out.oldest_bytes = r.i64();
@@ -133,6 +136,7 @@ impl ProposedManifest {
         w.i64(self.end_offset);
         w.i32(self.end_epoch);
         w.i64(self.bytes);
+        w.i64(self.max_timestamp);
         w.i64(self.oldest_end_offset);
         w.i64(self.oldest_timestamp_ms);
         w.i64(self.oldest_bytes);

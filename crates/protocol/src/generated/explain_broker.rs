@@ -21,6 +21,8 @@ pub struct ExplainBrokerRequest {
     pub include_budgets: bool,
     /// (versions 0+)
     pub include_closed_topics: bool,
+    /// Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster. (versions 0+, tag 0)
+    pub check_remote_storage: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -34,7 +36,14 @@ impl ExplainBrokerRequest {
         out.written_topics = r.array(1, Reader::str);
         out.include_budgets = r.bool();
         out.include_closed_topics = r.bool();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.check_remote_storage = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -45,7 +54,13 @@ impl ExplainBrokerRequest {
         w.array(&self.written_topics, Writer::str);
         w.bool(self.include_budgets);
         w.bool(self.include_closed_topics);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.check_remote_storage {
+                w.tag(0, |w| {
+                    w.bool(self.check_remote_storage);
+                });
+            }
+        });
     }
 }
 
@@ -167,7 +182,7 @@ pub struct ExplainBrokerResponse {
     pub closed_topics: Vec<ClosedTopic>,
     /// The broker's `ottla.remote.storage`; null if it has none, or the caller may not describe the cluster. (versions 0+, tag 0, nullable in 0+)
     pub remote_storage: Option<Str>,
-    /// Why the broker cannot use its bucket; null if it can, or the caller may not describe the cluster. (versions 0+, tag 1, nullable in 0+)
+    /// Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage. (versions 0+, tag 1, nullable in 0+)
     pub remote_storage_problem: Option<Str>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,

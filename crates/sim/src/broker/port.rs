@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use ottla_cluster::tiering::TierRequest;
-use ottla_drivers::tiering::Host;
+use ottla_drivers::tiering::{Host, Job};
 use ottla_protocol::generated::ErrorCode;
 use ottla_tier::{Store, StoreError};
 
@@ -110,6 +110,8 @@ impl Host for Port {
     fn nonce(&self) -> i64 {
         self.exchange().random.next().cast_signed()
     }
+
+    fn warn(&self, _: &Job, _: &str) {}
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         self.pause_sometimes().await;

@@ -51,8 +51,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let view = View { own_only: restricted.map(|access| access.principal().to_string()), access };
     raw.respond(|_, request| {
         let response = handle(state, &image, &view, &request, version);
-        // Whoever asks for the budgets looks for trouble, and may describe the cluster. Others do not wait for the bucket.
-        if request.include_budgets {
+        if request.check_remote_storage {
             with_bucket_problem(&state.partitions, response)
         } else {
             HandlerResponse::Now(response)
@@ -61,7 +60,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 }
 
 fn with_bucket_problem(
-    partitions: &Partitions,
+    partitions: &Arc<Partitions>,
     mut response: ExplainBrokerResponse,
 ) -> HandlerResponse<ExplainBrokerResponse> {
     let Some(remote) = partitions.remote.clone() else {
@@ -70,8 +69,9 @@ fn with_bucket_problem(
         response.remote_storage_problem = needs_one.then(|| Str::from_static(NO_BUCKET));
         return HandlerResponse::Now(response);
     };
+    let partitions = partitions.clone();
     HandlerResponse::Later(Box::pin(async move {
-        response.remote_storage_problem = remote.problem().await.map(Str::from);
+        response.remote_storage_problem = remote.problem(&partitions).await.map(Str::from);
         response
     }))
 }
@@ -220,7 +220,7 @@ impl Guarded for ExplainBrokerRequest {
     type Response = ExplainBrokerResponse;
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<ExplainBrokerResponse> {
-        let kind = if self.include_budgets && !access.may_cluster() {
+        let kind = if (self.include_budgets || self.check_remote_storage) && !access.may_cluster() {
             ResourceType::Cluster
         } else if !self.written_topics.iter().all(|topic| access.may(ResourceType::Topic, topic)) {
             ResourceType::Topic

@@ -28,7 +28,10 @@ pub(super) fn describe(image: &MetadataImage, topic: &TopicImage) -> TopicDescri
 }
 
 pub(super) async fn run(partitions: &Partitions, remote: &Remote) {
-    let (mut known, mut changed) = (BTreeMap::new(), BTreeSet::new());
+    let mut known = described(partitions);
+    // The last process may have left changes unwritten.
+    let is_stored = |(id, _): &(Uuid, i32)| has_uploads(&partitions.image(), *id);
+    let mut changed: BTreeSet<_> = known.keys().copied().filter(is_stored).collect();
     let mut is_failing = false;
     loop {
         let before = std::mem::replace(&mut known, described(partitions));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_cluster::limits::TIER_CHANGES_PER_REQUEST_MAX;
 use ottla_cluster::tiering::TierRequest;
-use ottla_drivers::tiering::Host;
+use ottla_drivers::tiering::{Host, Job};
 use ottla_process::random;
 use ottla_protocol::generated::ErrorCode;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
@@ -71,6 +71,10 @@ impl Host for BrokerHost {
 
     fn nonce(&self) -> i64 {
         (random::number() >> 1).cast_signed()
+    }
+
+    fn warn(&self, job: &Job, what: &str) {
+        tracing::warn!(partition = %job.partition.key(), "{what}");
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -357,9 +357,6 @@ impl Scheduler {
         {
             tracing::info!(partition = %partition.key(), "tiering works again");
         }
-        for note in &round.notes {
-            tracing::warn!(partition = %partition.key(), "{note}");
-        }
     }
 
     /// Without an `error`, the round has panicked, which is logged already.

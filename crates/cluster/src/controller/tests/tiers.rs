@@ -92,6 +92,7 @@ fn manifest(revision: i64, start: i64, end: i64) -> Uploaded {
         end: Offset(end),
         end_epoch: LeaderEpoch(32),
         bytes: 33,
+        max_timestamp: 37,
         oldest_end: Offset(34),
         oldest_ms: 35,
         oldest_bytes: 36,

@@ -1920,6 +1920,8 @@ pub struct CommittedManifest {
     pub end_epoch: i32,
     /// Of the batches in all its objects. (versions 0+)
     pub bytes: i64,
+    /// The highest in all its objects; -1 if there is none. (versions 0+)
+    pub max_timestamp: i64,
     /// Where its oldest object ends. (versions 0+)
     pub oldest_end_offset: i64,
     /// The time from which that object's retention counts. (versions 0+)
@@ -1943,6 +1945,7 @@ impl CommittedManifest {
         out.end_offset = r.i64();
         out.end_epoch = r.i32();
         out.bytes = r.i64();
+        out.max_timestamp = r.i64();
         out.oldest_end_offset = r.i64();
         out.oldest_timestamp_ms = r.i64();
         out.oldest_bytes = r.i64();
@@ -1960,6 +1963,7 @@ impl CommittedManifest {
         w.i64(self.end_offset);
         w.i32(self.end_epoch);
         w.i64(self.bytes);
+        w.i64(self.max_timestamp);
         w.i64(self.oldest_end_offset);
         w.i64(self.oldest_timestamp_ms);
         w.i64(self.oldest_bytes);

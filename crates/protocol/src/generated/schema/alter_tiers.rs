@@ -13,6 +13,7 @@ static PROPOSED_MANIFEST: StructSchema = StructSchema {
         FieldSchema::new("EndOffset", Type::Int64, 0, i16::MAX),
         FieldSchema::new("EndEpoch", Type::Int32, 0, i16::MAX),
         FieldSchema::new("Bytes", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("MaxTimestamp", Type::Int64, 0, i16::MAX),
         FieldSchema::new("OldestEndOffset", Type::Int64, 0, i16::MAX),
         FieldSchema::new("OldestTimestampMs", Type::Int64, 0, i16::MAX),
         FieldSchema::new("OldestBytes", Type::Int64, 0, i16::MAX),

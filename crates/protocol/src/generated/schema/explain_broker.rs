@@ -37,28 +37,21 @@ static WANTED_ERRORS: StructSchema = StructSchema {
 };
 
 pub(super) static EXPLAIN_BROKER_REQUEST: Schema = Schema {
-    name: "ExplainBrokerRequest",
-    kind: Kind::Request,
-    key: Some(1016),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
-    fields: &[
-        FieldSchema::new("Errors", Type::Struct(&WANTED_ERRORS), 0, i16::MAX)
-            .nullable(0, i16::MAX)
-            .default("null")
-            .about(
-                "Null for no errors. All conditions have to hold; one that is null or empty holds always.",
-            ),
-        FieldSchema::new("WrittenTopics", Type::Str, 0, i16::MAX)
-            .array()
-            .is("topicName")
-            .about("The topics whose writers are returned."),
-        FieldSchema::new("IncludeBudgets", Type::Bool, 0, i16::MAX),
-        FieldSchema::new("IncludeClosedTopics", Type::Bool, 0, i16::MAX),
-    ],
-    recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
-    decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
+name: "ExplainBrokerRequest",
+kind: Kind::Request,
+key: Some(1016),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
+fields: &[
+FieldSchema::new("Errors", Type::Struct(&WANTED_ERRORS), 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Null for no errors. All conditions have to hold; one that is null or empty holds always."),
+FieldSchema::new("WrittenTopics", Type::Str, 0, i16::MAX).array().is("topicName").about("The topics whose writers are returned."),
+FieldSchema::new("IncludeBudgets", Type::Bool, 0, i16::MAX),
+FieldSchema::new("IncludeClosedTopics", Type::Bool, 0, i16::MAX),
+FieldSchema::new("CheckRemoteStorage", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster."),
+],
+recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
+decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
 };
 
 static EXPLAINED_ERROR: StructSchema = StructSchema {
@@ -149,7 +142,7 @@ FieldSchema::new("Writers", Type::Struct(&EXPLAINED_WRITER), 0, i16::MAX).array(
 FieldSchema::new("Budgets", Type::Struct(&EXPLAINED_BUDGET), 0, i16::MAX).array(),
 FieldSchema::new("ClosedTopics", Type::Struct(&CLOSED_TOPIC), 0, i16::MAX).array().about("Those that the caller may describe."),
 FieldSchema::new("RemoteStorage", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(0, 0, i16::MAX).default("null").about("The broker's `ottla.remote.storage`; null if it has none, or the caller may not describe the cluster."),
-FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(1, 0, i16::MAX).default("null").about("Why the broker cannot use its bucket; null if it can, or the caller may not describe the cluster."),
+FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(1, 0, i16::MAX).default("null").about("Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

@@ -581,6 +581,8 @@ static COMMITTED_MANIFEST: StructSchema = StructSchema {
         FieldSchema::new("EndEpoch", Type::Int32, 0, i16::MAX)
             .about("Leader epoch of the last uploaded batch."),
         FieldSchema::new("Bytes", Type::Int64, 0, i16::MAX).about("Of the batches in all its objects."),
+        FieldSchema::new("MaxTimestamp", Type::Int64, 0, i16::MAX)
+            .about("The highest in all its objects; -1 if there is none."),
         FieldSchema::new("OldestEndOffset", Type::Int64, 0, i16::MAX).about("Where its oldest object ends."),
         FieldSchema::new("OldestTimestampMs", Type::Int64, 0, i16::MAX)
             .about("The time from which that object's retention counts."),
