@@ -21,6 +21,8 @@ mod scale;
 mod sdk;
 mod shared;
 mod slow_disk;
+mod slow_store;
+mod tiering;
 mod transactions;
 mod turns;
 
@@ -36,7 +38,7 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 14] = [
+const PAGE_PARTS: [Part; 15] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
@@ -46,6 +48,7 @@ const PAGE_PARTS: [Part; 14] = [
     ("groups", groups::figures),
     ("shared", shared::figures),
     ("migrate", migrate::figures),
+    ("tiering", tiering::figures),
     ("registry-lookups", registry::lookups),
     ("registry-load", registry::loading),
     ("registry-validation", registry::validation),

@@ -64,7 +64,7 @@ fn measure(broker: BrokerOptions, partitions: u64, mut tell: impl FnMut(&str, f6
 
 /// Writes a record of 100 bytes with acks=all to this many partitions of each topic, one request after the other.
 /// Returns the seconds that were spent waiting for the broker.
-fn round(broker: &Broker, topics: &[(Topic, i32)]) -> f64 {
+pub fn round(broker: &Broker, topics: &[(Topic, i32)]) -> f64 {
     let mut connection = Connection::open(broker.address());
     let batch = Batch::of(&[&[b'x'; 100]], now_ms()).encode();
     let mut waited = Duration::ZERO;

@@ -11,6 +11,7 @@ mod moves;
 mod quotas;
 mod schemas;
 mod security;
+mod tiers;
 mod transactions;
 mod why;
 

@@ -37,6 +37,7 @@ mod rights;
 mod sdk;
 mod secrets;
 mod share_groups;
+mod tiering;
 #[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 mod tls;
 mod tokens;

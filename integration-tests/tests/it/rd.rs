@@ -80,6 +80,11 @@ impl TrackedProducer {
         TrackedProducer { producer, sent: 0 }
     }
 
+    /// For the calls of transactions.
+    pub fn client(&self) -> &BaseProducer<SendResults> {
+        &self.producer
+    }
+
     /// Queues a record, waiting while the queue is full.
     pub fn send(&mut self, topic: &str, record: &Record) {
         let deadline = Instant::now() + TIMEOUT;
@@ -178,7 +183,7 @@ pub fn read(broker: &Broker, topic: &str, partition: i32, offset: i64, count: us
     records
 }
 
-fn own(message: &BorrowedMessage<'_>) -> Record {
+pub fn own(message: &BorrowedMessage<'_>) -> Record {
     let headers = message.headers().map_or_else(Vec::new, |headers| {
         headers.iter().map(|header| (header.key.to_owned(), header.value.map(<[u8]>::to_vec))).collect()
     });

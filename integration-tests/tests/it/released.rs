@@ -13,6 +13,7 @@ use ottla_integration_tests::{
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
 use crate::containers::readers::Readers;
+use crate::tiering::has_first_segment;
 use crate::upgrade::{assert_serves_transactions, finalize, protect, set_quota, transactional_producer};
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -87,7 +88,7 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
     let (released, present) = (broker::released(), broker::programs());
     let work = tempfile::tempdir_in(work_directory()).expect("a directory");
     let place = work.path();
-    let start = |programs: &Path, data: &str| {
+    let options = |programs: &Path, data: &str| {
         let one_partition = ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"];
         let options = BrokerOptions::default().programs(programs).directory(&place.join(data));
         let options =
@@ -96,8 +97,8 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
         one_partition
             .iter()
             .fold(options, |options, topic| options.set(&format!("{topic}.num.partitions"), 1))
-            .start()
     };
+    let start = |programs: &Path, data: &str| options(programs, data).start();
     // Each version in turn finds what the others have left at a kill, and adds a record.
     for (turn, programs) in [&released, &present, &released, &present].into_iter().enumerate() {
         let mut broker = start(programs, "data");
@@ -127,6 +128,20 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
     let target = start(&present, "restored");
     ottla(&present, &target, place, "restore backups");
     assert_eq!(ottla(&present, &target, place, "consume orders"), "0\n1\n2\n3\n");
+
+    // What both have written leaves the disk for a bucket.
+    let tiered = options(&present, "data").set("remote.log.storage.system.enable", true);
+    let tiered = tiered.set("ottla.remote.storage", format!("file://{}", place.join("bucket").display()));
+    let tiered = tiered.set("remote.log.manager.task.interval.ms", 100);
+    let broker = tiered.set("log.retention.check.interval.ms", 100).start();
+    let run = |words: &str| ottla(&present, &broker, place, words);
+    wait_until(WAIT_MAX, "the level", || finalize(&broker.bootstrap()).ok());
+    assert!(has_first_segment(broker.directory(), "orders", 0));
+    run("config set topic orders remote.storage.enable=true local.retention.ms=1");
+    wait_until(WAIT_MAX, "the upload", || {
+        (!has_first_segment(broker.directory(), "orders", 0)).then_some(())
+    });
+    assert_eq!(run("consume orders"), "0\n1\n2\n3\n");
 }
 
 #[test]
