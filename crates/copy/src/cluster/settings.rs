@@ -39,6 +39,7 @@ const SEGMENT_BYTES: &str = "segment.bytes";
 /// Kafka before 4.0 allows less.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 const LOCAL_RETENTION: &str = "local.retention.";
+const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// The default of the local retention.
 const LIKE_RETENTION: i64 = -2;
 /// The state of a schema registry.
@@ -296,6 +297,14 @@ impl<'a> Plan<'a> {
         if !self.topic.is_tiered() {
             self.take(is_about_tiering);
         }
+        if self.settings.get(COPY_DISABLE).is_some_and(|it| it.value.trim().eq_ignore_ascii_case("true")) {
+            self.note(
+                format!(
+                    "with {COPY_DISABLE}=true nothing is uploaded, so all records go to the brokers' disks"
+                ),
+                "make room for what is in remote storage, too",
+            );
+        }
         let vendors = self.take(|key| key.starts_with("confluent.") && !is_about_schemas(key));
         if !vendors.is_empty() {
             let pairs: Vec<String> = vendors.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -514,6 +523,15 @@ mod tests {
             "",
             &[],
         );
+    }
+
+    #[test]
+    fn a_tiered_topic_that_uploads_nothing_needs_room() {
+        let stopped = "remote.log.copy.disable=true remote.storage.enable=true";
+        check(stopped, "", stopped, &["disks"]);
+        let uploading = "remote.log.copy.disable=false remote.storage.enable=true";
+        check(uploading, "", uploading, &[]);
+        check("remote.log.copy.disable=true", "", "", &[]);
     }
 
     #[tokio::test]
