@@ -505,6 +505,8 @@ pub(crate) const TIERED_AHEAD_RANGES_MAX: usize = 16;
 /// Places at which the bucket is being read, and how long one is remembered without a read.
 pub(crate) const TIERED_CURSORS_MAX: usize = 16_384;
 pub(crate) const TIERED_CURSOR_IDLE_MAX: Duration = Duration::from_secs(15);
+/// The same for one whose reader has not got what it has asked for. A consumer may work that long on the records of its other partitions.
+pub(crate) const TIERED_CURSOR_OWED_MAX: Duration = Duration::from_secs(3600);
 /// Requests of all readers to the bucket at a time, and the lookups among them of one client's request.
 pub(crate) const TIERED_READ_REQUESTS_MAX: usize = 128;
 pub(crate) const TIERED_LOOKUPS_AT_ONCE: usize = 16;

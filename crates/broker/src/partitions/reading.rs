@@ -310,13 +310,13 @@ impl Partitions {
         stream::iter(found).map(complete).buffered(TIERED_LOOKUPS_AT_ONCE).collect().await
     }
 
-    /// The result of each lookup.
+    /// The result of each lookup. They wait no longer than a fetch: consumers send them on the connection on which they fetch.
     pub(crate) async fn find_epoch_ends(
         &self,
         lookups: Vec<EpochLookup>,
     ) -> Vec<Result<EpochEnd, ErrorCode>> {
         let tiered = &self.tiered_reads;
-        let deadline = Instant::now() + tiered.limits().lookup_wait;
+        let deadline = Instant::now() + tiered.limits().fetch_wait;
         let find = move |EpochLookup { partition, epoch, log_start }| async move {
             let found = tiered.end_of_epoch(&partition, epoch, deadline).await?;
             // Without an answer, the partition has changed meanwhile.

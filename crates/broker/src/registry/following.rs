@@ -221,7 +221,13 @@ impl SchemaRegistry {
             return Ok(response);
         }
         let limits = ReadLimits { max_bytes: REGISTRY_FETCH_BYTES, at_least_one_batch: true };
-        let (read, _) = reader(&partition).read(&pass, from, limits).map_err(|error| error.code())?;
+        let (read, awaited) = reader(&partition).read(&pass, from, limits).map_err(|error| error.code())?;
+        // A user may have made the topic, and tiered it. The load goes on, and the caller asks again.
+        if let Some(awaited) = awaited {
+            return Err(awaited
+                .failure()
+                .map_or(ErrorCode::LeaderNotAvailable, |_| ErrorCode::KafkaStorageError));
+        }
         let Some(slice) = &read.slice else {
             return if read.has_more { Err(ErrorCode::LeaderNotAvailable) } else { Ok(response) };
         };

@@ -331,17 +331,25 @@ impl Fetch {
             let is_first_wait = deadline.is_none();
             self.sample(state, &round, is_first_wait);
             let Limits { min_bytes, max_wait, .. } = self.limits;
-            let is_urgent = round.has_more || !round.preferred.is_empty() || round.failed;
+            let is_urgent = !round.preferred.is_empty() || round.failed;
             let is_over = round.bytes >= min_bytes || self.wanted.is_empty() || max_wait.is_zero();
             // Even a client that demands no bytes, or no wait, gets no empty response before the bucket has had its time.
-            let for_bucket = (is_over && round.bytes == 0 && !round.awaited.is_empty()).then(|| {
-                let received = tokio::time::Instant::from_std(self.received);
-                *bucket_deadline.get_or_insert_with(|| {
+            let (is_ready, received) =
+                (is_over || round.has_more, tokio::time::Instant::from_std(self.received));
+            let for_bucket = if !is_ready || round.awaited.is_empty() {
+                None
+            } else if round.bytes == 0 && !round.has_more {
+                Some(*bucket_deadline.get_or_insert_with(|| {
                     until_bucket(state, &self.connection, received).max(received + max_wait)
-                })
-            });
+                }))
+            } else {
+                // A slow consumer would never get what is overdue while it has other records. The time counts from the first request
+                // that has waited for it, so a bucket that hangs delays them only once.
+                let overdue = round.awaited.values().filter_map(|awaited| awaited.overdue_since).max();
+                overdue.map(|since| until_bucket(state, &self.connection, since.min(received)))
+            };
             let for_bucket = for_bucket.filter(|until| tokio::time::Instant::now() < *until);
-            let is_due = is_urgent || is_over && for_bucket.is_none();
+            let is_due = is_urgent || is_ready && for_bucket.is_none();
             // A waiting request must name each partition once. Sessions ensure that. Other requests are checked here, since few of them
             // wait.
             if !is_due && is_first_wait && self.session.is_none() && name_once(&mut self.wanted) {
@@ -496,14 +504,14 @@ impl Fetch {
     /// and its other partitions are not disturbed.
     fn refuse_failed_loads(&mut self, call: &Call, round: &mut ReadRound) {
         for (at, awaited) in round.awaited.iter().filter(|_| round.bytes == 0) {
-            let (Some(failure), Ok(partition)) = (&awaited.failure, &self.found[*at]) else { continue };
+            let (Some(failure), Ok(partition)) = (awaited.failure(), &self.found[*at]) else { continue };
             let code = Self::refusal(call, partition, ErrorCode::KafkaStorageError);
             round.parts[*at] = Err(code);
             if self.reasons.len() < RESPONSE_ERRORS_MAX {
                 self.reasons.push((
                     partition.key().clone(),
                     code,
-                    format!("cannot read from the bucket: {failure}"),
+                    format!("cannot read from the bucket: {failure}; the broker's log has the cause"),
                 ));
             }
         }
@@ -652,7 +660,7 @@ pub(super) fn synced(
     async move { tokio::time::timeout(wait_max, all).await.unwrap_or_default() }
 }
 
-/// Until when a request that has no records waits for those from the bucket, even if its own time is over.
+/// Until when a request waits for records from the bucket, even if its own time is over.
 pub(super) fn until_bucket(
     state: &State,
     connection: &ConnectionInfo,

@@ -13,7 +13,6 @@ use ottla_protocol::records::{
     Batch, BuildError, Builder, Compression, DecompressLimit, HEADER_BYTES, RecordHeader,
 };
 use ottla_protocol::wire::Str;
-use ottla_tier::TierError;
 
 use crate::clock::now_ms;
 use crate::partitions::reading::{LogReader, ReadPass};
@@ -93,8 +92,8 @@ impl Letters {
         let reader = LogReader { partition, source: LeaderEpoch::NONE.into(), is_read_committed: false };
         let limits = ReadLimits { max_bytes: 1, at_least_one_batch: true };
         let slice = match reader.read(pass, Offset(offset), limits) {
-            // Damage does not pass, and would hold up the group for ever.
-            Ok((_, Some(awaited))) if !matches!(awaited.failure, Some(TierError::Damaged { .. })) => {
+            // A record that is lost would hold up the group for ever.
+            Ok((_, Some(awaited))) if !awaited.is_lost() => {
                 reader.watch_awaited(pass, &awaited, waiter);
                 return Poll::Pending;
             }

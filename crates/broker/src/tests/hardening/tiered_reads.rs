@@ -1,10 +1,11 @@
 //! Clients read records that are only in the bucket: also while that fails, hangs or is damaged.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla_cluster::controller::CopyAction;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::AlterCopiesResponse;
+use ottla_protocol::generated::call_registry::RegistryFetch;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse, PartitionData};
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -17,6 +18,7 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::Client;
 
 use crate::clock::now_ms;
+use crate::limits::{TIERED_CURSOR_IDLE_MAX, TIERED_CURSOR_OWED_MAX};
 use crate::metrics::tiering::Operation;
 use crate::tests::copies::{
     aborts_of, committed_fetch, dated, marker, offsets_of, plain, read_committed, records_of, transactional,
@@ -63,6 +65,19 @@ async fn fetch_until(broker: &TestBroker, offset: i64, expected: (ErrorCode, &[i
         is_expected
     })
     .await;
+}
+
+/// The offsets that one fetch gets from the start of `t` and of `local`.
+async fn beside_local(broker: &TestBroker) -> Vec<Vec<i64>> {
+    let mut request = committed_fetch("t", 0, 600_000);
+    request.topics.extend(committed_fetch("local", 0, 0).topics);
+    let response: FetchResponse = broker.client.call(&request, 11).await.unwrap();
+    response.responses.iter().map(|topic| offsets_of(&topic.partitions[0])).collect()
+}
+
+/// Has the broker forget what it would after `idle` without reads.
+fn sweep_after(broker: &TestBroker, idle: Duration) {
+    broker.broker.state().partitions.tiered_reads.sweep(tokio::time::Instant::now() + idle);
 }
 
 /// Offset and leader epoch.
@@ -165,15 +180,9 @@ async fn a_bucket_that_fails_hangs_or_is_not_set_holds_up_only_its_readers() {
     push_out(&broker).await;
     assert_eq!(broker.create("local", 1, &[]).await, NONE);
     assert_eq!(broker.produce("local", batch(1), -1).await.0, NONE);
-    let beside_local = async || {
-        let mut request = committed_fetch("t", 0, 600_000);
-        request.topics.extend(committed_fetch("local", 0, 0).topics);
-        let response: FetchResponse = broker.client.call(&request, 11).await.unwrap();
-        response.responses.iter().map(|topic| offsets_of(&topic.partitions[0])).collect::<Vec<_>>()
-    };
 
     broker.bucket_faults().hang(&[Operation::Read]);
-    assert_eq!(beside_local().await, [vec![], vec![0]]);
+    assert_eq!(beside_local(&broker).await, [vec![], vec![0]]);
     assert!(records_of(&broker.fetch("t", 0).await).is_empty());
     let (began, request) = (Instant::now(), FetchRequest { min_bytes: 0, ..committed_fetch("t", 0, 150) });
     broker.client.call::<_, FetchResponse>(&request, 11).await.unwrap();
@@ -184,7 +193,7 @@ async fn a_bucket_that_fails_hangs_or_is_not_set_holds_up_only_its_readers() {
     broker.bucket_faults().fail(EVERYTHING);
     fetch_until(&broker, 0, (ErrorCode::KafkaStorageError, &[])).await;
     assert_eq!(known(broker.fetch_as(5, "t", 0, 0).await.error_code), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(beside_local().await, [vec![], vec![0]]);
+    assert_eq!(beside_local(&broker).await, [vec![], vec![0]]);
     assert_eq!(listed(&broker, 0, 0).await, Err(ErrorCode::KafkaStorageError));
     assert!(broker.series(UNAVAILABLE) >= 3);
 
@@ -198,6 +207,93 @@ async fn a_bucket_that_fails_hangs_or_is_not_set_holds_up_only_its_readers() {
     let broker = TestBroker::start_with(&files, &["log.dirs=/data", HASTY]).await;
     fetch_until(&broker, 0, (ErrorCode::KafkaStorageError, &[])).await;
     assert_eq!(offsets_of(&broker.fetch("t", 1).await), [1]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_consumer_gets_the_buckets_records_beside_local_ones() {
+    let (_bucket, broker) = started(&[PATIENT]).await;
+    push_out(&broker).await;
+    assert_eq!(broker.create("local", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("local", batch(1), -1).await.0, NONE);
+    let miss_range = async || {
+        sweep_after(&broker, TIERED_CURSOR_OWED_MAX);
+        let loaded = broker.series("remote_read_bytes_total") + LARGE_BYTES as u64;
+        assert_eq!(beside_local(&broker).await, [vec![], vec![0]]);
+        until("the range is loaded, and dropped", || async {
+            sweep_after(&broker, TIERED_CURSOR_IDLE_MAX);
+            broker.series("remote_read_bytes_total") > loaded
+                && broker.series("budget_used{budget=\"remote_reads\"}") == 0
+        })
+        .await;
+    };
+    miss_range().await;
+    assert_eq!(beside_local(&broker).await, [[0], [0]]);
+
+    miss_range().await;
+    broker.bucket_faults().fail(EVERYTHING);
+    let began = Instant::now();
+    assert_eq!(beside_local(&broker).await, [vec![], vec![0]]);
+    assert!(began.elapsed() < DEADLINE, "a failure ends the wait");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lookup_of_an_epoch_waits_no_longer_than_a_fetch_and_its_load_goes_on() {
+    let (_bucket, broker) = started(&[HASTY]).await;
+    produce_at(&broker, &[now_ms()]).await;
+    let first = listed(&broker, -1, 0).await.unwrap().1;
+    next_epoch(&broker).await;
+    push_out(&broker).await;
+
+    broker.bucket_faults().hang(&[Operation::Read]);
+    let (began, reads) = (Instant::now(), broker.bucket_requests(&[Operation::Read]));
+    for _ in 0..2 {
+        assert_eq!(end_of(&broker, first).await, Err(ErrorCode::RequestTimedOut));
+    }
+    assert!(began.elapsed() < DEADLINE);
+    broker.bucket_faults().heal();
+    until("the manifest is there", || async { listed(&broker, -2, 0).await == Ok((0, first)) }).await;
+    assert_eq!(end_of(&broker, first).await, Ok((first, 1)));
+    assert_eq!(broker.bucket_requests(&[Operation::Read]), reads + 1);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_above_all_uploaded_ones_are_found_without_the_bucket() {
+    let (_bucket, broker) = started(&[]).await;
+    let highest = now_ms() + 600_000;
+    produce_at(&broker, &[highest]).await;
+    push_out(&broker).await;
+    broker.bucket_faults().fail(EVERYTHING);
+    let offset_at = async |timestamp| listed(&broker, timestamp, 0).await.map(|(offset, _)| offset);
+    produce_at(&broker, &[highest]).await;
+    for asked in [highest, -3] {
+        assert_eq!(offset_at(asked).await, Err(ErrorCode::KafkaStorageError), "the first is in the bucket");
+    }
+    produce_at(&broker, &[highest + 1]).await;
+    for (asked, expected) in [(highest + 1, 4), (-3, 4), (highest + 2, -1)] {
+        assert_eq!(offset_at(asked).await, Ok(expected), "{asked}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_schema_registry_skips_no_record_in_the_bucket() {
+    let bucket = TestBucket::new();
+    let broker = bucket.broker(&FaultyFiles::new(), &[]).await;
+    broker.create_tiered("_schemas", &[("cleanup.policy", "delete")]).await;
+    broker.produce_segments("_schemas", 2).await;
+    broker.until_local_start("_schemas", 1).await;
+    let fetch = RegistryFetch { topic_id: broker.topic_id("_schemas").await, ..Default::default() };
+    let next = async || broker.broker.state().registry.serve_fetch(&fetch).await.map(|it| it.next_offset);
+
+    broker.bucket_faults().hang(&[Operation::Read]);
+    assert_eq!(next().await, Err(ErrorCode::LeaderNotAvailable));
+    broker.bucket_faults().fail(EVERYTHING);
+    until("it fails", || async { next().await == Err(ErrorCode::KafkaStorageError) }).await;
+    broker.bucket_faults().heal();
+    until("the record is read", || async { next().await == Ok(1) }).await;
     broker.stop().await;
 }
 
@@ -245,7 +341,7 @@ async fn the_rate_holds_loads_back_until_it_is_raised() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_found_by_time_and_by_epoch_in_both_tiers() {
-    let (_bucket, broker) = started(&[]).await;
+    let (_bucket, broker) = started(&[PATIENT]).await;
     let (now, first) = (now_ms(), listed(&broker, -1, 0).await.unwrap().1);
     assert_eq!([listed(&broker, -5, 0).await, listed(&broker, -6, 0).await], [Ok((-1, -1)), Ok((0, first))]);
     produce_at(&broker, &[now - 900, now + 900_000, now - 700, now + 800_000]).await;
@@ -287,7 +383,7 @@ async fn offsets_are_found_by_time_and_by_epoch_in_both_tiers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_and_its_dead_letters_wait_for_the_bucket_and_skip_nothing() {
-    let (_bucket, broker) = started(&[HASTY, "share.coordinator.state.topic.num.partitions=1"]).await;
+    let (bucket, broker) = started(&[HASTY, "share.coordinator.state.topic.num.partitions=1"]).await;
     for (name, value) in [
         ("share.auto.offset.reset", "by_duration:PT1H"),
         ("errors.deadletterqueue.topic.name", "dlq.t"),
@@ -323,5 +419,14 @@ async fn a_share_group_and_its_dead_letters_wait_for_the_bucket_and_skip_nothing
     let letters = shown(&broker.fetch_waiting("dlq.t", 0, 20_000).await.records);
     assert_eq!(letters, ["v t 0 1 workers 1 Offset rejected by client."]);
     assert_eq!(consumer.fetch(10).await, [(5..6, 1)]);
+
+    // A record that is lost does not hold up its letter.
+    for (object, _) in bucket.files().iter().filter(|(_, bytes)| *bytes > LARGE_BYTES as u64) {
+        std::fs::remove_file(object).unwrap();
+    }
+    sweep_after(&broker, TIERED_CURSOR_OWED_MAX);
+    assert_eq!(consumer.acknowledge(2..3, &[REJECT]).await, ErrorCode::None);
+    let letters = shown(&broker.fetch_waiting("dlq.t", 1, 20_000).await.records);
+    assert_eq!(letters, ["- t 0 2 workers 2 Offset rejected by client."]);
     broker.stop().await;
 }

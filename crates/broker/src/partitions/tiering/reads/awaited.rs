@@ -4,15 +4,33 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use ottla_partition::wait::Waiter;
 use ottla_tier::TierError;
+use tokio::time::Instant;
 
 /// Records that are in the bucket, and not in memory yet.
 pub(crate) struct Awaited {
     pub(super) signal: Arc<Signal>,
-    /// Why the last attempt to load them has failed. The next one follows after a pause.
-    pub failure: Option<TierError>,
+    /// Why the last attempt to load them has failed, and how many have in a row. The next one follows after a pause.
+    pub(super) failure: Option<(TierError, u32)>,
+    /// They were loaded before, and dropped before the reader came back, which it did at this time. If it does not wait for them now, the
+    /// same happens again.
+    pub overdue_since: Option<Instant>,
 }
 
 impl Awaited {
+    /// The kind of the last attempt's failure. Its text names the bucket, which not every reader may know.
+    pub(crate) fn failure(&self) -> Option<&'static str> {
+        self.failure.as_ref().map(|(error, _)| match error {
+            TierError::Missing(_) => "a file is missing",
+            TierError::Damaged { .. } => "a file is damaged",
+            TierError::Store(_) => "it is unavailable",
+        })
+    }
+
+    /// Whether waiting is in vain until somebody mends the bucket. A first failure may be that of another block in the same range.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(self.failure, Some((TierError::Missing(_) | TierError::Damaged { .. }, 2..)))
+    }
+
     /// Has `waiter` woken when they have arrived, or an attempt has failed.
     pub(crate) fn watch(&self, waiter: &Arc<Waiter>) {
         let mut state = self.signal.lock();

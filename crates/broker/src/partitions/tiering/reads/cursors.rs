@@ -17,8 +17,8 @@ use super::batches::{Batches, Cut, Served};
 use super::memory::Held;
 use super::{Asked, Found, TierId};
 use crate::limits::{
-    TIERED_AHEAD_BYTES_MAX, TIERED_AHEAD_RANGES_MAX, TIERED_CURSOR_IDLE_MAX, TIERED_CURSORS_MAX,
-    TIERED_RANGE_BYTES_MAX, TIERED_RANGE_KEPT_MIN,
+    TIERED_AHEAD_BYTES_MAX, TIERED_AHEAD_RANGES_MAX, TIERED_CURSOR_IDLE_MAX, TIERED_CURSOR_OWED_MAX,
+    TIERED_CURSORS_MAX, TIERED_RANGE_BYTES_MAX, TIERED_RANGE_KEPT_MIN,
 };
 
 /// A reader has this many times as much ahead of it as it has read, in about this many ranges.
@@ -66,6 +66,19 @@ pub(super) struct Load {
     pub window_bytes: usize,
 }
 
+/// Whether a reader has got what it has asked for. A fetch with records of other partitions does not wait for the bucket, and a slow
+/// consumer sends the next one long after the chunk has arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Demand {
+    /// It has, or the load has failed.
+    Settled,
+    Open,
+    /// The chunk was dropped before the reader came back.
+    Missed,
+    /// See [`Awaited::overdue_since`].
+    Overdue(Instant),
+}
+
 /// All records from `start` to `next` are in `chunks`.
 pub(super) struct Cursor {
     number: u64,
@@ -84,6 +97,7 @@ pub(super) struct Cursor {
     passed_bytes: usize,
     /// The latest one, and how many there were since a read last got something.
     failure: Option<(TierError, u32)>,
+    demand: Demand,
     used: Instant,
     /// Is there while a read lacks the first chunk, whether or not its request still waits.
     signal: Option<Arc<Signal>>,
@@ -128,6 +142,7 @@ impl Cursors {
             asked_bytes: 0,
             passed_bytes: 0,
             failure: None,
+            demand: Demand::Settled,
             used: now,
             signal: None,
             changed: opened.changed.clone(),
@@ -148,8 +163,11 @@ impl Cursors {
 
     /// Gives the cursor a chunk with `from` that another one has. Returns false if there is none.
     pub(super) fn share(&mut self, id: CursorId, from: Offset) -> bool {
+        // After a failure it takes none that may fail for another block.
+        let takes_risk = self.get(id).is_some_and(|cursor| cursor.failure.is_none());
+        let is_usable = |chunk: &Chunk| chunk.loaded.get().map_or(takes_risk, |(loaded, _)| loaded.is_ok());
         let mut chunks = self.by_tier.get(&id.tier).into_iter().flatten().flat_map(|cursor| &cursor.chunks);
-        let found = chunks.find(|chunk| chunk.offsets.contains(&from) && chunk.failure().is_none()).cloned();
+        let found = chunks.find(|chunk| chunk.offsets.contains(&from) && is_usable(chunk)).cloned();
         found.zip(self.get(id)).map(|(chunk, cursor)| cursor.append(from, chunk)).is_some()
     }
 
@@ -188,9 +206,20 @@ impl Cursors {
     /// Ends idle cursors; sooner if there are many.
     pub(super) fn sweep(&mut self, now: Instant) {
         let is_crowded = self.count > TIERED_CURSORS_MAX / 2;
-        let idle_max = if is_crowded { TIERED_RANGE_KEPT_MIN } else { TIERED_CURSOR_IDLE_MAX };
+        let stays = |cursor: &mut Cursor| {
+            // Most such readers are gone, and their chunks would keep the others from reading ahead.
+            if cursor.demand == Demand::Open && now - cursor.used >= TIERED_CURSOR_IDLE_MAX {
+                cursor.drop_if_old(now);
+            }
+            let idle_max = match cursor.demand {
+                _ if is_crowded => TIERED_RANGE_KEPT_MIN,
+                Demand::Settled => TIERED_CURSOR_IDLE_MAX,
+                Demand::Open | Demand::Missed | Demand::Overdue(_) => TIERED_CURSOR_OWED_MAX,
+            };
+            now - cursor.used < idle_max || cursor.is_watched()
+        };
         self.by_tier.retain(|_, cursors| {
-            cursors.retain(|cursor| now - cursor.used < idle_max || cursor.is_watched());
+            cursors.retain_mut(stays);
             !cursors.is_empty()
         });
         let all = self.by_tier.values().flatten();
@@ -228,6 +257,7 @@ impl Cursor {
                 match batches.cut(from, until, limits) {
                     Cut::Served(served) => {
                         (self.served, self.failure) = (self.served.max(served.next), None);
+                        self.demand = Demand::Settled;
                         return Found::Served(served);
                     }
                     Cut::TooLarge => return Found::NoRoom,
@@ -244,8 +274,14 @@ impl Cursor {
             let is_visible = |empty: &&Served| from < empty.next && empty.next <= until;
             return Found::Local(self.last_empty.as_ref().filter(is_visible).map(|it| it.batches.clone()));
         }
-        let failure = self.failure.as_ref().map(|(error, _)| error.clone());
-        Found::Awaited(Awaited { signal: self.signal.get_or_insert_default().clone(), failure })
+        let overdue_since = match self.demand {
+            Demand::Settled | Demand::Open => None,
+            Demand::Missed => Some(now),
+            Demand::Overdue(since) => Some(since),
+        };
+        self.demand = overdue_since.map_or(Demand::Open, Demand::Overdue);
+        let signal = self.signal.get_or_insert_default().clone();
+        Found::Awaited(Awaited { signal, failure: self.failure.clone(), overdue_since })
     }
 
     fn step(&mut self, share_bytes: usize) -> Step {
@@ -302,6 +338,7 @@ impl Cursor {
     pub(super) fn fail(&mut self, error: TierError) -> Duration {
         let before = self.failure.as_ref().map_or(0, |(_, count)| *count);
         (self.failure, self.passed_bytes) = (Some((error, before.saturating_add(1))), 0);
+        self.demand = Demand::Settled;
         self.wake();
         PAUSES.start.saturating_mul(2_u32.saturating_pow(before)).min(PAUSES.end)
     }
@@ -331,6 +368,9 @@ impl Cursor {
         let arrived = self.chunks.front().and_then(|first| first.loaded.get());
         if arrived.is_some_and(|(_, arrived)| now - *arrived >= TIERED_RANGE_KEPT_MIN) {
             self.rewind();
+            if self.demand != Demand::Settled {
+                self.demand = Demand::Missed;
+            }
         }
     }
 

@@ -67,6 +67,11 @@ impl Files {
         self.manifests.get(&(tier, stamp))
     }
 
+    /// See [`Shelf::claim`].
+    pub(super) fn claim_manifest(&self, tier: TierId, stamp: Stamp) -> bool {
+        self.manifests.claim((tier, stamp))
+    }
+
     pub(super) async fn manifest(&self, of: &Directory, stamp: Stamp) -> Result<Arc<Manifest>, TierError> {
         let load = async { Manifest::read(of.store(), &of.path, stamp).await.map(Arc::new) };
         self.manifests.get_or_load((of.tier, stamp), self.in_turn(Box::pin(load))).await

@@ -9,7 +9,8 @@ use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::log::TimestampOffset;
-use ottla_tier::{Manifest, TierError};
+use ottla_tier::{Manifest, Stamp, TierError};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::files::Directory;
@@ -49,6 +50,9 @@ impl TieredReads {
         (from, timestamp): (Offset, i64),
         deadline: Instant,
     ) -> Result<Option<TimestampOffset>, ErrorCode> {
+        if !may_have_time(partition, timestamp) {
+            return Ok(None);
+        }
         let find = |directory, manifest: Arc<Manifest>| async move {
             self.search(&directory, &manifest, from, timestamp).await
         };
@@ -62,6 +66,9 @@ impl TieredReads {
         (from, lowest): (Offset, i64),
         deadline: Instant,
     ) -> Result<Option<TimestampOffset>, ErrorCode> {
+        if !may_have_time(partition, lowest.max(0)) {
+            return Ok(None);
+        }
         // The first search is the last, unless the manifest's highest timestamp is that of a deleted record.
         let find = |directory, manifest: Arc<Manifest>| async move {
             let (mut low, mut high, mut best) = (lowest.max(0), manifest.max_timestamp(), None);
@@ -111,7 +118,7 @@ impl TieredReads {
         while let Some(used @ (generation, stamp)) = committed() {
             let attempt = async {
                 let directory = self.files.directory(partition.key(), generation)?;
-                let manifest = self.files.manifest(&directory, stamp).await?;
+                let manifest = self.manifest(&directory, stamp).await?;
                 find(directory, manifest).await
             };
             let (error, code) = match timeout_at(deadline, attempt).await {
@@ -125,4 +132,19 @@ impl TieredReads {
         }
         Ok(None)
     }
+
+    /// Its load outlives the lookup, so that a retry gets an answer from a bucket that is slower than the deadline.
+    async fn manifest(self: &Arc<Self>, of: &Directory, stamp: Stamp) -> Result<Arc<Manifest>, TierError> {
+        if !self.files.claim_manifest(of.tier, stamp) {
+            return self.files.manifest(of, stamp).await;
+        }
+        let (this, of, (sender, loaded)) = (self.clone(), of.clone(), oneshot::channel());
+        self.spawn(async move { sender.send(this.files.manifest(&of, stamp).await) });
+        loaded.await.unwrap_or_else(|_| Err(TierError::Store("the broker stops".to_owned())))
+    }
+}
+
+/// Whether an uploaded record may have `timestamp` or a higher one. The metadata tells that, also while the bucket is down.
+fn may_have_time(partition: &Partition, timestamp: i64) -> bool {
+    partition.tier().and_then(|tier| tier.uploaded).is_some_and(|it| it.max_timestamp >= timestamp)
 }

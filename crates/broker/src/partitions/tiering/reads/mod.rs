@@ -154,11 +154,20 @@ impl TieredReads {
         let Some((found, opened)) = opened else {
             let error = TierError::Store(format!("it is being read at {TIERED_CURSORS_MAX} places already"));
             self.note_failure(partition.key(), &error);
-            return Found::Awaited(Awaited { signal: Arc::default(), failure: Some(error) });
+            let failure = Some((error, 1));
+            return Found::Awaited(Awaited { signal: Arc::default(), failure, overdue_since: None });
         };
         self.start_sweeper();
         loading::start(self, partition, opened);
         found
+    }
+
+    /// Forgets the cursors and files that are idle at `now`.
+    pub(crate) fn sweep(&self, now: Instant) {
+        self.cursors().sweep(now);
+        if let Some(since) = now.checked_sub(TIERED_FILE_IDLE_MAX) {
+            self.files.forget_unused_since(since);
+        }
     }
 
     /// Ends all loads.
@@ -181,11 +190,7 @@ impl TieredReads {
             self.spawn(async move {
                 loop {
                     tokio::time::sleep(TIERED_RANGE_KEPT_MIN).await;
-                    let now = Instant::now();
-                    this.cursors().sweep(now);
-                    if let Some(since) = now.checked_sub(TIERED_FILE_IDLE_MAX) {
-                        this.files.forget_unused_since(since);
-                    }
+                    this.sweep(Instant::now());
                 }
             });
         });

@@ -28,6 +28,7 @@ struct Slot<V> {
     used: Instant,
     /// 0 while it is loaded.
     size_bytes: usize,
+    is_claimed: bool,
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> Shelf<K, V> {
@@ -47,13 +48,20 @@ impl<K: Clone + Eq + Hash, V: Clone> Shelf<K, V> {
         slot.cell.get()?.clone().ok()
     }
 
+    /// True for the first who asks while it is not there. That one has to see [`Self::get_or_load`] through.
+    pub(super) fn claim(&self, key: K) -> bool {
+        let mut slots = self.lock();
+        let slot = slots.used(key);
+        !slot.cell.initialized() && !std::mem::replace(&mut slot.is_claimed, true)
+    }
+
     /// Cancel-safe: another caller's `load` takes over.
     pub(super) async fn get_or_load(
         &self,
         key: K,
         load: impl Future<Output = Result<V, TierError>>,
     ) -> Result<V, TierError> {
-        let cell = self.cell(key.clone());
+        let cell = self.lock().used(key.clone()).cell.clone();
         let loaded = cell.get_or_init(|| load).await.clone();
         let slots = &mut *self.lock();
         let is_new = |slot: &&mut Slot<V>| slot.size_bytes == 0 && Arc::ptr_eq(&slot.cell, &cell);
@@ -77,20 +85,21 @@ impl<K: Clone + Eq + Hash, V: Clone> Shelf<K, V> {
         slots.size_bytes = slots.by_key.values().map(|slot| slot.size_bytes).sum();
     }
 
-    fn cell(&self, key: K) -> Arc<OnceCell<Result<V, TierError>>> {
-        let (mut slots, used) = (self.lock(), Instant::now());
-        let slot =
-            slots.by_key.entry(key).or_insert_with(|| Slot { cell: Arc::default(), used, size_bytes: 0 });
-        slot.used = used;
-        slot.cell.clone()
-    }
-
     fn lock(&self) -> MutexGuard<'_, Slots<K, V>> {
         self.slots.lock().expect("no code panics while it holds a shelf")
     }
 }
 
 impl<K: Clone + Eq + Hash, V> Slots<K, V> {
+    /// The slot of `key`, which is made if there is none.
+    fn used(&mut self, key: K) -> &mut Slot<V> {
+        let used = Instant::now();
+        let empty = || Slot { cell: Arc::default(), used, size_bytes: 0, is_claimed: false };
+        let slot = self.by_key.entry(key).or_insert_with(empty);
+        slot.used = used;
+        slot
+    }
+
     /// Forgets those that were used least recently.
     fn shrink_to(&mut self, bytes_max: usize) {
         let loaded = self.by_key.iter().filter(|(_, slot)| slot.size_bytes > 0);

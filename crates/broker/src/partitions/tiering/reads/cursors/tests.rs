@@ -34,6 +34,16 @@ impl Bench {
         self.cursors.find(TIER, asked.from).unwrap().read(&asked, self.now)
     }
 
+    fn awaited(&mut self, from: i64) -> Awaited {
+        let Found::Awaited(awaited) = self.read(from) else { panic!("nothing is awaited at {from}") };
+        awaited
+    }
+
+    fn sweep_after(&mut self, time: Duration) {
+        self.now += time;
+        self.cursors.sweep(self.now);
+    }
+
     fn serves(&mut self, from: i64, offset: i64) -> bool {
         matches!(self.read(from), Found::Served(served) if served.batches == batch(offset))
     }
@@ -120,4 +130,43 @@ fn a_range_that_was_waited_for_is_evicted_last_and_only_after_a_while() {
     assert_eq!((bench.evict_to(0), bench.wanted(slow)), (0, None));
     assert!(matches!(bench.read(50), Found::Awaited(_)));
     assert_eq!(bench.wanted(slow), Some(50));
+}
+
+#[test]
+fn a_range_that_its_reader_has_missed_is_overdue_once_and_then_kept() {
+    let mut bench = Bench::new();
+    let (id, gone) = (bench.open(0), bench.open(50));
+    assert_eq!(bench.awaited(0).overdue_since, None);
+    bench.load(id, 0..1, &[batch(0)]);
+    bench.sweep_after(TIERED_CURSOR_IDLE_MAX);
+    assert_eq!((bench.held(), bench.wanted(id)), (0, None));
+    let back = bench.now;
+    assert_eq!(bench.awaited(0).overdue_since, Some(back));
+    bench.sweep_after(TIERED_CURSOR_IDLE_MAX);
+    assert_eq!(bench.awaited(0).overdue_since, Some(back), "a load that hangs is not waited for anew");
+
+    bench.load(id, 0..1, &[batch(0)]);
+    bench.now += TIERED_RANGE_KEPT_MIN;
+    assert_eq!(bench.evict_to(0), 0);
+    assert_eq!(bench.awaited(0).overdue_since, Some(bench.now));
+    bench.load(id, 0..1, &[batch(0)]);
+    bench.sweep_after(TIERED_CURSOR_OWED_MAX - TIERED_RANGE_KEPT_MIN);
+    assert!(bench.serves(0, 0) && bench.cursors.get(gone).is_none());
+    assert_eq!(bench.awaited(1).overdue_since, None);
+}
+
+#[test]
+fn records_are_lost_only_if_their_file_is_missing_or_damaged_at_a_further_attempt() {
+    let damaged = TierError::Damaged { name: "s3://place".to_owned(), why: String::new() };
+    let (missing, down) =
+        (TierError::Missing("s3://place".to_owned()), TierError::Store("s3://place".to_owned()));
+    for (error, expected) in [(damaged, [false, true]), (missing, [false, true]), (down, [false, false])] {
+        let mut bench = Bench::new();
+        let id = bench.open(0);
+        for is_lost in expected {
+            bench.cursors.get(id).unwrap().fail(error.clone());
+            assert_eq!(bench.awaited(0).is_lost(), is_lost, "{error}");
+            assert!(!bench.awaited(0).failure().unwrap().contains("place"));
+        }
+    }
 }
