@@ -357,13 +357,17 @@ impl Partition {
         }
         inner.confirm_lead();
         self.begin_with_tier(&mut inner, now_ms);
+        let is_cut_off = inner.is_cut_off();
         if let Some(log) = inner.slot.log() {
             if !renewed {
                 // Before anything is appended or a follower fetches: replicas with records of another leadership find out by it where to
                 // truncate.
                 log.begin_epoch(epoch);
                 // Only a file's name tells the next start where an emptied log begins. Without room, the first batch makes that file.
-                drop(log.keep_start());
+                // A log that is cut off gets it with its producers, and must not look as if it had them.
+                if !is_cut_off {
+                    drop(log.keep_start());
+                }
             }
             self.after_progress(&mut inner, false, now_ms);
         }

@@ -71,8 +71,12 @@ impl Tiering {
         self.tier.uploaded.map(|uploaded| uploaded.end).filter(|end| *end > self.tier.log_start)
     }
 
-    /// Whether what `log` has at and below the uploaded end is what the bucket has.
+    /// Whether what `log` has at and below the uploaded end is what the bucket has, and it knows the producers there.
     fn is_continued_by(&self, log: &Log) -> Result<bool, LogError> {
+        if self.uploaded_end() == Some(log.start_offset()) {
+            // A follower that has skipped to there makes its first file with its leader's next answer, which brings the producers.
+            return Ok(log.segment_count() > 0);
+        }
         match self.tier.uploaded.filter(|_| self.uploaded_end() > Some(log.start_offset())) {
             Some(uploaded) if !planted(Bug::BucketIgnored) => {
                 log.has_epoch_before(uploaded.end_epoch, uploaded.end)

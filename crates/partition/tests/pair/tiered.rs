@@ -351,6 +351,38 @@ fn a_leader_whose_log_does_not_continue_the_bucket_serves_only_behind_it() {
 }
 
 #[test]
+fn a_follower_that_has_only_skipped_to_the_uploaded_end_leads_with_the_producers_of_the_bucket() {
+    let leader = with_transactions();
+    let ending = leader.partition.upload_ending(ANY, Offset(4), NOW).unwrap();
+    leader.offload(4, 0);
+    for has_crashed in [false, true] {
+        let mut follower = node_on(2, FaultyFiles::new(), tier(0, 4, 0));
+        follower.confirm(4);
+        follower.follow(1, 0);
+        assert!(matches!(leader.serve(&follower).unwrap(), FetchEffect::Truncated { end: Offset(4), .. }));
+        if has_crashed {
+            follower = follower.crashed();
+            follower.learn(tier(0, 4, 0));
+        }
+        follower.lead(1, 1, &[2], 1);
+        assert!(follower.view().must_restart, "{has_crashed}");
+        follower.partition.restart_behind_upload(ANY, Offset(4), &ending, NOW).unwrap();
+        assert_restarted(&follower);
+    }
+}
+
+#[test]
+fn an_empty_follower_that_has_heard_of_no_producers_leads_without_the_bucket() {
+    let (leader, follower) = (leader(1), node_on(2, FaultyFiles::new(), tier(0, 5, 0)));
+    leader.offload(5, 0);
+    follower.confirm(5);
+    follower.follow(1, 0);
+    (0..2).for_each(|_| _ = leader.serve(&follower).unwrap());
+    follower.lead(1, 1, &[2], 1);
+    assert_eq!(follower.append(1).base_offset, Offset(5));
+}
+
+#[test]
 fn a_leader_that_ends_below_the_log_start_begins_there() {
     let leader = leader(1);
     let unacknowledged = leader.append(1);
