@@ -1,6 +1,6 @@
 //! Invariant: every member of the committed ISR has everything that is committed, on disk if the topic is durable. So
 //! does every eligible replica. Only the last in-sync replica may have lost something, if the metadata marks it.
-//! Transactional batches and markers are on disk whatever the topic.
+//! Transactional batches and markers are on disk whatever the topic, unless the replica has left them to the bucket.
 
 use ottla_cluster::replica::Durability;
 
@@ -30,13 +30,16 @@ impl History {
                 Durability::Durable | Durability::Replicated => view.end,
             };
             let (isr, eligible, durable) = (&partition.isr, &partition.eligible, view.durable);
+            // A follower that has skipped has nothing on disk until its next sync. If it crashes and leads, it begins behind the bucket.
+            let has_skipped_all = transactional_end <= view.start && self.tier(tp).is_some();
             if has < end {
                 let what = format!(
                     "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {has}, committed is {end}",
                     tp.1
                 );
                 self.violate(env, what);
-            } else if durable < transactional_end && !self.may_have_lost_transactions(tp) {
+            } else if durable < transactional_end && !has_skipped_all && !self.may_have_lost_transactions(tp)
+            {
                 let what = format!(
                     "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {durable} on disk, transactions end at {transactional_end}",
                     tp.1
