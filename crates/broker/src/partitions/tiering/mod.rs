@@ -73,8 +73,10 @@ pub(crate) fn start(
     let others = tokio::spawn(async move {
         let (described, emptied) =
             (descriptions::run(&partitions, &remote), retired::run(&partitions, &remote, &controller));
-        stop.run_until_cancelled(async { tokio::join!(remote.announce(&partitions), changes, described, emptied) })
-            .await;
+        stop.run_until_cancelled(async {
+            tokio::join!(remote.announce(&partitions), changes, described, emptied)
+        })
+        .await;
     });
     vec![rounds, others]
 }
