@@ -84,6 +84,9 @@ impl History {
         } else {
             batches
         };
+        // A full disk removes segments without a snapshot of their producers, who are unknown after a crash.
+        let view = self.views.get(&(broker, tp)).filter(|_| self.may_lack_snapshots);
+        let forgotten_below = view.map_or(Offset(0), |view| view.start);
         let committed = self.committed.get_or_default(tp);
         let mut wrong = None;
         let is_gap = |pair: &&[BatchSummary]| pair[0].next != pair[1].base;
@@ -105,8 +108,11 @@ impl History {
                 let writer = (batch.producer, batch.producer_epoch);
                 let last = committed.sequences.get(&writer);
                 let expected = last.map_or(0, |last| last + 1);
-                // If records of the producer were lost, any sequence number is accepted.
-                if batch.sequence != expected && (last.is_some() || !is_lossy) {
+                let is_forgotten =
+                    || committed.from(forgotten_below).iter().all(|known| known.producer != batch.producer);
+                // If records of an unknown producer were lost, it goes on behind them.
+                let may_skip = || is_lossy && batch.sequence > expected && (last.is_none() || is_forgotten());
+                if batch.sequence != expected && !may_skip() {
                     wrong = Some(format!("{batch:?} is not the next of its producer, {expected}"));
                 }
                 committed.sequences.insert(writer, batch.last_sequence());
