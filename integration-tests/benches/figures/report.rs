@@ -53,6 +53,7 @@ impl Report {
             } else if line.starts_with(DATE) {
                 *line = format!("{DATE}{}.", output("date", &["-u", "+%Y-%m-%d"]));
             } else if let [name, figures @ .., last] = &cells(line)[..]
+                && !figures.is_empty()
                 && last.starts_with('`')
                 && (is_own(line) || !is_same_machine)
             {
