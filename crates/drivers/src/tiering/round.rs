@@ -10,7 +10,6 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_tier::{Added, Ending, Manifest, Stamp, TierError};
 
-use super::sweep::Earlier;
 use super::{Host, Job, Round, Upkeep, UpkeepError, due, manifest_stamp};
 
 /// A round under way.
@@ -66,7 +65,7 @@ impl<H: Host> Running<'_, H> {
             Some(end) if self.upload(epoch, end).await? => self.done.has_more = upload_end(self).is_some(),
             _ if due::is_manifest_outdated(&self.view) => {
                 let manifest = self.manifest().await?;
-                self.commit(epoch, &manifest, &[], None).await?;
+                self.commit(epoch, &manifest, &[]).await?;
             }
             _ => {}
         }
@@ -207,7 +206,6 @@ impl<H: Host> Running<'_, H> {
         epoch: LeaderEpoch,
         manifest: &Manifest,
         added: &[Added],
-        before_objects: Option<Earlier>,
     ) -> Result<(), UpkeepError> {
         let (tier, settings) = (self.view.tier, &self.job.settings);
         let stamp = Stamp { revision: manifest.stamp.revision + 1, epoch, nonce: self.host.nonce() };
@@ -217,11 +215,8 @@ impl<H: Host> Running<'_, H> {
         let next = manifest.successor(self.host.store(), &self.job.path, stamp, start, added).await?;
         let has_garbage = next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage);
         self.propose(epoch, &next.manifest, has_garbage).await?;
-        self.upkeep.sweeps.end_writing(before_objects.unwrap_or(earlier));
-        self.upkeep.sweeps.committed_in = Some(epoch);
-        if next.has_unnamed_garbage {
-            self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
-        }
+        self.upkeep.sweeps.end_writing(earlier);
+        self.upkeep.sweeps.note_commit(epoch, next.has_unnamed_garbage);
         self.upkeep.sweeps.add_garbage(next.garbage, settings, self.host.now_ms());
         self.manifest = Some(Arc::new(next.manifest));
         Ok(())

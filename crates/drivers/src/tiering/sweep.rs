@@ -23,7 +23,7 @@ pub(super) struct Sweeps {
     /// The leadership in which a listing has found what earlier ones have left, and whether that was after its first commit.
     listed_in: Option<(LeaderEpoch, bool)>,
     /// The leadership of the last commit. The metadata cannot tell: a lone broker keeps its epochs when it restarts.
-    pub(super) committed_in: Option<LeaderEpoch>,
+    committed_in: Option<LeaderEpoch>,
 }
 
 /// Files may have been left behind, up to this revision.
@@ -81,6 +81,13 @@ impl Sweeps {
     /// All that was written since is committed.
     pub(super) fn end_writing(&mut self, earlier: Earlier) {
         self.litter = earlier.0;
+    }
+
+    pub(super) fn note_commit(&mut self, epoch: LeaderEpoch, has_unnamed_garbage: bool) {
+        self.committed_in = Some(epoch);
+        if has_unnamed_garbage {
+            self.listed_in = None;
+        }
     }
 
     pub(super) fn add_garbage(&mut self, garbage: Vec<String>, settings: &TierSettings, now_ms: i64) {

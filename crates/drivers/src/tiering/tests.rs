@@ -1,4 +1,4 @@
-//! Rounds with metadata from a backup or a lost page, which the simulation never has.
+//! Rounds that the simulation has never or only by chance.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -76,6 +76,7 @@ impl ReplicationObserver for Disk {
 
 /// The only replica, with its bucket and its controller.
 struct Leader {
+    files: FaultyFiles,
     store: MemoryStore,
     job: Job,
     warnings: Mutex<Vec<String>>,
@@ -125,7 +126,8 @@ impl Leader {
         let (log, durability) =
             (LogConfig { local_retention_bytes, ..LogConfig::default() }, Durability::Durable);
         let topic = Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
-        let (topic_id, disk) = (Uuid([1; 16]), Arc::new(Disk(FaultyFiles::new())));
+        let files = FaultyFiles::new();
+        let (topic_id, disk) = (Uuid([1; 16]), Arc::new(Disk(files.clone())));
         let key = PartitionKey { topic: "t".into(), topic_id, index: 0 };
         let job = Job {
             partition: Partition::new(key, ME, topic, disk.clone(), disk),
@@ -145,7 +147,7 @@ impl Leader {
                 settings: BTreeMap::new(),
             }),
         };
-        let leader = Self { store: MemoryStore::default(), job, warnings: Mutex::default() };
+        let leader = Self { files, store: MemoryStore::default(), job, warnings: Mutex::default() };
         leader.learn(PartitionTier::default());
         leader
     }
@@ -161,8 +163,13 @@ impl Leader {
         self.job.partition.lead(leadership, NOW);
     }
 
-    /// Closes a segment of one record, and runs a round.
     fn upload(&self, upkeep: &mut Upkeep) {
+        self.close_segment();
+        at_once(upkeep.round(self, &self.job)).unwrap();
+    }
+
+    /// Of one record.
+    fn close_segment(&self) {
         let mut builder = Builder::new(Compression::None);
         builder.append(NOW, None, Some(b"v"), &[]).unwrap();
         let (batch, partition) = (builder.finish().unwrap(), &self.job.partition);
@@ -170,7 +177,6 @@ impl Leader {
         partition.append_as_leader(&header, &batch[HEADER_BYTES..], Acks::All, NOW).unwrap();
         partition.with_open_log(|log| log.roll().unwrap());
         partition.flush_now();
-        at_once(upkeep.round(self, &self.job)).unwrap();
     }
 }
 
@@ -240,4 +246,18 @@ fn objects_of_a_dropped_upload_go_after_the_next_commit() {
     assert!(leader.store.names().contains(&left));
     leader.upload(&mut upkeep);
     assert!(!leader.store.names().contains(&left));
+}
+
+#[test]
+fn damaged_records_are_not_uploaded_and_mark_their_replica() {
+    let leader = Leader::new(0, 0);
+    leader.close_segment();
+    let segment = PathBuf::from("/data/t-0/00000000000000000000.log");
+    leader.files.flip(&segment, HEADER_BYTES as u64 + 6, 1).unwrap();
+    assert!(!leader.job.partition.is_damaged());
+
+    let outcome = at_once(Upkeep::default().round(&leader, &leader.job));
+    assert!(matches!(outcome, Err(UpkeepError::Damaged(_))), "{outcome:?}");
+    assert_eq!(leader.tier().uploaded, None);
+    assert!(leader.job.partition.is_damaged(), "a sound replica is to take over");
 }

@@ -7,13 +7,11 @@ use ottla_partition::Partition;
 use ottla_partition::tiered::TierView;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batches;
-use ottla_tier::{Added, BuiltObject, ObjectBuilder, Stamp, Store as _, TierError};
+use ottla_tier::{Added, BuiltObject, OBJECT_BYTES_MAX, ObjectBuilder, Stamp, Store as _, TierError};
 
 use super::round::Running;
 use super::{Host, UpkeepError, due, manifest_stamp};
 
-/// An object ends before the batch that would make it larger, unless that is its first.
-const OBJECT_BYTES_MAX: usize = 16 << 20;
 const READ_BYTES: usize = 1 << 20;
 
 /// The objects that are written for the next manifest. After an error the next round continues with them.
@@ -78,7 +76,8 @@ impl<H: Host> Running<'_, H> {
         }
         let added = self.upkeep.upload.iter().flat_map(|upload| &upload.added);
         let added: Vec<Added> = added.filter(|added| added.entry.end > start).cloned().collect();
-        self.commit(epoch, &manifest, &added, Some(earlier)).await?;
+        self.commit(epoch, &manifest, &added).await?;
+        self.upkeep.sweeps.end_writing(earlier);
         self.upkeep.upload = None;
         self.done.uploaded_bytes += added.iter().map(|added| added.entry.bytes).sum::<u64>();
         Ok(true)
