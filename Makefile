@@ -33,7 +33,7 @@ test-fast: setup ## the tests without real clients, simulations and crash images
 test-programs: last-release
 	$(TIMED) "static programs" 10 scripts/static
 	$(TIMED) "build of the simulation" 5 cargo build $(SIMULATION)
-	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --jobs "$$(nproc)"
+	$(TIMED) "simulation" 10 cargo run $(SIMULATION) -- --seeds 100 --jobs "$$(nproc)"
 	$(TIMED) "planted bugs" 2 $(MAKE) --no-print-directory sim-bugs
 
 last-release:
