@@ -102,9 +102,8 @@ gen: tools ## write generated code and reference from protocol-spec, the listing
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 	page=$$(cargo run --quiet -p ottla-broker -- print-metrics-docs); printf '%s\n' "$$page" > docs/metrics.md
 
-bench: setup ## measure Ottla beside Kafka and the limits of this machine, and write the figures to docs/benchmarks.md
-	cargo build --release -p ottla-broker -p ottla-coordinator -p ottla
-	cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
+bench: setup ## measure the programs of `make dist` beside Kafka and the limits of this machine, for docs/benchmarks.md and README.md
+	programs=$${OTTLA_BIN:-$$(scripts/static)}; OTTLA_BIN=$$programs cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
 
 fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)
 	scripts/fuzz

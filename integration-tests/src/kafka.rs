@@ -2,10 +2,11 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::broker::{free_port, read_tail};
@@ -13,6 +14,7 @@ use crate::clients;
 use crate::wait::wait_until;
 
 const READY_MAX: Duration = Duration::from_secs(120);
+const STOP_MAX: Duration = Duration::from_secs(120);
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 /// Those of `kafka-server-start.sh`.
 const JVM_OPTIONS: [&str; 7] = [
@@ -29,7 +31,9 @@ const JVM_OPTIONS: [&str; 7] = [
 /// failing, its log is printed.
 pub struct Kafka {
     address: SocketAddr,
+    command: Command,
     child: Child,
+    directory: PathBuf,
     log: PathBuf,
     _home: TempDir,
 }
@@ -43,17 +47,27 @@ impl Kafka {
 
     /// Like [`Kafka::start`], in a JVM that starts with less CPU time, but is not fit for measurements.
     pub fn start_briefly(settings: &[(&str, &str)]) -> Kafka {
-        let [node] = Kafka::start_nodes(&clients::BRIEF_JVM_OPTIONS, settings);
+        let [node] = Kafka::start_nodes(&clients::BRIEF_JVM_OPTIONS, None, settings);
+        node
+    }
+
+    /// Like [`Kafka::start`], with one more listener, such as `SSL://127.0.0.1:9093`.
+    pub fn start_with_listener(listener: &str, settings: &[(&str, &str)]) -> Kafka {
+        let [node] = Kafka::start_nodes(&JVM_OPTIONS, Some(listener), settings);
         node
     }
 
     /// Starts nodes with ids from 1 on, and waits until all are ready. They have Kafka's defaults and these settings,
     /// except that internal topics ask for no more replicas than there are nodes.
     pub fn start_cluster<const NODES: usize>(settings: &[(&str, &str)]) -> [Kafka; NODES] {
-        Kafka::start_nodes(&JVM_OPTIONS, settings)
+        Kafka::start_nodes(&JVM_OPTIONS, None, settings)
     }
 
-    fn start_nodes<const NODES: usize>(jvm_options: &[&str], settings: &[(&str, &str)]) -> [Kafka; NODES] {
+    fn start_nodes<const NODES: usize>(
+        jvm_options: &[&str],
+        listener: Option<&str>,
+        settings: &[(&str, &str)],
+    ) -> [Kafka; NODES] {
         let controllers: [SocketAddr; NODES] = std::array::from_fn(|_| free_address());
         let voters: Vec<String> =
             controllers.iter().zip(1..).map(|(address, id)| format!("{id}@{address}")).collect();
@@ -70,21 +84,29 @@ impl Kafka {
         }
         common.extend(settings.iter().map(|(key, value)| format!("{key}={value}")));
         // None is ready before a majority runs.
-        let mut nodes =
-            std::array::from_fn(|index| Kafka::spawn(index + 1, controllers[index], jvm_options, &common));
+        let mut nodes = std::array::from_fn(|index| {
+            Kafka::spawn(index + 1, controllers[index], listener, jvm_options, &common)
+        });
         nodes.iter_mut().for_each(Kafka::wait_ready);
         nodes
     }
 
-    fn spawn(id: usize, controller: SocketAddr, jvm_options: &[&str], common: &[String]) -> Kafka {
+    fn spawn(
+        id: usize,
+        controller: SocketAddr,
+        listener: Option<&str>,
+        jvm_options: &[&str],
+        common: &[String],
+    ) -> Kafka {
         let home = tempfile::Builder::new().prefix("kafka-").tempdir_in(crate::work_directory());
         let home = home.expect("a temporary directory");
         let (properties, log) = (home.path().join("server.properties"), home.path().join("kafka.log"));
-        let address = free_address();
+        let (address, directory) = (free_address(), home.path().join("data"));
+        let more = listener.map(|listener| format!(",{listener}")).unwrap_or_default();
         let own = [
             format!("node.id={id}"),
-            format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"),
-            format!("log.dirs={}", home.path().join("data").display()),
+            format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}{more}"),
+            format!("log.dirs={}", directory.display()),
         ];
         fs::write(&properties, [&own, common].concat().join("\n")).expect("the settings are written");
         let path = properties.to_str().expect("a path in UTF-8");
@@ -95,7 +117,16 @@ impl Kafka {
         command.args(jvm_options).arg("-cp").arg(clients::root().join(".venv/java/lib/*"));
         command.args(["kafka.Kafka", path]);
         command.stdin(Stdio::null()).stdout(output.try_clone().expect("a second handle")).stderr(output);
-        Kafka { address, child: command.spawn().expect("Kafka starts"), log, _home: home }
+        let child = command.spawn().expect("Kafka starts");
+        Kafka { address, command, child, directory, log, _home: home }
+    }
+
+    /// Stops the node cleanly, starts it again, and waits until it is ready.
+    pub fn restart(&mut self) {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("own child");
+        wait_until(STOP_MAX, "the end of Kafka", || self.child.try_wait().expect("own child"));
+        self.child = self.command.spawn().expect("Kafka starts");
+        self.wait_ready();
     }
 
     /// Kafka opens its listener for clients only when the controller has unfenced the broker.
@@ -111,6 +142,11 @@ impl Kafka {
     /// The listener for clients.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The data directory.
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// The process's id.

@@ -1,4 +1,4 @@
-//! Reads a process's resources from `/proc`: processor time, memory, descriptors and threads.
+//! Reads a process's resources from `/proc`: processor time, memory, reads, descriptors and threads.
 
 use std::fs;
 use std::time::Duration;
@@ -32,6 +32,12 @@ fn status_bytes(pid: u32, key: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(key))?;
     Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number of KiB") * 1024)
+}
+
+/// The bytes that the process has read from disks, not from the page cache.
+pub fn disk_read_bytes(pid: u32) -> u64 {
+    let counters = fs::read_to_string(format!("/proc/{pid}/io")).expect("the process lives");
+    counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).expect("a counter")
 }
 
 /// How many file descriptors the process has open.

@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -56,9 +57,14 @@ impl Tls {
         Tls { store, trusting: trusting.into() }
     }
 
+    /// The file with the private key and the certificate, in PEM.
+    pub fn store(&self) -> &Path {
+        self.store.path()
+    }
+
     /// Like [`options`], with TLS.
     pub fn options(&self, secured: u16) -> BrokerOptions {
-        options_by("SASL_SSL", secured).set("ssl.keystore.location", self.store.path().display())
+        options_by("SASL_SSL", secured).set("ssl.keystore.location", self.store().display())
     }
 
     /// The client side of a handshake that has not started yet.
@@ -67,7 +73,7 @@ impl Tls {
         ClientConnection::new(self.trusting.clone(), host).expect("a name is all it takes")
     }
 
-    /// A TLS connection to the listener with logins.
+    /// A TLS connection to the listener on this port.
     pub fn open(&self, secured: u16) -> Connection {
         Connection::open_tls(([127, 0, 0, 1], secured).into(), self.session())
     }

@@ -17,7 +17,7 @@ use crate::turns::Side;
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The same as in `Loads.java`.
 pub const RECORD_BYTES: usize = 1024;
-static VALUE: [u8; RECORD_BYTES] = [b'x'; RECORD_BYTES];
+pub static VALUE: [u8; RECORD_BYTES] = [b'x'; RECORD_BYTES];
 /// Records between two looks at the clock.
 const STEP: usize = 1_000;
 
@@ -47,15 +47,24 @@ impl ProducerContext for Failures {
 /// Produces as fast as possible for this long, idempotent. Returns the bytes, and the seconds until all were
 /// acknowledged.
 pub fn flood(side: &Side, topic: &str, length: Duration) -> [f64; 2] {
-    flood_with(side, topic, length, &VALUE)
+    flood_with(side, topic, length, &VALUE, &[])
 }
 
-/// [`flood`] with this value in each record.
-pub fn flood_with(side: &Side, topic: &str, length: Duration, value: &[u8]) -> [f64; 2] {
+/// [`flood`] with this value in each record, and these settings of the producer.
+pub fn flood_with(
+    side: &Side,
+    topic: &str,
+    length: Duration,
+    value: &[u8],
+    settings: &[(&str, &str)],
+) -> [f64; 2] {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", side.address.to_string()).set("enable.idempotence", "true");
     // This leaves the work for each record to librdkafka, which is optimized in every profile.
     config.set("delivery.report.only.error", "true");
+    for (key, value) in settings {
+        config.set(*key, *value);
+    }
     let producer: BaseProducer<Failures> =
         config.create_with_context(Failures::default()).expect("a producer");
     let send = || {

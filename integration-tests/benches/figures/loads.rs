@@ -18,6 +18,11 @@ impl Loads {
         Loads(Program::start(Command::new("java").args(options)))
     }
 
+    /// For latencies: in a JVM without the optimizing compiler, whose threads would take the cores from the brokers.
+    pub fn calm_java() -> Loads {
+        Loads(Program::start(&mut clients::java("Loads")))
+    }
+
     pub fn joins() -> Loads {
         Loads(Program::start(&mut clients::franz("joins")))
     }

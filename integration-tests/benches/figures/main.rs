@@ -1,19 +1,24 @@
 //! `make bench`: measures Ottla beside Apache Kafka and beside the ceilings of the machine, and writes the figures into
-//! `docs/benchmarks.md`, which describes the method.
+//! `docs/benchmarks.md`, which describes the method, and some of them into the README.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
+mod batches;
 mod ceilings;
 mod chart;
 mod cluster;
+mod cold;
 mod failover;
 mod groups;
+mod headlines;
 mod latency;
 mod load;
 mod loads;
+mod metadata;
 mod migrate;
 mod partitions;
 mod process;
 mod produce;
+mod promises;
 mod proxy;
 mod registry;
 mod report;
@@ -22,7 +27,9 @@ mod sdk;
 mod shared;
 mod slow_disk;
 mod slow_store;
+mod steady;
 mod tiering;
+mod tls;
 mod transactions;
 mod turns;
 
@@ -38,10 +45,15 @@ use crate::report::Report;
 type Part = (&'static str, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 15] = [
+const PAGE_PARTS: [Part; 21] = [
     ("partitions", partitions::figures),
     ("produce", produce::figures),
     ("latency", latency::figures),
+    ("steady", steady::single),
+    ("cluster-steady", steady::cluster),
+    ("promises", promises::figures),
+    ("tls", tls::figures),
+    ("cold", cold::figures),
     ("slow-disk", slow_disk::figures),
     ("cluster-cost", cluster::figures),
     ("transactions", transactions::figures),
@@ -54,6 +66,7 @@ const PAGE_PARTS: [Part; 15] = [
     ("registry-validation", registry::validation),
     ("process", process::figures),
     ("scale", scale::figures),
+    ("metadata", metadata::figures),
 ];
 /// These only run when they are named, and only print.
 const OTHER_PARTS: [Part; 3] =
@@ -63,12 +76,14 @@ const OTHER_PARTS: [Part; 3] =
 pub struct Options {
     /// A tenth of the time and volume, to test the benchmark itself.
     pub quick: bool,
-    /// The size of the part `scale`.
+    /// The size of the part `scale`. The part `metadata` takes this and ten times as many.
     pub partitions: u64,
-    /// The directory of another build, which the part `scale` measures as well.
+    /// The directory of another build, which the part `scale` measures as well. Its figures are only printed.
     pub baseline: Option<PathBuf>,
     /// The page whose rows are replaced; `None` only prints them.
     page: Option<PathBuf>,
+    /// The README whose table is written from the page.
+    readme: Option<PathBuf>,
     parts: Vec<Part>,
 }
 
@@ -76,7 +91,7 @@ impl Options {
     fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
         let all = || PAGE_PARTS.into_iter().chain(OTHER_PARTS);
         let (mut quick, mut print, mut parts) = (false, false, Vec::new());
-        let (mut partitions, mut baseline, mut page) = (None, None, None);
+        let (mut partitions, mut baseline, mut page, mut readme) = (None, None, None, None);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
             match argument.as_str() {
@@ -87,14 +102,15 @@ impl Options {
                 "--partitions" => partitions = Some(value()?.parse().context("--partitions needs a number")?),
                 "--baseline" => baseline = Some(clients::root().join(value()?)),
                 "--page" => page = Some(clients::root().join(value()?)),
+                "--readme" => readme = Some(clients::root().join(value()?)),
                 family @ ("cluster" | "registry") => {
                     parts.extend(all().filter(|(name, _)| name.starts_with(family)))
                 }
                 name => match all().find(|part| part.0 == name) {
                     Some(part) => parts.push(part),
                     None => bail!(
-                        "usage: make bench ARGS=\"[--quick] [--print] [--page FILE] [--partitions COUNT] \
-                         [--baseline DIRECTORY] [{}]...\"",
+                        "usage: make bench ARGS=\"[--quick] [--print] [--page FILE] [--readme FILE] \
+                         [--partitions COUNT] [--baseline DIRECTORY] [{}]...\"",
                         all().map(|part| part.0).collect::<Vec<_>>().join("|")
                     ),
                 },
@@ -108,8 +124,11 @@ impl Options {
         if parts.is_empty() {
             parts.extend(PAGE_PARTS);
         }
-        let page = page.or_else(|| (!quick).then(|| clients::root().join("docs/benchmarks.md")));
-        Ok(Options { quick, partitions, baseline, page: page.filter(|_| !print), parts })
+        if page.is_none() && !quick {
+            page = Some(clients::root().join("docs/benchmarks.md"));
+            readme.get_or_insert_with(|| clients::root().join("README.md"));
+        }
+        Ok(Options { quick, partitions, baseline, page: page.filter(|_| !print), readme, parts })
     }
 
     /// An amount, which `--quick` reduces.
@@ -132,13 +151,17 @@ fn ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
+fn mb_s([bytes, seconds]: [f64; 2]) -> f64 {
+    bytes / 1e6 / seconds
+}
+
 fn main() -> Result<()> {
     let options = Options::parse(std::env::args().skip(1))?;
-    let mut report = Report::open(options.page.as_deref())?;
+    let mut report = Report::open(options.page.as_deref(), options.readme.as_deref())?;
     let mut failed = Vec::new();
     for (name, figures) in &options.parts {
         let began = Instant::now();
-        report.begin(name);
+        report.begin(name, PAGE_PARTS.iter().any(|part| part.0 == *name));
         // Unwinding ends the part's processes and removes their data.
         if catch_unwind(AssertUnwindSafe(|| figures(&options, &mut report))).is_err() {
             failed.push(*name);

@@ -16,6 +16,10 @@ pub fn figures(options: &Options, report: &mut Report) {
         pair.measure(2_000, |side, length| side.cost(|| load::flood(side, TOPIC, length)));
     report.beside_kafka("librdkafka, 6 partitions: MB/s", written, Better::Higher);
     report.beside_kafka("librdkafka, 6 partitions: broker CPU, s/GB", write_cpu, Better::Lower);
+    let [lingering, _] = pair.measure(4_000, |side, length| {
+        side.cost(|| load::flood_with(side, TOPIC, length, &load::VALUE, &[("linger.ms", "1000")]))
+    });
+    report.beside_kafka("librdkafka, 6 partitions, `linger.ms=1000`: MB/s", lingering, Better::Higher);
 
     let mut java = Loads::java();
     pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));

@@ -1,6 +1,5 @@
 //! The schema registry: lookups, loading its topic, and what validation costs producers.
 
-use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -10,9 +9,9 @@ use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::requests::{Topic, produce_request};
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
-use ottla_protocol::generated::produce::ProduceResponse;
 use serde_json::json;
 
+use crate::batches::{Flood, acknowledged};
 use crate::load::{self, PATIENCE, RECORD_BYTES, now_ms};
 use crate::report::{Report, number};
 use crate::turns::{Side, sync_disk};
@@ -22,7 +21,6 @@ const SCHEMAS: usize = 10_000;
 const CONNECTIONS: usize = 8;
 const TURNS: usize = 5;
 const SMALL_RECORD_BYTES: usize = 100;
-const IN_FLIGHT: usize = 5;
 /// The topics of the part `registry-validation`, with their settings.
 const TOPICS: [(&str, &[(&str, &str)]); 3] = [
     ("none", &[]),
@@ -60,10 +58,9 @@ impl Host {
                 let batch = Batch::of_keyed(&[(Some(key.as_bytes()), value.as_bytes())], now_ms());
                 produce_request(&topic, &batch.encode(), -1, 12)
             });
-            connection
-                .send_together(requests, 12)
-                .into_iter()
-                .for_each(|id| acknowledged(&mut connection, id));
+            for id in connection.send_together(requests, 12) {
+                acknowledged(&mut connection, id);
+            }
         }
         let host = Host { broker, registry_port, health_port };
         host.await_schema(records.len());
@@ -117,10 +114,13 @@ pub fn loading(options: &Options, report: &mut Report) {
 
 pub fn validation(options: &Options, report: &mut Report) {
     compare(options, report, "librdkafka", |side, topic, id| {
-        load::flood_with(side, &topic.name, options.time(1_000), &order(id, RECORD_BYTES))
+        load::flood_with(side, &topic.name, options.time(1_000), &order(id, RECORD_BYTES), &[])
     });
     compare(options, report, "ready batches of small records", |side, topic, id| {
-        send_batches(side, topic, options.time(1_000), &order(id, SMALL_RECORD_BYTES))
+        let value = &order(id, SMALL_RECORD_BYTES);
+        let flood =
+            Flood { topic: &topic.name, partitions: 1, request_partitions: 1, batch_records: 1_000, value };
+        flood.run(Connection::open(side.address), options.time(1_000))
     });
 }
 
@@ -174,29 +174,6 @@ fn order(id: i32, bytes: usize) -> Vec<u8> {
     value.extend(item.repeat(count));
     value.push(0);
     value
-}
-
-/// Sends one batch of about 100 KB again and again, so that the broker is the limit. Returns the values' bytes, and the seconds.
-fn send_batches(side: &Side, topic: &Topic, length: Duration, value: &[u8]) -> [f64; 2] {
-    let values = vec![value; 1_000];
-    let request = produce_request(topic, &Batch::of(&values, now_ms()).encode(), -1, 12);
-    let (mut connection, mut pending) = (Connection::open(side.address), VecDeque::new());
-    let (began, mut count) = (Instant::now(), 0);
-    while began.elapsed() < length {
-        pending.push_back(connection.send_typed(&request, 12));
-        count += values.len();
-        if pending.len() == IN_FLIGHT {
-            acknowledged(&mut connection, pending.pop_front().expect("some are pending"));
-        }
-    }
-    pending.into_iter().for_each(|id| acknowledged(&mut connection, id));
-    [(count * value.len()) as f64, began.elapsed().as_secs_f64()]
-}
-
-fn acknowledged(connection: &mut Connection, correlation: i32) {
-    let response: ProduceResponse = connection.reply_to(correlation, 12);
-    let answer = &response.responses[0].partition_responses[0];
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
 }
 
 /// Each connection sends its next request when it has the response to the last.

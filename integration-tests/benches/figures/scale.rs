@@ -19,18 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn figures(options: &Options, report: &mut Report) {
     let name = |what: &str| format!("{} partitions: {what}", count(options.partitions));
-    let mut own = Vec::new();
     // Removing its files can take minutes, so that waits until the last figure is written.
     let _stopped = measure(BrokerOptions::default(), options.partitions, |what, figure| {
         report.row(&name(what), &[&number(figure)]);
-        own.push(figure);
     });
     let Some(directory) = &options.baseline else { return };
-    let build = directory.file_name().unwrap_or_default().to_string_lossy();
-    let mut own = own.into_iter().map(number);
+    println!("the baseline {}", directory.display());
     measure(BrokerOptions::default().programs(directory), options.partitions, |what, figure| {
-        let own = own.next().expect("the same figures");
-        report.row(&name(what), &[&own, &format!("{}: the build {build}", number(figure))]);
+        println!("  {}: {}", name(what), number(figure));
     });
 }
 

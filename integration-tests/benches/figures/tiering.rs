@@ -3,37 +3,28 @@
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::batch::Batch;
-use ottla_integration_tests::requests::{Topic, fetch_request, produce_request, records};
 use ottla_integration_tests::s3::{BUCKET, S3Server};
 use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, process, wait_until, work_directory};
-use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use ottla_protocol::generated::produce::ProduceResponse;
-use ottla_protocol::ids::Uuid;
 use rustix::process::Signal;
 
-use crate::load::{RECORD_BYTES, now_ms};
+use crate::batches::{self, BATCH_RECORDS, batch};
 use crate::process::mib;
 use crate::report::{Better, Report, count, number};
 use crate::slow_store::SlowStore;
 use crate::turns::{Pair, sync_disk};
-use crate::{Options, median, ms, scale};
+use crate::{Options, mb_s, median, scale};
 
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Of Produce and Fetch: the last that has the topic's name.
-const VERSION: i16 = 12;
 /// The timestamp for which ListOffsets tells the local start.
 const EARLIEST_LOCAL: i64 = -4;
 const MIB: usize = 1 << 20;
-const BATCH_RECORDS: usize = 64;
 const TURNS: usize = 3;
 const SETTINGS: [(&str, &str); 3] = [
     ("remote.log.storage.system.enable", "true"),
@@ -50,8 +41,6 @@ const WIDE: Shape = Shape { name: "wide", partitions: 100, segment_bytes: 8 * MI
 const LIVE: Shape = Shape { name: "live", partitions: 1, segment_bytes: 16 * MIB, segments: 0 };
 const RANGE_BYTES: usize = 4 * MIB;
 const DELAY: Duration = Duration::from_millis(50);
-/// Between the batches of a steady producer: 16 MB/s.
-const PACE: Duration = Duration::from_millis(4);
 const PRODUCING_MS: u64 = 3_000;
 const IDLE_TOPICS: u64 = 10;
 const IDLE_TOPIC_PARTITIONS: i32 = 1_000;
@@ -194,10 +183,6 @@ fn medians<const FIGURES: usize>(
     std::array::from_fn(|figure| median(turns.iter().map(|figures| figures[figure]).collect()))
 }
 
-fn batch() -> Vec<u8> {
-    Batch::of(&[&[b'x'; RECORD_BYTES][..]; BATCH_RECORDS], now_ms()).encode()
-}
-
 /// Waits until the disk has nothing below this offset in any partition.
 fn await_local_start(connection: &mut Connection, topic: &str, partitions: i32, offset: i64) {
     let ask = |partition_index| ListOffsetsPartition {
@@ -232,10 +217,6 @@ impl Shape {
         if options.quick { Shape { segments: 1, partitions: self.partitions.min(10), ..self } } else { self }
     }
 
-    fn topic(&self) -> Topic {
-        Topic { name: self.name.to_owned(), id: Uuid::default() }
-    }
-
     fn segment_batches(&self) -> usize {
         self.segment_bytes / batch().len()
     }
@@ -252,65 +233,28 @@ impl Shape {
         Connection::open(broker).create_topic(self.name, self.partitions, &settings);
     }
 
-    /// Writes a batch, and returns its offset.
-    fn write(&self, connection: &mut Connection, partition: i32, batch: &[u8]) -> i64 {
-        let mut request = produce_request(&self.topic(), batch, -1, VERSION);
-        request.topic_data[0].partition_data[0].index = partition;
-        wait_until(PATIENCE, "a leader", || {
-            let reply: ProduceResponse = connection.ask(&request, VERSION);
-            let reply = &reply.responses[0].partition_responses[0];
-            (reply.error_code == 0).then_some(reply.base_offset)
-        })
-    }
-
     /// Creates it, and returns when its closed segments are only in the bucket.
     fn fill(&self, broker: SocketAddr) {
         self.create(broker, &TIERED);
-        let batch = batch();
-        self.in_parallel(|partition| {
-            let mut connection = Connection::open(broker);
-            while self.write(&mut connection, partition, &batch) < self.old_end() {}
-            0
-        });
+        batches::fill(broker, self.name, self.partitions, self.old_end());
         await_local_start(&mut Connection::open(broker), self.name, self.partitions, self.old_end());
     }
 
     /// Writes steadily, and returns the 99th percentile of the milliseconds to an acknowledgement. After `then` it waits for the
     /// uploads, so that they do not disturb the next turn.
     fn produce(&self, broker: SocketAddr, length: Duration, then: impl FnOnce()) -> f64 {
-        let (mut connection, batch) = (Connection::open(broker), batch());
-        let mut last = self.write(&mut connection, 0, &batch);
-        let (began, mut times) = (Instant::now(), Vec::new());
-        while began.elapsed() < length {
-            let sent = Instant::now();
-            last = self.write(&mut connection, 0, &batch);
-            times.push(ms(sent.elapsed()));
-            let_pass(PACE.saturating_sub(sent.elapsed()));
-        }
+        let (mut connection, began) = (Connection::open(broker), Instant::now());
+        let (p99, last) = batches::paced(&mut connection, self.name, || began.elapsed() < length);
         then();
         let segment_records = (self.segment_batches() * BATCH_RECORDS) as i64;
         await_local_start(&mut connection, self.name, 1, last - segment_records);
-        times.sort_by(f64::total_cmp);
-        times[times.len() * 99 / 100]
+        p99
     }
 
     /// Fetches all old records, with a connection for each partition. Returns MB/s.
     fn read(&self, broker: SocketAddr) -> f64 {
-        let (batch_bytes, end) = (batch().len(), self.old_end());
         self.in_parallel(|partition| {
-            let (mut connection, began) = (Connection::open(broker), Instant::now());
-            let mut batches = 0;
-            while let offset = (batches * BATCH_RECORDS) as i64
-                && offset < end
-            {
-                let request = fetch_request(&self.topic(), partition, offset, VERSION);
-                let reply: FetchResponse = connection.ask(&request, VERSION);
-                let reply = &reply.responses[0].partitions[0];
-                assert!(began.elapsed() < PATIENCE, "no old records, and error {}", reply.error_code);
-                // Kafka may cut the last one.
-                batches += records(reply).len() / batch_bytes;
-            }
-            batches * batch_bytes
+            batches::read(&mut Connection::open(broker), self.name, partition, self.old_end())
         })
     }
 
@@ -340,13 +284,7 @@ impl Shape {
 
     /// Runs `work` with a thread for each partition. Returns the MB/s of the bytes that they return.
     fn in_parallel(&self, work: impl Fn(i32) -> usize + Sync) -> f64 {
-        let (began, work) = (Instant::now(), &work);
-        let bytes: usize = thread::scope(|scope| {
-            let threads: Vec<_> =
-                (0..self.partitions).map(|index| scope.spawn(move || work(index))).collect();
-            threads.into_iter().map(|thread| thread.join().expect("it succeeds")).sum()
-        });
-        bytes as f64 / 1e6 / began.elapsed().as_secs_f64()
+        mb_s(batches::in_parallel(self.partitions, work))
     }
 }
 

@@ -8,13 +8,16 @@ use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, Cluster, process, work_directory};
 
-use crate::{Options, median};
+use crate::{Options, mb_s, median};
 
 const TURNS: usize = 3;
 /// Ottla has no compiler to warm, but its files and buffers have to exist.
 const OTTLA_WARM_MS: u64 = 1_000;
 
+pub type TopicSettings = &'static [(&'static str, &'static str)];
+
 /// The broker or cluster that a load goes to.
+#[derive(Clone)]
 pub struct Side {
     pub address: SocketAddr,
     pids: Vec<u32>,
@@ -23,6 +26,14 @@ pub struct Side {
 impl Side {
     pub fn of(broker: &Broker) -> Self {
         Side { address: broker.address(), pids: vec![broker.pid()] }
+    }
+
+    pub fn nodes(&self) -> usize {
+        self.pids.len()
+    }
+
+    pub fn disk_read_bytes(&self) -> u64 {
+        self.pids.iter().map(|pid| process::disk_read_bytes(*pid)).sum()
     }
 
     /// Seconds of CPU that its processes have used.
@@ -34,15 +45,15 @@ impl Side {
     pub fn cost(&self, load: impl FnOnce() -> [f64; 2]) -> [f64; 2] {
         let before = self.cpu_s();
         let [bytes, seconds] = load();
-        [bytes / 1e6 / seconds, (self.cpu_s() - before) / (bytes / 1e9)]
+        [mb_s([bytes, seconds]), (self.cpu_s() - before) / (bytes / 1e9)]
     }
 }
 
 /// Ottla and Kafka. Dropping it ends their processes.
-pub struct Pair<'a> {
+pub struct Pair<'a, Processes = (Broker, Kafka)> {
     options: &'a Options,
     sides: [Side; 2],
-    _processes: Box<dyn Send>,
+    pub processes: Processes,
 }
 
 impl<'a> Pair<'a> {
@@ -53,11 +64,16 @@ impl<'a> Pair<'a> {
 
     /// One broker each, with these settings.
     pub fn single_with(options: &'a Options, settings: &[(&str, &str)]) -> Self {
-        let (ottla, kafka) = (Broker::start_with(settings), Kafka::start(settings));
-        let sides = [Side::of(&ottla), Side { address: kafka.address(), pids: vec![kafka.pid()] }];
-        Pair { options, sides, _processes: Box::new((ottla, kafka)) }
+        Self::of(options, Broker::start_with(settings), Kafka::start(settings))
     }
 
+    pub fn of(options: &'a Options, ottla: Broker, kafka: Kafka) -> Self {
+        let sides = [Side::of(&ottla), Side { address: kafka.address(), pids: vec![kafka.pid()] }];
+        Pair { options, sides, processes: (ottla, kafka) }
+    }
+}
+
+impl<'a> Pair<'a, (Cluster, [Kafka; 3])> {
     /// Three nodes each, which are also the quorum.
     pub fn clusters(options: &'a Options) -> Self {
         let settings = [("min.insync.replicas", "2")];
@@ -68,9 +84,11 @@ impl<'a> Pair<'a> {
             Side { address: ottla.brokers[0].socket_address(), pids },
             Side { address: kafka[0].address(), pids: kafka.iter().map(Kafka::pid).collect() },
         ];
-        Pair { options, sides, _processes: Box::new((ottla, kafka)) }
+        Pair { options, sides, processes: (ottla, kafka) }
     }
+}
 
+impl<Processes> Pair<'_, Processes> {
     pub fn ottla(&self) -> &Side {
         &self.sides[0]
     }
@@ -81,9 +99,14 @@ impl<'a> Pair<'a> {
 
     /// Creates a topic on both sides, with a replica on each node.
     pub fn create_topic(&self, name: &str, partitions: i32) {
-        for side in &self.sides {
-            let replicas = i16::try_from(side.pids.len()).expect("few nodes");
-            Connection::open(side.address).create_replicated_topic(name, partitions, replicas, &[]);
+        self.create_topic_with(name, partitions, [&[], &[]]);
+    }
+
+    /// The same with these settings for Ottla and for Kafka.
+    pub fn create_topic_with(&self, name: &str, partitions: i32, settings: [TopicSettings; 2]) {
+        for (side, settings) in self.sides.iter().zip(settings) {
+            let replicas = i16::try_from(side.nodes()).expect("few nodes");
+            Connection::open(side.address).create_replicated_topic(name, partitions, replicas, settings);
         }
     }
 

@@ -16,7 +16,7 @@ import org.apache.kafka.common.TopicPartition;
 /**
  * The loads of the benchmark. Each line of the input is one measurement, `BOOTSTRAP TOPIC MILLISECONDS LOAD`, and gets one line with its
  * figures. LOAD is `flood`, `round`, `read`, `commits PRODUCERS`, `delay`, `fill RECORDS` or `queue MEMBERS RECORDS`, where
- * RECORDS are those of each partition.
+ * RECORDS are those of each partition. `steady-begin` starts a load that runs until `steady-end`, which has its figures.
  */
 public final class Loads {
     private static final byte[] VALUE = new byte[1024];
@@ -71,6 +71,7 @@ public final class Loads {
 
     public static void main(String[] arguments) throws Exception {
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
+        Steady steady = null;
         for (String line = input.readLine(); line != null; line = input.readLine()) {
             String[] words = line.split(" ");
             Load load = new Load(words[0], words[1], TimeUnit.MILLISECONDS.toNanos(Long.parseLong(words[2])));
@@ -82,6 +83,11 @@ public final class Loads {
                 case "delay" -> Double.toString(Commits.delay(load));
                 case "fill" -> fill(Long.parseLong(words[4]), load);
                 case "queue" -> Double.toString(Queue.rate(Integer.parseInt(words[4]), Long.parseLong(words[5]), load));
+                case "steady-begin" -> {
+                    steady = new Steady(load);
+                    yield "";
+                }
+                case "steady-end" -> steady.end();
                 default -> throw new IllegalArgumentException(line);
             });
         }

@@ -1,0 +1,62 @@
+//! Reads records that are not in the page cache, while a producer writes to another topic.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::thread;
+
+use ottla_integration_tests::wire::Connection;
+use rustix::fs::{Advice, fadvise};
+
+use crate::report::{Better, Report};
+use crate::turns::{Pair, Side, sync_disk};
+use crate::{Options, batches, mb_s};
+
+const OLD: &str = "old";
+const LIVE: &str = "live";
+const READERS: i32 = 4;
+/// 512 MiB of each partition.
+const OLD_RECORDS: u64 = 512 * 1024;
+
+pub fn figures(options: &Options, report: &mut Report) {
+    let (pair, end) = (Pair::single(options), options.scaled(OLD_RECORDS) as i64);
+    pair.create_topic(OLD, READERS);
+    pair.create_topic(LIVE, 1);
+    for side in [pair.ottla(), pair.kafka()] {
+        batches::fill(side.address, OLD, READERS, end);
+    }
+    let (ottla, kafka) = &pair.processes;
+    let turn = |side: &Side| {
+        evict(if side.address == ottla.address() { ottla.directory() } else { kafka.directory() });
+        read_beside_producer(side, end)
+    };
+    // Filling has warmed Kafka's writes, and this warms its reads.
+    sync_disk();
+    pair.warm(0, |side, _| turn(side));
+    let [rate, p99] = pair.measure(0, |side, _| turn(side));
+    report.beside_kafka("cold disk, 4 readers beside a producer: MB/s", rate, Better::Higher);
+    report.beside_kafka("cold disk: that producer's p99, ms", p99, Better::Lower);
+}
+
+/// Drops the old records of a log directory from the page cache. That works only for pages that are on disk.
+fn evict(directory: &Path) {
+    let entries = |path: &Path| fs::read_dir(path).expect("a directory").map(|it| it.expect("an entry"));
+    let partitions = entries(directory).filter(|entry| entry.file_name().to_string_lossy().starts_with(OLD));
+    for entry in partitions.flat_map(|partition| entries(&partition.path())) {
+        let file = File::open(entry.path()).expect("a file of a partition");
+        fadvise(file, 0, None, Advice::DontNeed).expect("a file on a disk");
+    }
+}
+
+/// The readers' MB/s, and the producer's 99th percentile in milliseconds.
+fn read_beside_producer(side: &Side, end: i64) -> [f64; 2] {
+    let read = |partition| batches::read(&mut Connection::open(side.address), OLD, partition, end);
+    let before = side.disk_read_bytes();
+    let ([bytes, seconds], (p99, _)) = thread::scope(|scope| {
+        let readers = scope.spawn(|| batches::in_parallel(READERS, read));
+        let written = batches::paced(&mut Connection::open(side.address), LIVE, || !readers.is_finished());
+        (readers.join().expect("the readers succeed"), written)
+    });
+    let cold = (side.disk_read_bytes() - before) as f64;
+    assert!(cold > 0.9 * bytes, "only {cold} of {bytes} bytes came from the disk");
+    [mb_s([bytes, seconds]), p99]
+}
