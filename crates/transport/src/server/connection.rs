@@ -8,6 +8,7 @@ use super::hang_up::has_hung_up;
 use super::memory::{MemoryBudgets, Unsent};
 use super::registry::{Command, PollReport, Registration};
 use super::reply_writer::{ReplyWriter, WriteError};
+use super::tls_packets::acknowledge_now;
 use super::waiting::WaitingReplies;
 use super::{Answer, Failure, Reply, ServerOptions, Service};
 use crate::limits::{
@@ -289,7 +290,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
                 return Ok(ReadStop::TurnOver);
             }
             match self.reader.poll_frame(context, &mut self.stream) {
-                Poll::Pending => return Ok(ReadStop::Drained),
+                Poll::Pending => {
+                    if self.reader.is_within_frame() {
+                        acknowledge_now(&self.stream);
+                    }
+                    return Ok(ReadStop::Drained);
+                }
                 Poll::Ready(Ok(Some(frame))) => {
                     work.requests += 1;
                     work.request_bytes += frame.len();

@@ -113,6 +113,11 @@ impl FrameReader {
         unfinished.map_or(0, |partial| partial.buffer.filled())
     }
 
+    /// Whether bytes have been read that were not returned as a frame yet.
+    pub(crate) fn is_within_frame(&self) -> bool {
+        self.partial.is_some() || self.start < self.end
+    }
+
     /// The share that is charged for the connection's memory now.
     pub(crate) fn share(&self) -> &Arc<ClientShare> {
         if self.client.frame_bytes_max() < usize::MAX {

@@ -24,6 +24,7 @@ mod reply_writer;
 mod run;
 mod send_file;
 mod stats;
+mod tls_packets;
 mod waiting;
 
 pub use clients::{ClientKey, Share, Shares, network};

@@ -7,10 +7,12 @@
 
 use super::memory::{KeptChunk, MemoryBudget};
 use super::send_file::{in_memory, poll_send_begin, poll_send_file, socket_of};
+use super::tls_packets::corked;
 use super::{Body, ReplyFrame};
 use crate::limits::{
     CHUNK_KEPT_MAX, LENGTH_PREFIX_BYTES, REPLIES_COMBINED_MAX, REPLY_BYTES_COMBINED_MAX,
     REPLY_CHUNK_BYTES_MAX, REPLY_CHUNK_BYTES_MIN, REPLY_CHUNK_ROOM_BYTES_MIN, SENT_FILE_BYTES_MIN,
+    TLS_UNREAD_BYTES_MAX,
 };
 use std::collections::VecDeque;
 use std::io;
@@ -195,6 +197,18 @@ impl ReplyWriter {
 
     /// Writes all replies in the queue.
     pub(crate) fn poll_write<S: AsyncWrite + Unpin + 'static>(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut S,
+    ) -> Poll<Result<(), WriteError>> {
+        if self.left_bytes + (self.end - self.start) as u64 > TLS_UNREAD_BYTES_MAX as u64 {
+            corked(stream, |stream| self.poll_chunks(context, stream))
+        } else {
+            self.poll_chunks(context, stream)
+        }
+    }
+
+    fn poll_chunks<S: AsyncWrite + Unpin + 'static>(
         &mut self,
         context: &mut Context<'_>,
         stream: &mut S,
