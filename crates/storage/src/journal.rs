@@ -37,13 +37,20 @@ pub use replay::{exists, replay};
 
 /// A file is extended with zeros to a multiple of this, since a sync that changes no length is faster.
 const GROWTH_BYTES: u64 = 256 << 10;
+/// A larger frame gets no zeros: the next one is likely to be as large, and not to fit into them.
+const PADDED_FRAME_BYTES_MAX: u64 = GROWTH_BYTES / 2;
+/// A file may hold [`JournalLimits::file_bytes`] for each so many logs with entries in it. Retiring it costs a write for each of them,
+/// however little they have.
+const LOGS_PER_FILE_SIZE: usize = 250;
+/// But at most this many times, since a replay has both files in memory.
+const FILE_SIZES_MAX: usize = 4;
 
 /// How much the journal takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
     /// Longer tails are synced directly: writing them twice costs more than a sync of their own.
     pub entry_bytes: u64,
-    /// A file of this size is full.
+    /// A file of this size is full, unless it has entries of very many logs.
     pub file_bytes: u64,
     /// Up to this many segments are synced one by one, more with their whole file system.
     pub few_segments: usize,
@@ -156,6 +163,12 @@ impl Journal {
         self.limits.get().copied().unwrap_or_default()
     }
 
+    /// The size at which the current file is full.
+    fn file_bytes(&self) -> u64 {
+        let sizes = (lock(&self.live).current.log_count() / LOGS_PER_FILE_SIZE).clamp(1, FILE_SIZES_MAX);
+        self.limits().file_bytes.saturating_mul(sizes as u64)
+    }
+
     /// Bytes of entries that a start would replay.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -177,7 +190,7 @@ impl Journal {
     /// Whether both files are full, so that no entry is taken before [`Journal::retire`].
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.current_bytes.load(Ordering::Relaxed) >= self.limits().file_bytes && self.wants_retiring()
+        self.current_bytes.load(Ordering::Relaxed) >= self.file_bytes() && self.wants_retiring()
     }
 
     pub(crate) fn fence(&self, why: &str) -> bool {
@@ -270,8 +283,8 @@ impl Journal {
         assert!(position <= writer.filled_to, "frames follow each other without a hole");
         let mut bytes = frame.finish(self.salt, Place { position, previous_end: writer.previous_end });
         let end = position + bytes.len() as u64;
-        if end > writer.filled_to {
-            let filled_to = end.next_multiple_of(GROWTH_BYTES).min(self.limits().file_bytes).max(end);
+        if end > writer.filled_to && end - position <= PADDED_FRAME_BYTES_MAX {
+            let filled_to = end.next_multiple_of(GROWTH_BYTES).min(self.file_bytes()).max(end);
             bytes.resize((filled_to - position) as usize, 0);
         }
         if let Err(error) = file.write_all_at(&mut [IoSlice::new(&bytes)], position) {
@@ -310,7 +323,7 @@ impl Journal {
     }
 
     fn turn_if_full(&self, writer: &mut Writer) {
-        if self.current_bytes.load(Ordering::Relaxed) >= self.limits().file_bytes {
+        if self.current_bytes.load(Ordering::Relaxed) >= self.file_bytes() {
             self.turn(writer);
         }
     }

@@ -32,6 +32,10 @@ impl Segments {
         self.0.retain(|log, _| is_kept(log));
     }
 
+    pub(super) fn log_count(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

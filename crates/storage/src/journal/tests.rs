@@ -172,3 +172,35 @@ fn replay_syncs_the_logs_that_a_sync_of_the_file_system_leaves_out() {
     assert!(!exists(&files.list(Path::new("/data")).unwrap()));
     assert_eq!(end_after_power_loss(&files), 1);
 }
+
+#[test]
+fn a_file_holds_more_if_very_many_logs_share_it() {
+    let files = FaultyFiles::new();
+    let directory = open(&files).unwrap();
+    let (journal, file_bytes) = (directory.journal(), 100_000);
+    journal.enable(JournalLimits { file_bytes, ..JournalLimits::default() });
+    let mut logs: Vec<_> =
+        (0..).take(2 * LOGS_PER_FILE_SIZE).map(|i| open_partition(&directory, i)).collect();
+    let mut round = || {
+        logs.iter_mut().for_each(append);
+        let mut tickets: Vec<_> = logs.iter_mut().map(Log::sync_begin).collect();
+        assert_eq!(journal.write(&mut tickets), logs.len());
+        logs.iter_mut().zip(tickets).for_each(|(log, ticket)| assert!(!complete(journal, log, ticket)));
+        (journal.size_bytes() / file_bytes, journal.wants_retiring())
+    };
+    assert_eq!([(); 4].map(|()| round()), [(0, false), (1, false), (1, false), (2, true)]);
+    assert_eq!(end_after_power_loss(&files), 4);
+}
+
+#[test]
+fn frames_with_and_without_zeros_behind_them_are_replayed() {
+    let (files, journal, mut log) =
+        enabled(JournalLimits { entry_bytes: 1 << 20, ..JournalLimits::default() });
+    for (batches, is_padded) in [(1, true), (4_000, false), (1, true)] {
+        (1..batches).for_each(|_| append(&mut log));
+        assert!(write(&journal, &mut log));
+        let file_bytes = files.open(Path::new(FIRST), Open::Read).unwrap().size_bytes().unwrap();
+        assert_eq!(file_bytes > journal.size_bytes(), is_padded);
+        assert_eq!(end_after_power_loss(&files), log.end_offset().0);
+    }
+}
