@@ -98,7 +98,11 @@ pub(crate) struct MaxTimestamp {
 
 /// The path of a segment's file: 20 digits of its base offset and the extension.
 pub(crate) fn segment_path(dir: &Path, base_offset: Offset, extension: &str) -> PathBuf {
-    dir.join(format!("{:020}.{extension}", base_offset.0))
+    let name = format!("{:020}.{extension}", base_offset.0);
+    // Each segment keeps three of these, and `join` would leave them up to twice the room.
+    let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 1 + name.len());
+    path.extend([dir, Path::new(&name)]);
+    path
 }
 
 impl Segment {

@@ -122,7 +122,7 @@ impl Segments {
             "filler is cut off before a roll"
         );
         self.begun_ms = None;
-        self.list.push_back(segment);
+        self.push(segment);
     }
 
     /// Takes a batch that was written at the end of the active segment.
@@ -138,6 +138,10 @@ impl Segments {
 
     /// Adds a segment whose file exists. The caller sets the end.
     pub(crate) fn push(&mut self, segment: Segment) {
+        if self.list.is_empty() {
+            // Where there are very many logs, most have one segment. A list would begin with room for four.
+            self.list.reserve_exact(1);
+        }
         self.list.push_back(segment);
     }
 
