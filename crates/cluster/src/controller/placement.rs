@@ -120,8 +120,8 @@ pub(super) fn directory(image: &MetadataImage, id: BrokerId) -> Uuid {
 /// The load of every registered broker.
 pub(super) struct Loads<'a> {
     brokers: BTreeMap<BrokerId, Load<'a>>,
-    /// How often a broker follows another one in the topic: when a broker fails, the others should share its work.
-    pairs: BTreeMap<(BrokerId, BrokerId), usize>,
+    /// By leader, how often each broker follows it in the topic: when a broker fails, the others should share its work.
+    followers: BTreeMap<BrokerId, BTreeMap<BrokerId, usize>>,
 }
 
 struct Load<'a> {
@@ -155,7 +155,7 @@ impl<'a> Loads<'a> {
             };
             (broker.id, load)
         });
-        let mut loads = Self { brokers: brokers.collect(), pairs: BTreeMap::new() };
+        let mut loads = Self { brokers: brokers.collect(), followers: BTreeMap::new() };
         for partition in topic.iter().flat_map(|topic| &topic.partitions) {
             if let Some(leader) = partition.replicas.first() {
                 loads.note_leader(*leader);
@@ -181,12 +181,12 @@ impl<'a> Loads<'a> {
 
     /// The next replica after `chosen`, whose first is the leader: preferably an active broker in the rack that has the fewest of them.
     pub(super) fn next_follower(&self, chosen: &[BrokerId]) -> Option<BrokerId> {
-        let in_rack = |rack: Option<&str>| {
-            chosen.iter().filter(|id| self.brokers.get(id).is_some_and(|load| load.rack == rack)).count()
-        };
+        // The key is computed for each broker and each replica, so it looks up as little as it can.
+        let racks: Vec<_> = chosen.iter().filter_map(|id| Some(self.brokers.get(id)?.rack)).collect();
+        let followers = chosen.first().and_then(|leader| self.followers.get(leader));
         let key = |id: BrokerId, load: &Load<'_>| {
-            let pair = chosen.first().and_then(|leader| self.pairs.get(&(*leader, id)).copied());
-            let crowd = in_rack(load.rack);
+            let pair = followers.and_then(|followers| followers.get(&id).copied());
+            let crowd = racks.iter().filter(|rack| **rack == load.rack).count();
             (!load.is_active, crowd, load.replicas_of_topic, pair.unwrap_or(0), load.replicas, load.rank)
         };
         let free = self.brokers.iter().filter(|(id, _)| !chosen.contains(id));
@@ -228,7 +228,7 @@ impl<'a> Loads<'a> {
             load.replicas_of_topic += 1;
         }
         if leader != id {
-            *self.pairs.entry((leader, id)).or_default() += 1;
+            *self.followers.entry(leader).or_default().entry(id).or_default() += 1;
         }
     }
 }
