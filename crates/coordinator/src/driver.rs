@@ -437,22 +437,23 @@ impl Driver {
         let image: MetadataImage = self.published.image();
         match self.quorum.read(from, image.index()).await? {
             Some(entries) => Ok(entries.into_iter().map(Arc::new).collect()),
-            None => Ok(vec![self.whole(from, &image)]),
+            None => Ok(vec![self.whole(from, &image).await]),
         }
     }
 
     /// The whole metadata as one entry, as of `from` or later. Building it takes long, and many brokers may start simultaneously, so they
     /// share it as long as the entries after it are in memory.
-    fn whole(&mut self, from: i64, image: &MetadataImage) -> Arc<FeedEntry> {
+    async fn whole(&mut self, from: i64, image: &MetadataImage) -> Arc<FeedEntry> {
         let known = self.whole.upgrade().filter(|whole| {
             let goes_on = || self.published.recent(whole.index + 1).is_some();
             whole.index >= from && (whole.index == image.index() || goes_on())
         });
-        known.unwrap_or_else(|| {
-            let whole = Arc::new(FeedEntry::whole(image));
-            self.whole = Arc::downgrade(&whole);
-            whole
-        })
+        if let Some(known) = known {
+            return known;
+        }
+        let whole = Arc::new(FeedEntry::whole(image).await);
+        self.whole = Arc::downgrade(&whole);
+        whole
     }
 }
 

@@ -3,16 +3,19 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use ottla_cluster::image::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord};
+use bytes::Bytes;
+use ottla_cluster::image::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord, RecordError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::driver::Command;
 use crate::leadership::Leadership;
-use crate::limits::{FEED_BATCH_ENTRIES_MAX, FEED_ENTRIES_MAX, FEED_RECORDS_MAX};
+use crate::limits::{
+    FEED_BATCH_ENTRIES_MAX, FEED_ENTRIES_MAX, FEED_PARTITIONS_SHARE, FEED_RECORDS_MAX, RECORDS_PER_TURN,
+};
 use crate::remote::feed::RemoteFeed;
 
 /// A committed entry. One without records (a leader's first, a change of voters) only advances the index.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct FeedEntry {
     /// Its index in the log.
     pub index: i64,
@@ -21,13 +24,42 @@ pub struct FeedEntry {
     pub is_whole: bool,
     /// Its changes, to be applied together.
     pub records: Vec<MetadataRecord>,
+    /// See [`FeedEntry::encoded`].
+    encoded: OnceLock<Result<Vec<Bytes>, RecordError>>,
+}
+
+impl PartialEq for FeedEntry {
+    fn eq(&self, other: &Self) -> bool {
+        (self.index, self.is_whole, &self.records) == (other.index, other.is_whole, &other.records)
+    }
 }
 
 impl FeedEntry {
-    /// An entry with the whole image.
-    #[must_use]
-    pub fn whole(image: &MetadataImage) -> Self {
-        Self { index: image.index(), is_whole: true, records: image.to_records().collect() }
+    pub(crate) fn change(index: i64, records: Vec<MetadataRecord>) -> Self {
+        Self { index, is_whole: false, records, encoded: OnceLock::new() }
+    }
+
+    /// A whole entry that has yet to get its records.
+    pub(crate) fn begin_whole(index: i64) -> Self {
+        Self { is_whole: true, ..Self::change(index, Vec::new()) }
+    }
+
+    /// An entry with the whole image. Raft's heartbeats get their turns meanwhile: a large one takes as long as an election timeout.
+    pub(crate) async fn whole(image: &MetadataImage) -> Self {
+        let mut whole = Self::begin_whole(image.index());
+        let records: Box<dyn Iterator<Item = MetadataRecord> + Send + '_> = Box::new(image.to_records());
+        for record in records {
+            whole.records.push(record);
+            if whole.records.len().is_multiple_of(RECORDS_PER_TURN) {
+                tokio::task::yield_now().await;
+            }
+        }
+        whole
+    }
+
+    /// Its records as they are sent. They are encoded once, however many brokers fetch them.
+    pub(crate) fn encoded(&self) -> Result<Vec<Bytes>, RecordError> {
+        self.encoded.get_or_init(|| self.records.iter().map(MetadataRecord::encode).collect()).clone()
     }
 }
 
@@ -85,8 +117,8 @@ impl State {
         }
         self.records += entry.records.len();
         self.entries.push_back(Arc::new(entry));
-        while self.entries.len() > 1
-            && (self.entries.len() > FEED_ENTRIES_MAX || self.records > FEED_RECORDS_MAX)
+        let records_max = FEED_RECORDS_MAX.max(self.image.owned_partitions().sum / FEED_PARTITIONS_SHARE);
+        while self.entries.len() > 1 && (self.entries.len() > FEED_ENTRIES_MAX || self.records > records_max)
         {
             let oldest = self.entries.pop_front().expect("there are at least two");
             self.records -= oldest.records.len();
@@ -323,15 +355,49 @@ impl ImageReplica {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+    use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
+    use ottla_protocol::ids::Uuid;
+
     use super::*;
 
-    /// A node that was far behind has a snapshot instead of a log, and no entries after it.
+    fn image_with(partitions: usize) -> MetadataImage {
+        let (mut image, topic_id) = (MetadataImage::default(), Uuid([7; 16]));
+        let topic: MetadataRecord = TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into();
+        let partition =
+            |partition_id| PartitionRecord { topic_id, partition_id, ..Default::default() }.into();
+        for record in std::iter::once(topic).chain((0..).take(partitions).map(partition)) {
+            image.apply(&record, &mut MetadataDelta::default()).unwrap();
+        }
+        image
+    }
+
+    #[tokio::test]
+    async fn a_large_image_becomes_an_entry_in_several_turns() {
+        let image = image_with(RECORDS_PER_TURN);
+        assert!(FeedEntry::whole(&image).now_or_never().is_none());
+        assert!(FeedEntry::whole(&image).await.records.into_iter().eq(image.to_records()));
+    }
+
     #[test]
-    fn an_entry_that_is_whole_is_for_all_who_lack_something_before_it() {
+    fn a_large_cluster_keeps_larger_entries_in_memory() {
+        let count = FEED_RECORDS_MAX + 1;
+        for (partitions, is_kept) in [(count, false), (count * FEED_PARTITIONS_SHARE, true)] {
+            let (image, published) =
+                (image_with(partitions), PublishedMetadata::new(MetadataImage::default()));
+            let large = FeedEntry::change(0, image.to_records().take(count).collect());
+            published.publish(image, vec![large, FeedEntry::change(1, Vec::new())]);
+            assert_eq!(published.recent(0).is_some(), is_kept);
+        }
+    }
+
+    /// A node that was far behind has a snapshot instead of a log, and no entries after it.
+    #[tokio::test]
+    async fn an_entry_that_is_whole_is_for_all_who_lack_something_before_it() {
         let mut image = MetadataImage::default();
         image.set_index(7);
         let published = PublishedMetadata::new(MetadataImage::default());
-        published.publish(image.clone(), vec![FeedEntry::whole(&image)]);
+        published.publish(image.clone(), vec![FeedEntry::whole(&image).await]);
         let indexes = |from| -> Option<Vec<i64>> {
             Some(published.recent(from)?.iter().map(|entry| entry.index).collect())
         };

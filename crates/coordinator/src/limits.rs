@@ -20,6 +20,10 @@ const _: () = assert!(GROUP_BYTES_MAX + REQUEST_RECORDS_BYTES_MAX < ENTRY_BYTES_
 pub const FEED_ENTRIES_MAX: usize = 256;
 /// Records in these entries. The newest entry may exceed this by itself.
 pub const FEED_RECORDS_MAX: usize = 4096;
+/// Or a record for one in this many partitions, if that is more. Otherwise each broker would have a failover read from the log for itself.
+pub const FEED_PARTITIONS_SHARE: usize = 8;
+/// Records of the whole metadata that are built before other tasks of the thread get a turn.
+pub const RECORDS_PER_TURN: usize = 10_000;
 /// Entries that a feed returns together.
 pub const FEED_BATCH_ENTRIES_MAX: usize = 256;
 /// Size of one read of the log.

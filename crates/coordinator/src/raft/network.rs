@@ -201,7 +201,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             // Encoding takes long, and the other node may be away for weeks. So it happens only after the connection is made.
             let reached = self.connections.large.wait_connected(&self.local_node, self.address()?).await;
             reached.map_err(|error| unreachable(&error))?;
-            let bytes = whole.encode().map_err(|error| unreachable(&error))?;
+            // On this thread, a large one would keep the heartbeats from the other voters until they elect another leader.
+            let encoded = tokio::task::spawn_blocking(move || whole.encode()).await;
+            let bytes = encoded.map_err(|error| unreachable(&error))?.map_err(|error| unreachable(&error))?;
             let mut at = 0;
             loop {
                 let piece = bytes.slice(at..(at + SNAPSHOT_PIECE_BYTES).min(bytes.len()));

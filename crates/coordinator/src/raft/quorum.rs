@@ -301,7 +301,7 @@ impl Quorum {
         let entries = entries.into_iter().map(|entry| {
             let index = to_i64(entry.log_id.index);
             let records = super::records(&entry).map_err(|error| unreadable(error.to_string()))?;
-            Ok(FeedEntry { index, is_whole: false, records })
+            Ok(FeedEntry::change(index, records))
         });
         entries.collect::<Result<_, _>>().map(Some)
     }

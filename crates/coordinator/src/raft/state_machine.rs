@@ -176,7 +176,7 @@ impl StateMachine {
         let index = to_i64(entry.log_id.index);
         self.growth.add(&entry);
         let records = self.applied.apply(entry).map_err(|error| self.snapshot_store.fail(&error))?;
-        Ok(FeedEntry { index, is_whole: false, records })
+        Ok(FeedEntry::change(index, records))
     }
 
     /// Requests a snapshot when the log has grown enough.
@@ -232,7 +232,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let snapshot = Snapshot { image, last, membership };
         self.applied = AppliedState::new(Some(&snapshot));
         self.growth = LogGrowth::default();
-        let whole = FeedEntry::whole(&snapshot.image);
+        let whole = FeedEntry::whole(&snapshot.image).await;
         write_aside(self.snapshot_store.clone(), snapshot).await?;
         self.published.publish(self.applied.image.clone(), vec![whole]);
         Ok(())

@@ -190,12 +190,12 @@ impl RemoteFeed {
         let decoded: Result<Vec<_>, _> = entry.records.into_iter().map(MetadataRecord::decode).collect();
         let records = decoded?;
         if !entry.is_whole {
-            return Ok(Some(FeedEntry { index: entry.index, is_whole: false, records }));
+            return Ok(Some(FeedEntry::change(entry.index, records)));
         }
         let known = self.whole.take().filter(|whole| whole.index == entry.index);
         let mut whole = match known {
             Some(whole) if position(&whole) == entry.position => whole,
-            _ if entry.position == 0 => FeedEntry { index: entry.index, is_whole: true, records: Vec::new() },
+            _ if entry.position == 0 => FeedEntry::begin_whole(entry.index),
             // This is not the next piece: the transfer starts over.
             _ => return Ok(None),
         };

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_cluster::image::{MetadataRecord, RecordError};
+use ottla_cluster::image::RecordError;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch_metadata::{
     FetchMetadataRequest, FetchMetadataResponse, MetadataEntry, MetadataNode,
@@ -119,8 +119,7 @@ async fn entries(
 }
 
 fn encode(entry: &FeedEntry) -> Result<MetadataEntry, RecordError> {
-    let records: Result<Vec<_>, _> = entry.records.iter().map(MetadataRecord::encode).collect();
-    Ok(MetadataEntry { index: entry.index, records: records?, ..MetadataEntry::default() })
+    Ok(MetadataEntry { index: entry.index, records: entry.encoded()?, ..MetadataEntry::default() })
 }
 
 fn size(records: &[Bytes]) -> usize {
