@@ -25,6 +25,7 @@ mod report;
 mod scale;
 mod sdk;
 mod shared;
+mod simulated_broker;
 mod slow_disk;
 mod slow_store;
 mod steady;
