@@ -146,16 +146,6 @@ impl PartitionMetadata {
         }
     }
 
-    /// [`PartitionMetadata::begin`] for a directory that was just made, without the cost of a temporary file. If the process ends
-    /// meanwhile, the file is blank, and there is no segment yet that it would have to name.
-    pub(crate) fn create(&self, files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
-        let path = partition_dir.join(PARTITION_METADATA_FILE);
-        let file = files.open(&path, Open::Create)?;
-        let written = file.write_all_at(&mut [io::IoSlice::new(self.encode().as_bytes())], 0);
-        // A part of the text would count as damage.
-        written.or_else(|error| files.remove_file(&path).and(Err(error)))
-    }
-
     /// Syncs the file's contents, if the file exists.
     pub fn sync(files: &dyn Files, partition_dir: &Path) -> io::Result<()> {
         match files.open(&partition_dir.join(PARTITION_METADATA_FILE), Open::ReadWrite) {
@@ -210,7 +200,7 @@ fn read<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::faulty::{Fault, FaultyFiles, Operation};
+    use crate::files::faulty::FaultyFiles;
 
     const FROM_KAFKA: &str = "#\n#Sun Nov 22 20:56:50 UTC 2026\nnode.id=1\ndirectory.id=k27iQs8yRKyLG1ZXtWvfAw\n\
                               version=1\ncluster.id=q94HsDmOQB2N0MRuyM8UHw\n";
@@ -279,20 +269,6 @@ mod tests {
             assert!(PartitionMetadata::decode(broken).is_err(), "{broken:?}");
         }
         assert!(PartitionMetadata::decode(&format!("{text}\nmore")).is_err());
-    }
-
-    #[test]
-    fn a_full_disk_leaves_no_part_of_a_new_partition_metadata() {
-        let (files, dir) = (FaultyFiles::new(), Path::new("/"));
-        let metadata = PartitionMetadata { topic_id: Uuid([7; 16]) };
-        let (operation, error) = (Operation::Write, io::ErrorKind::StorageFull);
-        let path_suffix = PARTITION_METADATA_FILE.into();
-        files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 20 });
-        assert_eq!(metadata.create(&files, dir).unwrap_err().kind(), error);
-        assert_eq!(PartitionMetadata::read(&files, dir).unwrap(), None);
-        files.heal();
-        metadata.create(&files, dir).unwrap();
-        assert_eq!(PartitionMetadata::read(&files, dir).unwrap(), Some(metadata));
     }
 
     #[test]

@@ -16,7 +16,6 @@ use super::{Log, LogConfig, LogError, is_no_space};
 use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
 use crate::files::{File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
-use crate::meta::PartitionMetadata;
 use crate::producers::EndMarker;
 use crate::segment::{FILLER, RELATIVE_MAX, Segment, segment_path};
 
@@ -370,14 +369,12 @@ impl Log {
     /// Makes the log's directory, which names the topic before there is any record. Otherwise records of a deleted topic would be
     /// taken for those of a new topic of the same name.
     pub(super) fn make_dir(&mut self) -> Result<(), LogError> {
-        let is_new = matches!(self.files().exists(&self.dir), Ok(false));
-        if is_new {
+        if matches!(self.files().exists(&self.dir), Ok(false)) {
             self.journaled.note_made_dir();
         }
-        let name_topic = if is_new { PartitionMetadata::create } else { PartitionMetadata::begin };
         let made = self.descriptors.with_reclaim(|| {
             self.files().create_dir_all(&self.dir)?;
-            self.metadata.map_or(Ok(()), |metadata| name_topic(&metadata, self.files(), &self.dir))
+            self.metadata.map_or(Ok(()), |metadata| metadata.begin(self.files(), &self.dir))
         });
         made.map_err(|error| self.creation_error("cannot create the log's directory", error))
     }
