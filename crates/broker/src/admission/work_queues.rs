@@ -184,7 +184,9 @@ mod tests {
                 (turns == 0).then_some(())
             })
         };
-        tokio::join!(biased; work(1, 'a', 3), work(1, 'b', 1), work(2, 'c', 1));
+        // Held until all are in line: the first could be done before the others have asked.
+        let held = queue.acquire(ClientKey::Network([10, 0, 0, 3].into())).await;
+        tokio::join!(biased; work(1, 'a', 3), work(1, 'b', 1), work(2, 'c', 1), async { drop(held) });
         assert_eq!(*done.lock().unwrap(), "acaab");
     }
 
