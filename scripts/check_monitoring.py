@@ -1,5 +1,5 @@
 """Checks deploy/monitoring: promtool accepts the files and the cases of alerts.test.yaml, the dashboard's expressions are valid PromQL,
-docs/metrics.md lists every metric that is used, docs/operations.md explains every alert, and every alert fires in at least one case."""
+docs/metrics.md lists every metric that is used, docs/monitoring.md explains every alert, and every alert fires in at least one case."""
 import json
 import pathlib
 import re
@@ -44,7 +44,7 @@ with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
     file.flush()
     promtool("check", "rules", file.name)
 
-text = (ROOT / "docs/operations.md").read_text()
+text = (ROOT / "docs/monitoring.md").read_text()
 metrics = (ROOT / "docs/metrics.md").read_text()
 # Rows of the table of metrics begin with the metric's name. Histograms have these suffixes in Prometheus.
 known = set(re.findall(r"^\| `((?:ottla|process)_\w+)", metrics, re.M))
@@ -55,10 +55,13 @@ for expression in drawn + [rule["expr"] for rule in rules]:
     for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", bare):
         if name not in known:
             sys.exit(f"{name} is used in deploy/monitoring, and docs/metrics.md does not list it")
+for name in re.findall(r"\b(?:ottla|process)[_:][\w:]+", text.split("## Kafka's JMX metrics")[1]):
+    if name not in known:
+        sys.exit(f"{name} is named in docs/monitoring.md, and docs/metrics.md does not list it")
 stories = yaml.safe_load((MONITORING / "alerts.test.yaml").read_text())["tests"]
 fired = {test["alertname"] for story in stories for test in story.get("alert_rule_test", []) if test.get("exp_alerts")}
 for alert in (rule["alert"] for rule in rules if "alert" in rule):
     if f"`{alert}`" not in text:
-        sys.exit(f"{alert}: docs/operations.md does not say what it means and what to do")
+        sys.exit(f"{alert}: docs/monitoring.md does not say what it means and what to do")
     if alert not in fired:
         sys.exit(f"{alert}: no story of alerts.test.yaml shows that it fires")
