@@ -346,6 +346,18 @@ tests:
           - exp_labels: {severity: warning, instance: b3}
             exp_annotations: {summary: "b3 cannot load 2 partitions of __transaction_state: their producers stand still"}
 
+  - name: the state of share groups cannot be loaded
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_shards_failed{instance="b1"}', values: "0x5 2x5"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaShareGroupsNotLoaded}
+      - eval_time: 8m
+        alertname: OttlaShareGroupsNotLoaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 cannot load 2 partitions of __share_group_state: their share groups stand still"}
+
   - name: transactional ids expire early, and later new ones are refused for a while
     interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-# Alerts that need an operator immediately, and alerts that can wait until the morning. docs/operations.md explains each
+# Alerts that need an operator immediately, and alerts that can wait until the morning. docs/monitoring.md explains each
 # one and what to do; alerts.test.yaml shows when they fire. Metrics of a cluster are aggregated by `namespace`, each of
 # which has one cluster. Without that label, as outside of Kubernetes, there is one cluster in total.
 groups:
@@ -113,6 +113,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __consumer_offsets: their groups stand still"
+      - alert: OttlaShareGroupsNotLoaded
+        expr: ottla_share_shards_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $value }} partitions of __share_group_state: their share groups stand still"
       - alert: OttlaTransactionOpenTooLong
         # Five minutes more than `transaction.max.timeout.ms`. A leader also sees a transaction that no coordinator knows.
         expr: ottla_partition_transaction_oldest_open_seconds > 1200 or ottla_transaction_oldest_open_seconds > 1200

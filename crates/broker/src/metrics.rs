@@ -198,6 +198,7 @@ pub(crate) struct Metrics {
     logs: View<LogsView>,
     groups: View<GroupsView>,
     transactions_view: View<TransactionsView>,
+    share_shards: View<share::ShardsView>,
     quorum: View<Option<QuorumStatus>>,
 }
 
@@ -244,6 +245,7 @@ impl Metrics {
             logs: Mutex::new(None),
             groups: Mutex::new(None),
             transactions_view: Mutex::new(None),
+            share_shards: Mutex::new(None),
             quorum: Mutex::new(None),
         }
     }
@@ -293,6 +295,11 @@ impl Metrics {
     /// Sets the source of the transaction coordinator's metrics.
     pub(crate) fn set_transactions(&self, view: impl Fn() -> TransactionsView + Send + Sync + 'static) {
         *self.transactions_view.lock().expect("no panic while it is held") = Some(Arc::new(view));
+    }
+
+    /// Sets the source of the share coordinator's metrics.
+    pub(crate) fn set_share_shards(&self, view: impl Fn() -> share::ShardsView + Send + Sync + 'static) {
+        *self.share_shards.lock().expect("no panic while it is held") = Some(Arc::new(view));
     }
 
     /// Sets the source of quorum metrics, if this process is a node of the metadata quorum.

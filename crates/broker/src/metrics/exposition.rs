@@ -53,6 +53,7 @@ impl Collector for BrokerCollector {
         log_sizes(e, &self.0)?;
         groups(e, &self.0)?;
         self.0.share.encode(e)?;
+        look(&self.0.share_shards).encode(e)?;
         self.0.tiering.encode(e)?;
         self.0.tiered_reads.encode(e)?;
         self.0.registry.encode(e)?;

@@ -1,4 +1,4 @@
-//! Metrics of the records that this broker delivers to share groups.
+//! Metrics of the records that this broker delivers to share groups, and of the state that it stores for them.
 
 use std::fmt::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,6 +8,22 @@ use ottla_process::metrics::{counter, gauge};
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::Counter;
+
+/// The led partitions of `__share_group_state` that do not serve.
+#[derive(Debug, Default)]
+pub(crate) struct ShardsView {
+    pub loading: u64,
+    pub failed: u64,
+}
+
+impl ShardsView {
+    pub(super) fn encode(&self, e: &mut DescriptorEncoder) -> Result<(), Error> {
+        let help = "Partitions of `__share_group_state` that are being loaded";
+        gauge(e, "share_shards_loading", help, self.loading)?;
+        let help = "Partitions of `__share_group_state` that could not be loaded";
+        gauge(e, "share_shards_failed", help, self.failed)
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareMetrics {

@@ -12,6 +12,7 @@ use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
 use ottla_cluster::share::SharePartitionKey;
 use ottla_cluster::share::state::{Operation, Reply, ShareStateShard};
+use ottla_drivers::shard::Stage;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
@@ -26,6 +27,7 @@ use crate::handler_response::HandlerResponse;
 use crate::limits::{SHARE_STATE_BYTES_MAX, SHARE_STATE_STORE_WAIT_MAX};
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::budgets::{Budgets, Limit};
+use crate::metrics::share::ShardsView;
 
 pub(crate) type ShareStates = Shards<ShareStateHost>;
 
@@ -84,6 +86,13 @@ impl ShareStates {
         let bytes_max = config.by_memory(SHARE_STATE_BYTES_MAX).max(config.groups.bytes_max);
         let host = ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max) };
         Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
+    }
+
+    #[must_use]
+    pub(crate) fn view(&self) -> ShardsView {
+        let shards = self.all();
+        let count = |stage| shards.iter().filter(|shard| shard.stage() == stage).count() as u64;
+        ShardsView { loading: count(Stage::Loading), failed: count(Stage::Failed) }
     }
 
     /// Sends a request to the shard of its share partition, which answers within [`SHARE_STATE_STORE_WAIT_MAX`].

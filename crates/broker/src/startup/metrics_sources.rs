@@ -36,6 +36,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_groups(move || groups.upgrade().map(|groups| groups.view()).unwrap_or_default());
     let transactions = Arc::downgrade(&state.transactions);
     shell.metrics.set_transactions(move || transactions.upgrade().map(|all| all.view()).unwrap_or_default());
+    let share_states = Arc::downgrade(&state.share_states);
+    shell.metrics.set_share_shards(move || share_states.upgrade().map(|all| all.view()).unwrap_or_default());
     let (images, config) = (state.partitions.images.clone(), state.config.clone());
     shell.metrics.set_cluster(move || {
         let image = images.borrow().clone();

@@ -28,6 +28,7 @@ mod rights;
 mod rights_matrix;
 mod schema_validation;
 mod share_fetch;
+mod share_state;
 mod slow_disks;
 mod static_keys;
 pub mod streams_groups;
