@@ -1,5 +1,7 @@
 //! Kafka's `ssl.*` settings, which are the same for brokers and clients.
 
+use std::path::Path;
+
 use rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES;
 
 use super::{ClientAuth, Secret, Store, StoreFormat, TlsOptions, TlsVersion, registered_name};
@@ -45,6 +47,8 @@ const TRUST: Names = Names {
     has_key: false,
 };
 const KEY_PASSWORD: &str = "ssl.key.password";
+/// The files of a key store that is a directory, as Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
+const KEY_FILES: [&str; 2] = ["tls.key", "tls.crt"];
 
 impl TlsOptions {
     /// Reads Kafka's settings. `get` returns the value of one that is set. Files are not read.
@@ -87,7 +91,12 @@ fn store(set: &dyn Fn(&str) -> Option<String>, names: &Names) -> Result<Option<S
     match (set(names.location), texts.len()) {
         (None, 0) => Ok(None),
         (Some(location), 0) => {
-            Ok(Some(Store::Files { paths: vec![location.trim().into()], format, password, key_password }))
+            let path = Path::new(location.trim());
+            let paths = match names.has_key && path.is_dir() {
+                true => KEY_FILES.map(|name| path.join(name)).into(),
+                false => vec![path.into()],
+            };
+            Ok(Some(Store::Files { paths, format, password, key_password }))
         }
         (Some(_), _) => {
             Err(bad(place, format!("{} is set as well", names.location), "leave one of them out"))
@@ -206,6 +215,15 @@ mod tests {
         assert_eq!(options.versions, [TlsVersion::V1_3]);
         assert_eq!((options.client_auth, options.checks_host), (ClientAuth::Required, false));
         assert!(!format!("{options:?}").contains("hush"));
+    }
+
+    #[test]
+    fn a_directory_as_key_store_has_the_files_of_a_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, text) = (directory.path(), directory.path().to_str().unwrap());
+        let options = read(&[("ssl.keystore.location", text), ("ssl.truststore.location", text)]).unwrap();
+        assert_eq!(options.keys.unwrap().files(), [path.join("tls.key"), path.join("tls.crt")]);
+        assert_eq!(options.trust.unwrap().files(), [path]);
     }
 
     #[test]
