@@ -1,6 +1,6 @@
 //! Generates `docs/configuration.md` from the registry.
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 
 use super::key::{Key, Scope, Status};
 use super::{broker_keys, group_keys, topic_keys};
@@ -40,8 +40,8 @@ An unknown key has no effect and causes a warning. [A misspelled protection](ope
 If a key is set in several places, the first of these counts: the topic, the single broker at run time, all brokers at run time, the sources
 above, the default.
 
-*Honoured* keys do what the table says. *Not used* keys are known and their values are validated, but they have no effect, for the reason in
-the table.
+All documented keys of Kafka 4.4 are known. Those that are *not used* have their values validated, but no effect. A *coordinator* is a node
+of the metadata quorum (Kafka's controller), unless it is called a group's or a transaction's.
 ";
 
 const BROKER: &str = "The column *set* says how a key can be set. *start*: only at the start. *broker*: also at run time, for one \
@@ -54,37 +54,29 @@ const TOPIC: &str = "Topic keys can be set when a topic is created, or later. A 
 const GROUP: &str = "A group's value overrides the broker's, within the broker's minimum and maximum. Keys without effect are refused.";
 
 fn section(page: &mut String, title: &str, text: &str, keys: Vec<&Key>) {
-    let (used, unused): (Vec<&Key>, Vec<&Key>) =
-        keys.into_iter().partition(|key| !matches!(key.status, Status::NotUsed(_)));
-    let written = write!(page, "\n## {title}\n\n{text}\n\n");
-    written.expect("writing to a string does not fail");
-    table(page, &used);
+    let header = "| key | type | default | set | meaning |\n| --- | --- | --- | --- | --- |";
+    page.extend(["\n## ", title, "\n\n", text, "\n\n", header, "\n"]);
+    let mut unused: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for key in keys {
+        let name = format!("`{}`", key.name);
+        match key.status {
+            Status::Honoured(meaning) => {
+                row(page, &[&name, &key.kind.name().to_lowercase(), &default(key), &scope(key), meaning]);
+            }
+            Status::NotUsed(why) => unused.entry(why).or_default().push(name),
+        }
+    }
     if !unused.is_empty() {
-        page.push_str("\nKnown, but not used:\n\n");
-        table(page, &unused);
+        page.extend(["\n### ", title, " that are not used\n\n| keys | why |\n| --- | --- |\n"]);
+    }
+    let by_names: BTreeMap<_, _> = unused.into_iter().map(|(why, names)| (names.join(", "), why)).collect();
+    for (names, why) in by_names {
+        row(page, &[&names, why]);
     }
 }
 
-fn table(page: &mut String, keys: &[&Key]) {
-    if keys.is_empty() {
-        return;
-    }
-    page.push_str(
-        "| key | type | default | set | status | meaning |\n| --- | --- | --- | --- | --- | --- |\n",
-    );
-    for key in keys {
-        let written = writeln!(
-            page,
-            "| `{}` | {} | {} | {} | {} | {} |",
-            key.name,
-            key.kind.name().to_lowercase(),
-            default(key),
-            scope(key),
-            status(key),
-            meaning(key)
-        );
-        written.expect("writing to a string does not fail");
-    }
+fn row(page: &mut String, cells: &[&str]) {
+    page.extend(["| ", &cells.join(" | "), " |\n"]);
 }
 
 fn default(key: &Key) -> String {
@@ -111,19 +103,5 @@ fn scope(key: &Key) -> String {
         Scope::AllBrokers => "all brokers".to_owned(),
         Scope::Listener => "listener".to_owned(),
         Scope::ClusterOrListener => "cluster, listener".to_owned(),
-    }
-}
-
-fn status(key: &Key) -> &'static str {
-    match key.status {
-        Status::Honoured(_) => "honoured",
-        Status::NotUsed(_) => "not used",
-    }
-}
-
-fn meaning(key: &Key) -> String {
-    match key.status {
-        Status::Honoured(text) => text.to_owned(),
-        Status::NotUsed(why) => why.to_owned(),
     }
 }

@@ -36,7 +36,7 @@ fn every_key_of_kafka_is_there_once() {
 }
 
 /// Kafka's keys, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and nineteen of Ottla's own.
-const BROKER_COUNT: usize = 389;
+const BROKER_COUNT: usize = 390;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {
@@ -205,11 +205,11 @@ fn the_page_lists_every_key() {
     let page = docs::render();
     let all = topic_keys().chain(group_keys()).chain(broker_keys());
     for key in all {
-        assert!(page.contains(&format!("| `{}` |", key.name)), "{}", key.name);
+        let (Status::Honoured(text) | Status::NotUsed(text)) = key.status;
+        let name = format!("`{}`", key.name);
+        assert!(page.lines().any(|row| row.contains(&name) && row.contains(text)), "{name}");
     }
-    assert!(
-        page.contains("| `log.dir` | list | `./ottla-data` (Kafka: `/tmp/kafka-logs`) | start | honoured |")
-    );
+    assert!(page.contains("| `log.dir` | list | `./ottla-data` (Kafka: `/tmp/kafka-logs`) | start |"));
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(super) const BROKER_CLUSTER: &[Key] = &[
         Some("CONTROLLER"),
         ReadOnly,
         Any,
-        Honoured("Names of the controller listeners, on which coordinators serve each other, brokers and administrators. A node without the role controller does not open them."),
+        Honoured("Names of the controller listeners, on which coordinators serve each other, brokers and administrators. A node without the role controller must not have them in listeners."),
     )
     .differs_from_kafka(Some("")),
     Key::new("controller.quorum.append.linger.ms", Int, Some("25"), ReadOnly, Any, RAFT),

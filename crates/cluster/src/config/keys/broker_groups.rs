@@ -3,10 +3,10 @@
 use super::super::Check::{Any, AtLeast, Between, Lists, OneOfAnyCase};
 use super::super::Scope::{ClusterWide, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
-use super::super::Type::{Boolean, Int, List, Long, Short, Text};
+use super::super::Type::{Boolean, Class, Int, List, Long, Short, Text};
 use super::reasons::{
-    NO_BUFFERS, NO_LINGER, NO_OFFLOAD, NO_PURGATORY, NO_THREADS, NO_WARMUP, ONE_TASK_ASSIGNOR, OWN_DEADLINE,
-    OWN_PAUSES,
+    JAVA, NO_BUFFERS, NO_LINGER, NO_OFFLOAD, NO_PURGATORY, NO_THREADS, NO_WARMUP, ONE_TASK_ASSIGNOR,
+    OWN_DEADLINE, OWN_PAUSES,
 };
 use crate::config::Key;
 
@@ -506,6 +506,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         AtLeast(1),
         Honoured("How often the members of a streams group report how far their state has got."),
     ),
+    Key::new("group.streams.topology.description.plugin.class", Class, None, ReadOnly, Any, JAVA),
     Key::new(
         "offset.metadata.max.bytes",
         Int,
@@ -769,7 +770,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         ReadOnly,
         AtLeast(1),
         Honoured(
-            "How long the coordinator keeps a transactional id that has no open transaction and is not used.",
+            "How long the transaction coordinator keeps a transactional id that has no open transaction and is not used.",
         ),
     ),
 ];

@@ -131,7 +131,7 @@ pub(super) const BROKER_SECURITY: &[Key] = &[
     Key::new("ssl.keymanager.algorithm", Text, Some("SunX509"), PerBroker, Any, JAVA),
     Key::new("ssl.keystore.certificate.chain", Password, NONE, Listener, Any, Honoured("The certificate chain of ssl.keystore.key in PEM, beginning with the node's own certificate.")).sensitive(),
     Key::new("ssl.keystore.key", Password, NONE, Listener, Any, Honoured("The private key in PEM, as an alternative to the file in ssl.keystore.location.")).sensitive(),
-    Key::new("ssl.keystore.location", Text, NONE, Listener, Any, Honoured("File with the private key and its certificate chain. It is read again when it changes.")),
+    Key::new("ssl.keystore.location", Text, NONE, Listener, Any, Honoured("File with the private key and its certificate chain, or a directory with these as tls.key and tls.crt. It is read again when it changes.")),
     Key::new("ssl.keystore.password", Password, NONE, Listener, Any, Honoured("Password of the file in ssl.keystore.location, if it is a PKCS12 or JKS file.")).sensitive(),
     Key::new("ssl.keystore.type", Text, Some("JKS"), Listener, Any, Honoured("Format of the key store: PEM, PKCS12 or JKS. With JKS, which is Java's default, the file may have any of these formats. A JKS file is recognized with every value.")),
     Key::new("ssl.principal.mapping.rules", Text, Some("DEFAULT"), ReadOnly, Any, Honoured("Rules that derive the user from the name in a client's certificate: RULE:pattern/replacement/[LU] or DEFAULT, separated by commas. Patterns are Java's regular expressions.")),

@@ -1,4 +1,4 @@
-//! The tables of keys, one file per family. They contain the names, types, defaults and update modes of Kafka 4.3, and what Ottla does
+//! The tables of keys, one file per family. They contain the names, types, defaults and update modes of Kafka 4.4, and what Ottla does
 //! with each key.
 
 mod broker_cluster;
