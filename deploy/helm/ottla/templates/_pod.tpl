@@ -1,0 +1,155 @@
+{{- define "ottla.pod" -}}
+{{- $labels := include "ottla.labels" . | fromYaml }}
+{{- $broker := eq .component "broker" }}
+{{- $annotations := deepCopy (.own.podAnnotations | default dict) }}
+{{- if and $broker (include "ottla.hasNodePorts" .) }}
+{{- /* Restarts the brokers when their ports in the ConfigMap change. */}}
+{{- $_ := set $annotations "ottla/node-port" (toString .Values.external.nodePort) }}
+{{- end -}}
+metadata:
+  labels: {{- merge dict $labels (.own.podLabels | default dict) | toYaml | nindent 4 }}
+  {{- with $annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  # Leaderships are moved and the logs are closed before the process ends.
+  terminationGracePeriodSeconds: {{ ternary 120 60 $broker }}
+  automountServiceAccountToken: false
+  # A service named `kafka` would add its own KAFKA_* variables to ours.
+  enableServiceLinks: false
+  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  {{- with .Values.image.pullSecrets }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ quote . }}
+    {{- end }}
+  {{- end }}
+  {{- range $key, $value := pick .own "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
+  {{- if $value }}{{ dict $key $value | toYaml | nindent 2 }}{{ end }}
+  {{- end }}
+  {{- if ne .own.antiAffinity "none" }}
+  {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $labels) }}
+  {{- if eq .own.antiAffinity "preferred" }}{{ $term = dict "weight" 100 "podAffinityTerm" $term }}{{ end }}
+  affinity:
+    podAntiAffinity:
+      {{ .own.antiAffinity }}DuringSchedulingIgnoredDuringExecution: {{- list $term | toYaml | nindent 8 }}
+  {{- end }}
+  {{- if .Values.zones.enabled }}
+  topologySpreadConstraints:
+    - topologyKey: topology.kubernetes.io/zone
+      maxSkew: 1
+      whenUnsatisfiable: DoNotSchedule
+      labelSelector:
+        matchLabels: {{- toYaml $labels | nindent 10 }}
+  {{- end }}
+  {{- $volumes := include "ottla.volumes" . | fromYamlArray }}
+  {{- with concat $volumes (.own.volumes | default list) }}
+  volumes: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: {{ .component }}
+      image: {{ include "ottla.image" . | quote }}
+      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- if and $broker .Values.tieredStorage.secretName }}
+      envFrom:
+        - secretRef: {name: {{ quote .Values.tieredStorage.secretName }}}
+      {{- end }}
+      env: {{- include "ottla.env" . | nindent 8 }}
+      ports:
+        {{- if $broker }}
+        - {name: kafka, containerPort: 9092}
+        {{- end }}
+        {{- if not (and $broker .Values.coordinators.dedicated) }}
+        - {name: controller, containerPort: 9093}
+        {{- end }}
+        {{- if and $broker (ne (include "ottla.protocol" .) "PLAINTEXT") }}
+        - {name: brokers, containerPort: 9094}
+        {{- end }}
+        - {name: http, containerPort: 9095}
+        {{- if and $broker .Values.external.enabled }}
+        - {name: external, containerPort: 9096}
+        {{- end }}
+        {{- if and $broker .Values.schemaRegistry.enabled }}
+        - {name: registry, containerPort: 8081}
+        {{- end }}
+      startupProbe:
+        httpGet: {path: /healthz, port: http}
+        periodSeconds: 1
+        failureThreshold: {{ ternary 600 120 $broker }}
+      livenessProbe:
+        httpGet: {path: /healthz, port: http}
+        periodSeconds: 10
+        timeoutSeconds: 5
+        failureThreshold: 6
+      # Not /readyz: an update or a drain continues with the next pod when this one is ready.
+      readinessProbe:
+        httpGet: {path: /in-sync, port: http}
+        periodSeconds: 2
+        timeoutSeconds: 3
+      terminationMessagePolicy: FallbackToLogsOnError
+      resources: {{- toYaml .own.resources | nindent 8 }}
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: {drop: [ALL]}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/ottla}
+        {{- range $volumes }}
+        - {name: {{ .name }}, mountPath: /etc/ottla/{{ .name }}, readOnly: true}
+        {{- end }}
+        {{- with .own.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+{{- end }}
+
+{{/* A variable can refer only to those before it. */}}
+{{- define "ottla.env" -}}
+- {name: KAFKA_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
+- {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+- {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- if eq .component "broker" }}
+{{- if include "ottla.hasNodePorts" . }}
+- {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+{{- end }}
+{{- with .Values.tieredStorage.region }}
+- {name: AWS_REGION, value: {{ quote . }}}
+{{- end }}
+{{- with .Values.tieredStorage.endpoint }}
+- {name: AWS_ENDPOINT_URL, value: {{ quote . }}}
+{{- end }}
+{{- end }}
+{{- $variables := include "ottla.variables" . }}
+{{- $variables }}
+{{- range .own.env }}
+{{- if contains (printf "{name: %s," .name) $variables }}
+{{- fail (printf "%ss.env: leave out %s, which the chart sets, or use `settings`" $.component .name) }}
+{{- end }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* Each is mounted at /etc/ottla/NAME. With `items`, Kubernetes names a key that a Secret lacks. */}}
+{{- define "ottla.volumes" -}}
+{{- $broker := eq .component "broker" }}
+{{- if and $broker (include "ottla.hasNodeMap" .) }}
+- name: nodes
+  configMap: {name: {{ include "ottla.prefix" . }}nodes}
+{{- end }}
+{{- if and $broker .Values.zones.enabled }}
+- name: pod
+  downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}
+{{- end }}
+{{- with .Values.tls.secretName }}
+- name: tls
+  secret:
+    secretName: {{ quote . }}
+    items: [{key: tls.key, path: tls.key}, {key: tls.crt, path: tls.crt}, {key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- with .Values.auth.secretName }}
+- name: users
+  secret:
+    secretName: {{ quote . }}
+    items:
+      {{- range append (ternary (concat $.Values.auth.superUsers $.Values.auth.users) list $broker) "ottla-node" | uniq }}
+      - {key: {{ quote . }}, path: {{ quote . }}}
+      {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,172 @@
+{{/*
+The nodes' settings. From three brokers on, none depends on their number, or adding one would restart all. What differs between brokers by
+more than their id comes from the ConfigMap in nodes.yaml.
+*/}}
+
+{{- define "ottla.voterCount" -}}
+{{- $brokers := int .Values.brokers.replicas }}
+{{- $odd := sub (add $brokers (mod $brokers 2)) 1 }}
+{{- .Values.coordinators.dedicated | ternary .Values.coordinators.replicas (min .Values.coordinators.replicas $odd) }}
+{{- end }}
+
+{{- define "ottla.voters" -}}
+{{- $dedicated := .Values.coordinators.dedicated }}
+{{- $name := print (include "ottla.prefix" .) (ternary "coordinator" "broker" $dedicated) }}
+{{- /* Clusters from the plain manifests have stored the short names, which no wildcard in a certificate can cover. */}}
+{{- $domain := and .Values.plainNames (not .Values.tls.secretName) | ternary "" ".$(POD_NAMESPACE).svc" }}
+{{- range $index := until (int (include "ottla.voterCount" .)) }}
+{{- $id := add $index (ternary 101 1 $dedicated) }}
+{{- if $index }},{{ end }}{{ $id }}@{{ $name }}-{{ $id }}.{{ $name }}{{ $domain }}:9093
+{{- end }}
+{{- end }}
+
+{{- define "ottla.protocol" -}}
+{{ if .Values.auth.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{- define "ottla.hasNodePorts" -}}
+{{ if and .Values.external.enabled (eq .Values.external.type "NodePort") }}true{{ end }}
+{{- end }}
+
+{{- define "ottla.hasNodeMap" -}}
+{{ if or (not .Values.coordinators.dedicated) (include "ottla.hasNodePorts" .) }}true{{ end }}
+{{- end }}
+
+{{/* The placeholder for a broker's own entry in that ConfigMap. */}}
+{{- define "ottla.ofNode" -}}
+${dir:/etc/ottla/nodes:{{ . }}-$(KAFKA_NODE_ID)}
+{{- end }}
+
+{{/* What `settings` may override. */}}
+{{- define "ottla.defaults" -}}
+default.replication.factor: {{ min 3 .Values.brokers.replicas }}
+min.insync.replicas: {{ ge (int .Values.brokers.replicas) 3 | ternary 2 1 }}
+ottla.log.format: json
+{{- if and .Values.auth.secretName (eq .component "broker") }}
+sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+{{- end }}
+{{- if and .Values.zones.enabled (eq .component "broker") }}
+replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
+{{- end }}
+{{- end }}
+
+{{- define "ottla.brokerSettings" -}}
+{{- $host := printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc" (include "ottla.name" .) }}
+{{- $secure := ne (include "ottla.protocol" .) "PLAINTEXT" }}
+{{- $clients := ternary "CLIENTS" "PLAINTEXT" $secure }}
+{{- $listeners := printf "%s://0.0.0.0:9092" $clients }}
+{{- $advertised := printf "%s://%s:9092" $clients $host }}
+{{- if $secure }}
+{{- $listeners = print $listeners ",BROKERS://0.0.0.0:9094" }}
+{{- $advertised = printf "%s,BROKERS://%s:9094" $advertised $host }}
+{{- end }}
+{{- if .Values.external.enabled }}
+{{- $host := .Values.external.host | default "$(HOST_IP)" | replace "{id}" "$(KAFKA_NODE_ID)" }}
+{{- $port := empty (include "ottla.hasNodePorts" .) | ternary .Values.external.port (include "ottla.ofNode" "port") }}
+{{- $listeners = print $listeners ",EXTERNAL://0.0.0.0:9096" }}
+{{- $advertised = printf "%s,EXTERNAL://%s:%v" $advertised $host $port }}
+{{- end }}
+{{- if .Values.coordinators.dedicated }}
+process.roles: broker
+listeners: {{ $listeners }}
+{{- else }}
+process.roles: {{ include "ottla.ofNode" "roles" }}
+listeners: {{ $listeners }}{{ include "ottla.ofNode" "more-listeners" }}
+{{- end }}
+advertised.listeners: {{ $advertised }}
+controller.listener.names: CONTROLLER
+inter.broker.listener.name: {{ ternary "BROKERS" $clients $secure }}
+{{- if .Values.zones.enabled }}
+{{- /* Unlike a variable, this stops the start if the pod lacks the label. */}}
+broker.rack: ${file:/etc/ottla/pod/labels:topology.kubernetes.io/zone}
+{{- end }}
+{{- if .Values.schemaRegistry.enabled }}
+ottla.registry.listener: 0.0.0.0:8081
+ottla.registry.security.listener: {{ $clients }}
+{{- end }}
+{{- with .Values.tieredStorage.url }}
+remote.log.storage.system.enable: true
+ottla.remote.storage: {{ replace "$" "$$" . | quote }}
+{{- end }}
+{{- $replicas := get (.Values.settings | default dict) "default.replication.factor" | default (min 3 .Values.brokers.replicas) }}
+{{- $topics := list }}
+{{- range .Values.topics }}
+{{- $topics = list .name (int .partitions) (int (.replicas | default $replicas)) .cleanupPolicy | compact | join ":" | append $topics }}
+{{- end }}
+{{- with $topics }}
+ottla.create.topics: {{ join ";" . | quote }}
+{{- end }}
+{{- end }}
+
+{{/* Nodes recognize each other by their password if there are logins, and otherwise by their common certificate. */}}
+{{- define "ottla.securitySettings" -}}
+{{- $broker := eq .component "broker" }}
+{{- $protocol := include "ottla.protocol" . }}
+{{- if ne $protocol "PLAINTEXT" }}
+listener.security.protocol.map: {{ replace "*" $protocol "CLIENTS:*,EXTERNAL:*,BROKERS:*,CONTROLLER:*" }}
+{{- else if and $broker .Values.external.enabled }}
+listener.security.protocol.map: PLAINTEXT:PLAINTEXT,EXTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
+{{- end }}
+{{- if .Values.tls.secretName }}
+ssl.keystore.location: /etc/ottla/tls
+ssl.truststore.location: /etc/ottla/tls/ca.crt
+{{- end }}
+{{- if and $broker (eq $protocol "SSL") }}
+listener.name.brokers.ssl.client.auth: required
+{{- end }}
+{{- if .Values.auth.secretName }}
+{{- $module := "org.apache.kafka.common.security.plain.PlainLoginModule required" }}
+{{- $password := quote "${dir:/etc/ottla/users:ottla-node}" }}
+{{- $node := printf "%s username=\"ottla-node\" password=%s user_ottla-node=%s;" $module $password $password }}
+sasl.mechanism.controller.protocol: PLAIN
+listener.name.controller.sasl.enabled.mechanisms: PLAIN
+listener.name.controller.plain.sasl.jaas.config: {{ quote $node }}
+{{- if $broker }}
+{{- $users := $module }}
+{{- range concat .Values.auth.superUsers .Values.auth.users | uniq }}
+{{- $users = printf "%s user_%s=\"${dir:/etc/ottla/users:%s}\"" $users . . }}
+{{- end }}
+sasl.mechanism.inter.broker.protocol: PLAIN
+listener.name.brokers.sasl.enabled.mechanisms: PLAIN
+listener.name.brokers.plain.sasl.jaas.config: {{ quote $node }}
+listener.name.clients.plain.sasl.jaas.config: {{ print $users ";" | quote }}
+{{- if .Values.external.enabled }}
+listener.name.external.plain.sasl.jaas.config: {{ print $users ";" | quote }}
+{{- end }}
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users: User:ottla-node{{ range .Values.auth.superUsers }};User:{{ . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What follows from other values, so that `settings` may not override it. */}}
+{{- define "ottla.derived" -}}
+controller.quorum.voters: {{ include "ottla.voters" . }}
+{{- $text := include "ottla.securitySettings" . }}
+{{- if eq .component "broker" }}{{ $text = print $text (include "ottla.brokerSettings" .) }}{{ end }}
+{{- $text }}
+{{- if contains "${" (print $text .Values.settings) }}
+config.providers: file,dir,env
+config.providers.file.class: org.apache.kafka.common.config.provider.FileConfigProvider
+config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfigProvider
+{{- end }}
+{{- end }}
+
+{{/* All settings as variables, which `check` and `health` in the container see, too. */}}
+{{- define "ottla.variables" -}}
+{{- $derived := include "ottla.derived" . | fromYaml }}
+{{- with $derived.Error }}{{ fail . }}{{ end }}
+{{- $all := merge (include "ottla.defaults" . | fromYaml) $derived }}
+{{- range $key, $value := .Values.settings }}
+{{- if or (hasKey $derived $key) (has $key (list "node.id" "broker.id" "log.dir" "log.dirs" "metadata.log.dir" "ottla.http.listener")) }}
+{{- fail (printf "settings: leave out %s, which the chart sets" $key) }}
+{{- end }}
+{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+{{- /* toJson writes large numbers without an exponent. Kubernetes would expand $(NAME), and halve $$. */}}
+{{- $_ := kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | set $all $key }}
+{{- end }}
+{{- range $key, $value := $all }}
+- {name: KAFKA_{{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,1 @@
+{{ include "ottla.workload" (merge (dict "component" "broker" "own" .Values.brokers) .) }}

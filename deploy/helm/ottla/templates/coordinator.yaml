@@ -1,0 +1,3 @@
+{{- if .Values.coordinators.dedicated }}
+{{ include "ottla.workload" (merge (dict "component" "coordinator" "own" .Values.coordinators) .) }}
+{{- end }}

@@ -1,0 +1,123 @@
+# By default, three pods that are both broker and coordinator. See examples/, and docs/kubernetes.md.
+
+image:
+  # Where ottla-broker and ottla-coordinator are, such as registry.example.com/team. Empty: the nodes have them.
+  registry: ""
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+brokers:
+  # Their node ids begin at 1. Drain a broker before you lower this.
+  replicas: 3
+  # Kubernetes refuses to change these later. An empty className is the cluster's default.
+  storage: {size: 100Gi, className: ""}
+  resources:
+    requests: {cpu: "1", memory: 1Gi}
+    limits: {memory: 4Gi}
+  # Whether each needs a machine of its own: required, preferred or none.
+  antiAffinity: required
+  podLabels: {}
+  podAnnotations: {}
+  # These are as in a pod.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  serviceAccountName: ""
+  env: []
+  volumes: []
+  volumeMounts: []
+
+# The nodes of the metadata quorum: Kafka's controllers.
+coordinators:
+  # true: in pods of their own, with node ids from 101. false: inside the first brokers. It cannot be changed later.
+  dedicated: false
+  # 1, 3 or 5. Inside brokers, at most as many as there are of those.
+  replicas: 3
+  # Only for dedicated ones, which also take all other keys of `brokers`.
+  storage: {size: 4Gi, className: ""}
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 1Gi}
+  antiAffinity: required
+
+# Keys of server.properties for all nodes, such as `log.retention.hours: 72`. With three brokers or more, default.replication.factor is 3
+# and min.insync.replicas is 2, unless they are set here.
+settings: {}
+
+# Created when a broker starts, if they are missing: {name: orders, partitions: 6}, optionally with replicas and cleanupPolicy.
+topics: []
+
+zones:
+  # Spreads the pods over the zones, and makes a broker's zone its rack. Needs Kubernetes 1.35, or PodTopologyLabelsAdmission in 1.34.
+  enabled: false
+
+disruptionBudget:
+  enabled: true
+  # One at a time, since min.insync.replicas=2 needs two of three replicas. A pod that is catching up counts as unavailable.
+  maxUnavailable: 1
+
+# How long a pod must have been in sync before an update takes the next. DNS caches may have its old address for 30 seconds.
+minReadySeconds: 30
+
+# For clients outside of Kubernetes: a Service for each broker, and one to bootstrap. `{id}` stands for the node id, or for `bootstrap`.
+external:
+  enabled: false
+  # NodePort or LoadBalancer.
+  type: NodePort
+  # The name under which clients reach a broker, such as kafka-{id}.example.com. Empty, with NodePort: the IPv4 address of its machine.
+  host: ""
+  # NodePort: the port to bootstrap. A broker's is this plus its id. Kubernetes picks ports up to 30085 last for other Services.
+  nodePort: 30000
+  # LoadBalancer: the port of each, and the networks that may connect.
+  port: 9092
+  sourceRanges: []
+  # Local keeps the clients' addresses, for ACLs and limits by address. Only a broker's own machine then forwards to it.
+  trafficPolicy: Cluster
+  annotations: {}
+
+tls:
+  # A Secret with tls.key, tls.crt and ca.crt. With it, all listeners use TLS.
+  secretName: ""
+
+auth:
+  # A Secret with a password under each user's name, and one under `ottla-node` for the nodes. With it, all listeners require a login.
+  secretName: ""
+  # They may do everything. At least one.
+  superUsers: []
+  # They may do what ACLs allow them.
+  users: []
+
+schemaRegistry:
+  # On port 8081 of the Service RELEASE-registry, with the same TLS and users.
+  enabled: false
+
+tieredStorage:
+  # s3://BUCKET/PREFIX
+  url: ""
+  region: ""
+  # Only for other stores than Amazon's.
+  endpoint: ""
+  # A Secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secretName: ""
+
+# For the Prometheus Operator.
+monitoring:
+  enabled: false
+  # They cover all clusters that one Prometheus scrapes, so turn them off in further releases.
+  alerts: true
+  # By which your Prometheus selects the ServiceMonitor and the PrometheusRule.
+  labels: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# Names and selectors without the release's name, as in deploy/kubernetes. Such a release needs a namespace to itself.
+plainNames: false

@@ -1,0 +1,84 @@
+"""A namespace of the cluster that `run` starts, and the commands that users run in one."""
+
+import json
+import socket
+import subprocess
+import time
+import uuid
+from pathlib import Path
+
+DEPLOY = Path(__file__).parents[2] / "deploy"
+CHART = DEPLOY / "helm/ottla"
+EXAMPLES = CHART / "examples"
+WAIT_MAX_SECONDS = 240
+# All tests share the nodes' processors. Without the pause, only the probe holds an update back.
+SMALL = ("brokers.resources.requests.cpu=200m", "coordinators.resources.requests.cpu=200m", "minReadySeconds=0", "image.tag=latest")
+
+
+class CommandError(Exception):
+    pass
+
+
+def run(*command, text=""):
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=WAIT_MAX_SECONDS, check=False)
+    if done.returncode:
+        raise CommandError(done.stdout + done.stderr)
+    return done.stdout
+
+
+def until(what, condition):
+    deadline = time.monotonic() + WAIT_MAX_SECONDS
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        time.sleep(1)
+    return found
+
+
+def listens(host, port):
+    try:
+        socket.create_connection((host, port), timeout=2).close()
+    except OSError:
+        return False
+    return True
+
+
+class Namespace:
+    def __init__(self):
+        self.name = f"test-{uuid.uuid4().hex[:8]}"
+        labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
+        manifest = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.name, "labels": labels}}
+        run("kubectl", "create", "--filename=-", text=json.dumps(manifest))
+
+    def kubectl(self, *arguments, text=""):
+        return run("kubectl", "--namespace", self.name, *arguments, text=text)
+
+    def items(self, kind):
+        return {item["metadata"]["name"]: item for item in json.loads(self.kubectl("get", kind, "--output=json"))["items"]}
+
+    def ids(self, kind):
+        return {name: item["metadata"]["uid"] for name, item in self.items(kind).items()}
+
+    def secret(self, name, entries):
+        manifest = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": entries}
+        self.kubectl("apply", "--filename=-", text=json.dumps(manifest))
+
+    def install(self, example, *values):
+        self._helm("install", (*SMALL, *values), "--values", EXAMPLES / example)
+
+    def upgrade(self, *values):
+        self._helm("upgrade", values, "--reuse-values")
+
+    def _helm(self, command, values, *arguments):
+        run("helm", command, "ottla", CHART, "--namespace", self.name, *arguments, *(f"--set={value}" for value in values))
+        self.await_rollout()
+
+    def await_rollout(self):
+        self.kubectl("rollout", "status", "statefulset")
+        for name, pod in self.items("pods").items():
+            assert pod["status"]["containerStatuses"][0]["restartCount"] == 0, f"{name} has crashed"
+
+    def report(self):
+        print(self.kubectl("get", "pods,events"))
+        for name, pod in self.items("pods").items():
+            for status in pod["status"].get("containerStatuses", []):
+                print(name, status["lastState"], self.kubectl("logs", name, "--tail=25") if "running" in status["state"] else status["state"])
