@@ -12,7 +12,7 @@ PARTITIONS = 3
 
 @contextmanager
 def load(topic, settings):
-    """Checks at the end that no record was refused, and that the topic has each once and in order, where the group has read it."""
+    """Checks at the end that no record was refused, and that the group has found each once and in order."""
     producer = Producer({**settings, "enable.idempotence": True, "log_level": 2})
     member = Consumer({**settings, "group.id": "load", "auto.offset.reset": "earliest", "log_level": 2})
     member.subscribe([topic])
@@ -28,7 +28,9 @@ def load(topic, settings):
         sent = 0
         while not stop.wait(0.02):
             for partition in range(PARTITIONS):
-                producer.produce(topic, f"{sent:1000}", partition=partition, on_delivery=lambda error, _: outcomes.append(error))
+                producer.produce(
+                    topic, f"{sent:1000}", partition=partition, on_delivery=lambda error, _: outcomes.append(error)
+                )
             sent += 1
             producer.poll(0)
             consume(1000, 0)

@@ -12,7 +12,12 @@ CHART = DEPLOY / "helm/ottla"
 EXAMPLES = CHART / "examples"
 WAIT_MAX_SECONDS = 240
 # All tests share the nodes' processors. Without the pause, only the probe holds an update back.
-SMALL = ("brokers.resources.requests.cpu=200m", "coordinators.resources.requests.cpu=200m", "minReadySeconds=0", "image.tag=latest")
+SMALL = (
+    "brokers.resources.requests.cpu=200m",
+    "coordinators.resources.requests.cpu=200m",
+    "minReadySeconds=0",
+    "image.tag=latest",
+)
 
 
 class CommandError(Exception):
@@ -53,7 +58,9 @@ class Namespace:
         return run("kubectl", "--namespace", self.name, *arguments, text=text)
 
     def items(self, kind):
-        return {item["metadata"]["name"]: item for item in json.loads(self.kubectl("get", kind, "--output=json"))["items"]}
+        return {
+            item["metadata"]["name"]: item for item in json.loads(self.kubectl("get", kind, "--output=json"))["items"]
+        }
 
     def ids(self, kind):
         return {name: item["metadata"]["uid"] for name, item in self.items(kind).items()}
@@ -69,7 +76,16 @@ class Namespace:
         self._helm("upgrade", values, "--reuse-values")
 
     def _helm(self, command, values, *arguments):
-        run("helm", command, "ottla", CHART, "--namespace", self.name, *arguments, *(f"--set={value}" for value in values))
+        run(
+            "helm",
+            command,
+            "ottla",
+            CHART,
+            "--namespace",
+            self.name,
+            *arguments,
+            *(f"--set={value}" for value in values),
+        )
         self.await_rollout()
 
     def await_rollout(self):
@@ -81,4 +97,8 @@ class Namespace:
         print(self.kubectl("get", "pods,events"))
         for name, pod in self.items("pods").items():
             for status in pod["status"].get("containerStatuses", []):
-                print(name, status["lastState"], self.kubectl("logs", name, "--tail=25") if "running" in status["state"] else status["state"])
+                print(
+                    name,
+                    status["lastState"],
+                    self.kubectl("logs", name, "--tail=25") if "running" in status["state"] else status["state"],
+                )

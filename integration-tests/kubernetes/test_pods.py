@@ -22,7 +22,10 @@ def namespace():
 
 
 def in_sync(client, topic):
-    return {frozenset(partition.isrs) for partition in client.list_topics(topic, timeout=60).topics[topic].partitions.values()}
+    return {
+        frozenset(partition.isrs)
+        for partition in client.list_topics(topic, timeout=60).topics[topic].partitions.values()
+    }
 
 
 def probe(host, path):
@@ -34,10 +37,30 @@ def issue_certificate(namespace, directory, addresses=()):
     request = partial(run, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
     if not (directory / "ca.crt").exists():
         request("-subj", "/CN=ca", "-keyout", directory / "ca.key", "-out", directory / "ca.crt")
-    names = [f"DNS:{name}.{namespace.name}.svc" for name in ("ottla-broker", "*.ottla-broker", "*.ottla-coordinator", "ottla-registry")]
+    names = [
+        f"DNS:{name}.{namespace.name}.svc"
+        for name in ("ottla-broker", "*.ottla-broker", "*.ottla-coordinator", "ottla-registry")
+    ]
     names += [f"IP:{address}" for address in addresses]
-    signed = ("-CA", directory / "ca.crt", "-CAkey", directory / "ca.key", "-keyout", directory / "tls.key", "-out", directory / "tls.crt")
-    request("-subj", "/CN=ottla-node", *signed, "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={','.join(names)}")
+    signed = (
+        "-CA",
+        directory / "ca.crt",
+        "-CAkey",
+        directory / "ca.key",
+        "-keyout",
+        directory / "tls.key",
+        "-out",
+        directory / "tls.crt",
+    )
+    request(
+        "-subj",
+        "/CN=ottla-node",
+        *signed,
+        "-addext",
+        "basicConstraints=CA:FALSE",
+        "-addext",
+        f"subjectAltName={','.join(names)}",
+    )
     namespace.secret("ottla-tls", {name: (directory / name).read_text() for name in ("tls.key", "tls.crt", "ca.crt")})
     return (directory / "tls.crt").read_text()
 
@@ -64,7 +87,12 @@ def test_the_released_manifests_are_upgraded_in_place_and_wait_for_each_broker(n
         assert namespace.ids("pods")["broker-2"] == pods["broker-2"]
         eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "broker-1"}})
         with pytest.raises(CommandError, match="disruption budget"):
-            namespace.kubectl("create", f"--raw=/api/v1/namespaces/{namespace.name}/pods/broker-1/eviction", "--filename=-", text=eviction)
+            namespace.kubectl(
+                "create",
+                f"--raw=/api/v1/namespaces/{namespace.name}/pods/broker-1/eviction",
+                "--filename=-",
+                text=eviction,
+            )
 
         ottla("config", "unset", "broker", "3", "follower.replication.throttled.rate")
         namespace.await_rollout()
@@ -89,22 +117,32 @@ def test_a_secure_cluster_is_updated_and_grows_under_load_from_outside(namespace
     until("the topics", lambda: "customers" in ottla("admin", "topic", "list"))
     assert "compact" in ottla("admin", "topic", "describe", "customers")
     assert "orders" not in ottla("alice", "topic", "list")
-    with pytest.raises(CommandError, match="(?i)authentication|login|log in"):
+    with pytest.raises(CommandError, match=r"(?i)authentication|login|log in"):
         ottla("bob.b-b", "topic", "list")
     ottla("admin", "acl", "add", "alice", "--allow=all", "--topic=orders", "--group=load")
     until("the Service", lambda: listens(f"ottla-registry.{namespace.name}.svc", 8081))
-    registry = partial(requests.get, f"https://ottla-registry.{namespace.name}.svc:8081/subjects", verify=ca, timeout=30)
+    registry = partial(
+        requests.get, f"https://ottla-registry.{namespace.name}.svc:8081/subjects", verify=ca, timeout=30
+    )
     assert (registry().status_code, registry(auth=("alice", "hers")).json()) == (401, [])
 
     login = {"sasl.mechanism": "PLAIN", "sasl.username": "alice", "sasl.password": "hers"}
-    settings = {"bootstrap.servers": f"{machines[0]}:30050", "security.protocol": "SASL_SSL", "ssl.ca.location": ca, **login}
+    settings = {
+        "bootstrap.servers": f"{machines[0]}:30050",
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": ca,
+        **login,
+    }
     with load("orders", settings):
         namespace.upgrade("auth.users={alice,bob.b-b}")
         pods = namespace.ids("pods")
         renewed = issue_certificate(namespace, tmp_path, machines)
         namespace.upgrade("brokers.replicas=4")
         for port in range(30051, 30055):
-            until("the new certificate", lambda port=port: ssl.get_server_certificate((machines[0], port), timeout=30) == renewed)
+            until(
+                "the new certificate",
+                lambda port=port: ssl.get_server_certificate((machines[0], port), timeout=30) == renewed,
+            )
     assert pods.items() < namespace.ids("pods").items()
     assert "orders" not in ottla("bob.b-b", "topic", "list")
 

@@ -39,17 +39,39 @@ def test_the_plain_manifests_are_accepted(namespace):
 
 def test_the_rules_are_all_alerts_and_the_monitor_scrapes_each_pod_once(namespace):
     objects = accepted(namespace, render({}, "--values", EXAMPLES / "dedicated.yaml"))
-    alerts = [rule["alert"] for group in objects["PrometheusRule", "ottla-alerts"]["groups"] for rule in group["rules"] if "alert" in rule]
+    alerts = [
+        rule["alert"]
+        for group in objects["PrometheusRule", "ottla-alerts"]["groups"]
+        for rule in group["rules"]
+        if "alert" in rule
+    ]
     assert alerts == re.findall(r"alert: (\w+)", (DEPLOY / "monitoring/alerts.yaml").read_text())
     [endpoint] = objects["ServiceMonitor", "ottla-metrics"]["endpoints"]
-    scraped = [name for (kind, name), spec in objects.items() if kind == "Service" for port in spec["ports"] if port["name"] == endpoint["port"]]
+    scraped = [
+        name
+        for (kind, name), spec in objects.items()
+        if kind == "Service"
+        for port in spec["ports"]
+        if port["name"] == endpoint["port"]
+    ]
     assert scraped == ["ottla-broker", "ottla-coordinator"]
 
 
 def test_settings_and_parts_of_pods_arrive_as_they_are_written(namespace):
-    settings = {"a.b_c-d": 604800000, "off": False, "zero": 0, "list": ["x", "y"], "text": '$(HOME): "a"\n#', "min.insync.replicas": 3}
+    settings = {
+        "a.b_c-d": 604800000,
+        "off": False,
+        "zero": 0,
+        "list": ["x", "y"],
+        "text": '$(HOME): "a"\n#',
+        "min.insync.replicas": 3,
+    }
     parts = {"nodeSelector": {"disk": "true"}, "tolerations": [{"operator": "Exists"}], "serviceAccountName": "bucket"}
-    own = {"env": [{"name": "KAFKA_OWN", "value": "1"}], "volumes": [{"name": "ca"}], "volumeMounts": [{"name": "ca", "mountPath": "/ca"}]}
+    own = {
+        "env": [{"name": "KAFKA_OWN", "value": "1"}],
+        "volumes": [{"name": "ca"}],
+        "volumeMounts": [{"name": "ca", "mountPath": "/ca"}],
+    }
     values = {"settings": settings, "brokers": parts | own, "image": {"registry": "example.com/team/", "tag": "1.10"}}
     pod = accepted(namespace, render(values))["StatefulSet", "ottla-broker"]["template"]["spec"]
     [container] = pod["containers"]
@@ -57,7 +79,10 @@ def test_settings_and_parts_of_pods_arrive_as_they_are_written(namespace):
     names = ["A_B__C___D", "OFF", "ZERO", "LIST", "TEXT", "MIN_INSYNC_REPLICAS", "OWN"]
     assert [variables[name] for name in names] == ["604800000", "false", "0", "x,y", '$$(HOME): "a"\n#', "3", "1"]
     assert {key: pod[key] for key in parts} == parts
-    assert (container["image"], container["volumeMounts"][-1]["mountPath"]) == ("example.com/team/ottla-broker:1.10", "/ca")
+    assert (container["image"], container["volumeMounts"][-1]["mountPath"]) == (
+        "example.com/team/ottla-broker:1.10",
+        "/ca",
+    )
 
 
 @pytest.mark.parametrize(
