@@ -5,6 +5,8 @@ import socket
 import subprocess
 import time
 import uuid
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -45,6 +47,10 @@ def listens(host, port):
     except OSError:
         return False
     return True
+
+
+def is_ready(pod):
+    return any(status["ready"] for status in pod["status"].get("containerStatuses", []))
 
 
 class Namespace:
@@ -89,16 +95,27 @@ class Namespace:
         self.await_rollout()
 
     def await_rollout(self):
-        self.kubectl("rollout", "status", "statefulset")
+        for name in self.items("statefulsets"):
+            self.kubectl("rollout", "status", "statefulset", name)
+            until(f"the DNS to have just the pods of {name}", partial(self._has_settled, name))
         for name, pod in self.items("pods").items():
             assert pod["status"]["containerStatuses"][0]["restartCount"] == 0, f"{name} has crashed"
 
+    def _has_settled(self, name):
+        wanted = self.items("statefulsets")[name]
+        revision, pods = wanted["status"]["updateRevision"], self.items("pods").values()
+        addresses = {
+            pod["status"]["podIP"]
+            for pod in pods
+            if pod["metadata"]["labels"]["controller-revision-hash"] == revision and is_ready(pod)
+        }
+        with suppress(OSError):
+            found = set(socket.gethostbyname_ex(f"{name}.{self.name}.svc")[2])
+            return found == addresses and len(found) == wanted["spec"]["replicas"]
+
     def report(self):
         print(self.kubectl("get", "pods,events"))
-        for name, pod in self.items("pods").items():
-            for status in pod["status"].get("containerStatuses", []):
-                print(
-                    name,
-                    status["lastState"],
-                    self.kubectl("logs", name, "--tail=25") if "running" in status["state"] else status["state"],
-                )
+        for name in self.items("pods"):
+            # One that has not started has no log.
+            with suppress(CommandError):
+                print(self.kubectl("logs", name, "--prefix", "--tail=25"))

@@ -1,12 +1,13 @@
 """The chart's pods at work, on three nodes in three zones."""
 
 import json
-import ssl
 import time
+from contextlib import suppress
 from functools import partial
 
 import pytest
 import requests
+from certificates import certificate_at, issue_certificate
 from confluent_kafka.admin import AdminClient
 from load import load
 from namespace import DEPLOY, CommandError, Namespace, listens, run, until
@@ -29,40 +30,9 @@ def in_sync(client, topic):
 
 
 def probe(host, path):
-    return listens(host, 9095) and requests.get(f"http://{host}:9095/{path}", timeout=30).ok
-
-
-def issue_certificate(namespace, directory, addresses=()):
-    """Writes a new certificate with the names that docs/kubernetes.md asks for to the Secret, and returns it."""
-    request = partial(run, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
-    if not (directory / "ca.crt").exists():
-        request("-subj", "/CN=ca", "-keyout", directory / "ca.key", "-out", directory / "ca.crt")
-    names = [
-        f"DNS:{name}.{namespace.name}.svc"
-        for name in ("ottla-broker", "*.ottla-broker", "*.ottla-coordinator", "ottla-registry")
-    ]
-    names += [f"IP:{address}" for address in addresses]
-    signed = (
-        "-CA",
-        directory / "ca.crt",
-        "-CAkey",
-        directory / "ca.key",
-        "-keyout",
-        directory / "tls.key",
-        "-out",
-        directory / "tls.crt",
-    )
-    request(
-        "-subj",
-        "/CN=ottla-node",
-        *signed,
-        "-addext",
-        "basicConstraints=CA:FALSE",
-        "-addext",
-        f"subjectAltName={','.join(names)}",
-    )
-    namespace.secret("ottla-tls", {name: (directory / name).read_text() for name in ("tls.key", "tls.crt", "ca.crt")})
-    return (directory / "tls.crt").read_text()
+    # For a while, the name still leads to the pod's old address.
+    with suppress(requests.RequestException):
+        return requests.get(f"http://{host}:9095/{path}", timeout=3).ok
 
 
 def test_the_released_manifests_are_upgraded_in_place_and_wait_for_each_broker(namespace):
@@ -138,11 +108,8 @@ def test_a_secure_cluster_is_updated_and_grows_under_load_from_outside(namespace
         pods = namespace.ids("pods")
         renewed = issue_certificate(namespace, tmp_path, machines)
         namespace.upgrade("brokers.replicas=4")
-        for port in range(30051, 30055):
-            until(
-                "the new certificate",
-                lambda port=port: ssl.get_server_certificate((machines[0], port), timeout=30) == renewed,
-            )
+        ports = range(30051, 30055)
+        until("the new certificate", lambda: {certificate_at(machines[0], port) for port in ports} == {renewed})
     assert pods.items() < namespace.ids("pods").items()
     assert "orders" not in ottla("bob.b-b", "topic", "list")
 
@@ -155,17 +122,25 @@ def test_a_secure_cluster_is_updated_and_grows_under_load_from_outside(namespace
         assert (broker.host, broker.port, broker.rack) == (pod["status"]["hostIP"], 30050 + broker.id, zone)
 
 
-def test_one_node_becomes_three_with_its_records(namespace, tmp_path):
+def test_one_node_becomes_three_and_one_again_with_its_records(namespace, tmp_path):
     issue_certificate(namespace, tmp_path)
-    namespace.install("single.yaml", "tls.secretName=ottla-tls")
-    ottla = partial(run, "ottla", "-b", f"ottla-broker.{namespace.name}.svc:9092", "--ca", tmp_path / "ca.crt")
+    namespace.install("single.yaml", "tls.secretName=ottla-tls", "tls.clientCertificates=true")
+    anonymous = partial(run, "ottla", "-b", f"ottla-broker.{namespace.name}.svc:9092", "--ca", tmp_path / "ca.crt")
+    ottla = partial(anonymous, "--certificate", tmp_path / "tls.crt", "--key-file", tmp_path / "tls.key")
     until("the topic", lambda: "orders" in ottla("topic", "list"))
     ottla("produce", "orders", text="first\n")
+    with pytest.raises(CommandError, match="certificate"):
+        anonymous("topic", "list")
     with pytest.raises(CommandError, match="dedicated must stay false"):
         namespace.upgrade("coordinators.dedicated=true")
 
     namespace.upgrade("brokers.replicas=3")
     ottla("produce", "orders", text="second\n")
-    assert sorted(ottla("consume", "orders").split()) == ["first", "second"]
     quorum = [json.loads(line) for line in ottla("cluster", "quorum", "--output=json").splitlines()]
     assert sorted(node["role"] for node in quorum) == ["leader", "voter", "voter"]
+
+    with pytest.raises(CommandError, match="would shrink to 1"):
+        namespace.upgrade("brokers.replicas=2")
+    ottla("cluster", "remove-voter", "2", "3")
+    namespace.upgrade("brokers.replicas=1", "coordinators.shrunkTo=1")
+    assert sorted(ottla("consume", "orders").split()) == ["first", "second"]

@@ -36,6 +36,8 @@ coordinators:
   dedicated: false
   # 1, 3 or 5. Inside brokers, at most as many as there are of those.
   replicas: 3
+  # An upgrade to fewer of them is refused, unless this confirms how many are left after `ottla cluster remove-voter`.
+  shrunkTo: 0
   # Only for dedicated ones, which also take all other keys of `brokers`.
   storage: {size: 4Gi, className: ""}
   resources:
@@ -44,10 +46,11 @@ coordinators:
   antiAffinity: required
 
 # Keys of server.properties for all nodes, such as `log.retention.hours: 72`. With three brokers or more, default.replication.factor is 3
-# and min.insync.replicas is 2, unless they are set here.
+# and min.insync.replicas is 2, unless they are set here. With tls or auth, the listeners for clients are named CLIENTS and EXTERNAL.
 settings: {}
 
 # Created when a broker starts, if they are missing: {name: orders, partitions: 6}, optionally with replicas and cleanupPolicy.
+# A change restarts the brokers, and leaves existing topics as they are.
 topics: []
 
 zones:
@@ -81,6 +84,8 @@ external:
 tls:
   # A Secret with tls.key, tls.crt and ca.crt. With it, all listeners use TLS.
   secretName: ""
+  # Whether clients need a certificate that ca.crt has signed (mTLS).
+  clientCertificates: false
 
 auth:
   # A Secret with a password under each user's name, and one under `ottla-node` for the nodes. With it, all listeners require a login.

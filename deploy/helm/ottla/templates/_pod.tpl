@@ -119,8 +119,8 @@ spec:
 {{- $variables := include "ottla.variables" . }}
 {{- $variables }}
 {{- range .own.env }}
-{{- if contains (printf "{name: %s," .name) $variables }}
-{{- fail (printf "%ss.env: leave out %s, which the chart sets, or use `settings`" $.component .name) }}
+{{- if or (contains (printf "{name: %s," .name) $variables) (regexMatch (include "ottla.reserved" .) .name) }}
+{{- fail (printf "%ss.env: leave out %s, which the chart sets" $.component .name) }}
 {{- end }}
 - {{ toJson . }}
 {{- end }}

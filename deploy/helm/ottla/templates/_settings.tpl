@@ -111,6 +111,12 @@ listener.security.protocol.map: PLAINTEXT:PLAINTEXT,EXTERNAL:PLAINTEXT,CONTROLLE
 ssl.keystore.location: /etc/ottla/tls
 ssl.truststore.location: /etc/ottla/tls/ca.crt
 {{- end }}
+{{- if and $broker .Values.tls.clientCertificates }}
+listener.name.clients.ssl.client.auth: required
+{{- if .Values.external.enabled }}
+listener.name.external.ssl.client.auth: required
+{{- end }}
+{{- end }}
 {{- if and $broker (eq $protocol "SSL") }}
 listener.name.brokers.ssl.client.auth: required
 {{- end }}
@@ -153,13 +159,18 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{- end }}
 {{- end }}
 
+{{/* Settings on which the pods' ids, volumes and probes rely, as keys or variables. */}}
+{{- define "ottla.reserved" -}}
+(?i)^(KAFKA_(CFG_)?)?((node|broker).id|(metadata.)?log.dirs?|ottla.http.listener)$
+{{- end }}
+
 {{/* All settings as variables, which `check` and `health` in the container see, too. */}}
 {{- define "ottla.variables" -}}
 {{- $derived := include "ottla.derived" . | fromYaml }}
 {{- with $derived.Error }}{{ fail . }}{{ end }}
 {{- $all := merge (include "ottla.defaults" . | fromYaml) $derived }}
 {{- range $key, $value := .Values.settings }}
-{{- if or (hasKey $derived $key) (has $key (list "node.id" "broker.id" "log.dir" "log.dirs" "metadata.log.dir" "ottla.http.listener")) }}
+{{- if or (hasKey $derived $key) (regexMatch (include "ottla.reserved" .) $key) }}
 {{- fail (printf "settings: leave out %s, which the chart sets" $key) }}
 {{- end }}
 {{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}

@@ -26,11 +26,43 @@
 {{- if and (or .region .endpoint .secretName) (not .url) }}
 {{- fail "tieredStorage.url is missing" }}
 {{- end }}
+{{- $shared := not (hasPrefix "file:" (.url | default "")) }}
+{{- range $mount := $.Values.brokers.volumeMounts }}
+{{- $shared = or $shared (hasPrefix (print "file://" $mount.mountPath) $.Values.tieredStorage.url) }}
+{{- end }}
+{{- if not $shared }}
+{{- fail "tieredStorage.url: a directory must be on a volume that all brokers share, in brokers.volumeMounts" }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.tls.clientCertificates (not .Values.tls.secretName) }}
+{{- fail "tls.clientCertificates needs tls.secretName" }}
+{{- end }}
+
+{{- range $key, $value := .Values.settings }}
+{{- if hasSuffix "ssl.client.auth" $key }}
+{{- fail (printf "settings: use tls.clientCertificates instead of %s" $key) }}
+{{- else if and (regexMatch `(^|\.)ssl\.` $key) (not $.Values.tls.secretName) }}
+{{- fail (printf "settings: %s has no effect without tls.secretName" $key) }}
+{{- else if and (regexMatch `(^|\.)sasl\.` $key) (not $.Values.auth.secretName) }}
+{{- fail (printf "settings: %s has no effect without auth.secretName" $key) }}
+{{- else if and (eq $key "default.replication.factor") (gt (int $value) (int $.Values.brokers.replicas)) }}
+{{- fail (printf "settings: %s asks for more replicas than there are brokers" $key) }}
+{{- end }}
 {{- end }}
 
 {{- range .Values.topics }}
 {{- if gt (int .replicas) (int $.Values.brokers.replicas) }}
 {{- fail (printf "topics: %s has more replicas than there are brokers" .name) }}
+{{- end }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $prefix "broker") }}
+{{- $voters := int (include "ottla.voterCount" $) }}
+{{- range (first .spec.template.spec.containers).env }}
+{{- if and (eq .name "KAFKA_CONTROLLER_QUORUM_VOTERS") (lt $voters (len (splitList "," .value))) (ne $voters (int $.Values.coordinators.shrunkTo)) }}
+{{- fail (printf "the quorum would shrink to %d, and could lose its majority: first run `ottla cluster remove-voter` for those with the highest ids, then set coordinators.shrunkTo=%d" $voters $voters) }}
+{{- end }}
 {{- end }}
 {{- end }}
 
