@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# Arguments for `make run`, `test`, `bench`, `sim` and `faults`: make run ARGS="--override listeners=PLAINTEXT://127.0.0.1:19092"
+# Arguments for `make run`, `test`, `bench`, `sim`, `faults` and others: make run ARGS="--override listeners=PLAINTEXT://127.0.0.1:19092"
 ARGS ?=
 TIMED := scripts/timed
 # Where `make setup` puts cargo nextest.
@@ -11,10 +11,10 @@ export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
 SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
 
-.PHONY: help run test test-fast test-programs last-release test-crates test-packages check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
+.PHONY: help run test test-fast test-programs last-release test-crates test-packages test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 
 run: tools ## build the broker and run it on 127.0.0.1:9092, with the schema registry on port 8081, data in ./ottla-data
 	cargo build --profile quick -p ottla-broker
@@ -54,8 +54,15 @@ test-packages:
 	$(TIMED) "wheel" 1 scripts/test-wheel
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
 	$(TIMED) "containers" 10 scripts/container-tests optional containers:: --skip containers::soak
+	$(TIMED) "Kubernetes" 4 integration-tests/kubernetes/run
 	$(TIMED) "examples with the image" 2 scripts/examples junit compose
 	$(TIMED) "Testcontainers for Go, Python and Node" 2 scripts/examples go python node
+
+test-kubernetes: setup images ## install, update and grow the Helm chart's variants on a Kubernetes in containers; needs Docker and micromamba
+	integration-tests/kubernetes/run $(ARGS)
+
+ecosystem: setup ## run Flink, Spark, Debezium, Sarama and kafkajs against a cluster in which a broker is killed; ARGS=flink for one
+	integration-tests/ecosystem/run $(ARGS)
 
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
 	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
@@ -73,9 +80,12 @@ tour: setup ## write and read a text with every codec, with a kill -9 in between
 
 check: setup lints ## formatting, lints, generated files, house rules, manifests
 	$(TIMED) "format" 1 cargo fmt --all --check
-	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/clients/go examples/go 2>&1)
+	$(TIMED) "format of Go" 1 diff /dev/null <(.venv/go/bin/gofmt -l integration-tests/{clients/go,ecosystem/sarama} examples/go 2>&1)
 	CGO_ENABLED=0 $(TIMED) "lints of Go" 1 .venv/go/bin/go -C integration-tests/clients/go vet
+	CGO_ENABLED=0 $(TIMED) "lints of the test with Sarama" 1 .venv/go/bin/go -C integration-tests/ecosystem/sarama vet
 	CGO_ENABLED=0 $(TIMED) "lints of the example for Go" 1 .venv/go/bin/go -C examples/go vet
+	$(TIMED) "lints of the job for Flink" 1 integration-tests/ecosystem/setup flink
+	$(TIMED) "lints of the job for Spark" 1 integration-tests/ecosystem/setup spark
 	$(TIMED) "Python" 1 scripts/check-python
 	$(TIMED) "JavaScript" 1 scripts/check-javascript
 	$(TIMED) "generated files" 1 cargo xtask gen --check
@@ -92,15 +102,16 @@ lints: tools
 fix: setup ## format, and apply the fixes that lints suggest
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet
 	cargo fmt --all
-	.venv/go/bin/gofmt -w integration-tests/clients/go examples/go
+	.venv/go/bin/gofmt -w integration-tests/{clients/go,ecosystem/sarama} examples/go
 	scripts/check-python --fix
 	scripts/check-javascript --fix
 
-gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, docs/configuration.md and docs/metrics.md
+gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, docs/configuration.md, docs/metrics.md and deploy/kubernetes
 	cargo xtask gen
 	cargo xtask api
 	page=$$(cargo run --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md
 	page=$$(cargo run --quiet -p ottla-broker -- print-metrics-docs); printf '%s\n' "$$page" > docs/metrics.md
+	scripts/manifests
 
 bench: setup ## measure the programs of `make dist` beside Kafka and the limits of this machine, for docs/benchmarks.md and README.md
 	programs=$${OTTLA_BIN:-$$(scripts/static)}; OTTLA_BIN=$$programs cargo bench -p ottla-integration-tests --bench figures -- $(ARGS)
@@ -108,11 +119,11 @@ bench: setup ## measure the programs of `make dist` beside Kafka and the limits 
 fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; needs a nightly compiler)
 	scripts/fuzz
 
-dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/
-	scripts/dist
+dist: tools ## write a tarball, a .deb, a wheel and their checksums to dist/; ARCH=aarch64 or x86_64 for another processor
+	OTTLA_ARCH=$(ARCH) scripts/dist
 
 images: tools ## build the images ottla-broker, ottla-coordinator and ottla (static binaries in empty images), and ottla-kafka, the substitute for Kafka's images
-	scripts/images
+	OTTLA_ARCH=$(ARCH) scripts/images
 
 faults: setup ## test clusters of containers that are killed, paused, disconnected, wiped and filled up; needs Docker
 	scripts/container-tests wanted $(or $(ARGS),containers:: --skip containers::soak)
