@@ -5,7 +5,7 @@ use std::path::Path;
 use ottla_protocol::generated::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
-use ottla_storage::files::faulty::{FaultyFiles, Survival};
+use ottla_storage::files::faulty::FaultyFiles;
 
 use crate::metrics::exposition;
 use crate::tests::hardening::support::{NONE, TestBroker, until};
