@@ -182,7 +182,7 @@ fn what_kafka_can_change_is_not_read_only() {
 
 /// A new key for a class has to be judged, too.
 #[test]
-fn classes_without_effect_are_missing_protections_unless_they_only_log_in_elsewhere() {
+fn classes_without_effect_are_missing_protections_unless_they_protect_nothing() {
     let is_found =
         |key: &Key, value| ottla_protocol::settings::protections::missing(key.name, value).is_some();
     for key in broker_keys() {
@@ -192,6 +192,7 @@ fn classes_without_effect_are_missing_protections_unless_they_only_log_in_elsewh
     let classes = broker_keys().into_iter().filter(|key| key.kind == Type::Class && !key.is_honoured());
     let others: Vec<_> = classes.filter(|key| !is_found(key, "our.Class")).map(|key| key.name).collect();
     let expected = [
+        "group.streams.topology.description.plugin.class",
         "sasl.client.callback.handler.class",
         "sasl.login.callback.handler.class",
         "sasl.login.class",
