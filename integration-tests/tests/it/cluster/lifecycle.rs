@@ -183,16 +183,16 @@ fn coordinators_say_who_leads_and_whether_anybody_does() {
     create_topic(&bootstrap, "after-all");
 }
 
-/// The leader of partition 0 and its epoch, as soon as the leader is not `old`.
-fn leader(cluster: &Cluster, topic: &Topic, old: Option<i32>) -> (usize, i32) {
-    let (id, epoch) = wait_until(WAIT, "a leader", || {
-        let asked = cluster.brokers.iter().find(|broker| broker.is_started())?;
-        let metadata = Connection::open(asked.socket_address()).metadata(&topic.name);
-        let partition = metadata.topics.first()?.partitions.first()?;
-        let is_new = partition.leader_id >= 0 && Some(partition.leader_id) != old;
-        is_new.then_some((partition.leader_id, partition.leader_epoch))
-    });
-    (usize::try_from(id).expect("an id from 1 on") - 1, epoch)
+/// The running broker that knows itself as the leader of partition 0, and its epoch. Others may learn of that before it does.
+fn leader(cluster: &Cluster, topic: &Topic) -> (usize, i32) {
+    wait_until(WAIT, "a leader", || {
+        let mut running = cluster.brokers.iter().enumerate().filter(|(_, broker)| broker.is_started());
+        running.find_map(|(index, broker)| {
+            let metadata = Connection::open(broker.socket_address()).metadata(&topic.name);
+            let partition = metadata.topics.first()?.partitions.first()?;
+            (usize::try_from(partition.leader_id) == Ok(index + 1)).then_some((index, partition.leader_epoch))
+        })
+    })
 }
 
 #[test]
@@ -201,12 +201,12 @@ fn who_leads_next_knows_where_earlier_epochs_ended() {
     let mut connection = Connection::open(cluster.brokers[0].socket_address());
     let topic = connection.create_replicated_topic("epochs", 1, 3, &[]);
     let batch = Batch::of(&[b"a", b"b", b"c"], 1_700_000_000_000).encode();
-    let (first, old) = leader(&cluster, &topic, None);
+    let (first, old) = leader(&cluster, &topic);
     let mut connection = Connection::open(cluster.brokers[first].socket_address());
     assert_eq!(connection.produce(&topic, &batch, 9).error_code, 0);
     cluster.brokers[first].kill();
 
-    let (second, new) = leader(&cluster, &topic, i32::try_from(first + 1).ok());
+    let (second, new) = leader(&cluster, &topic);
     assert!(new > old, "{new} follows {old}");
     let mut connection = Connection::open(cluster.brokers[second].socket_address());
     wait_until(WAIT, "the next leader to know that it leads", || {
