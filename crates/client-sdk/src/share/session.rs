@@ -42,8 +42,11 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
     let (mut failures, mut backoff) = (FailureStreak::default(), Backoff::default());
     let mut fetch_at = Instant::now();
     loop {
-        // Read first, so that all is sent that was acknowledged before closing.
-        let is_closing = session.shared.state().is_closing;
+        // Read first, so that all is sent that was acknowledged before closing, or before asking for more.
+        let (is_closing, has_asked) = {
+            let state = session.shared.state();
+            (state.is_closing, state.wants_records())
+        };
         session.acknowledge().await;
         if is_closing {
             return session.close().await;
@@ -55,7 +58,7 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
             let is_ready = is_connected && !is_paused && !state.leader(broker).partitions.is_empty();
             state.change_turns(|turns| turns.set_ready(broker, takes_turns && is_ready));
             let may_ask = !takes_turns || !is_ready || state.turns.current() == Some(broker);
-            let is_wanted = may_ask && state.wants_records();
+            let is_wanted = may_ask && has_asked && state.wants_records();
             if is_wanted { state.leader(broker).partitions.clone() } else { Partitions::new() }
         };
         if wanted.is_empty() {
