@@ -5,6 +5,8 @@ SHELL := bash
 
 # Arguments for `make run`, `test`, `bench`, `sim`, `faults` and others: make run ARGS="--override listeners=PLAINTEXT://127.0.0.1:19092"
 ARGS ?=
+# For `make dist` and `images`. Other tools export an ARCH too, so from the environment only our names count.
+ARCH := $(filter x86_64 amd64 aarch64 arm64,$(ARCH))
 TIMED := scripts/timed
 # Where `make setup` puts cargo nextest.
 export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
