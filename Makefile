@@ -11,7 +11,7 @@ TIMED := scripts/timed
 # Where `make setup` puts cargo nextest.
 export PATH := $(PATH):$(CURDIR)/.venv/nextest/bin
 # One build for all its uses: a bug is only planted on request. In a directory of its own, since no other program may have them.
-SIMULATION = --release --quiet --target-dir "$$(scripts/target-directory)/planted" -p ottla-sim --features planted-bugs
+SIMULATION = --locked --profile sim --quiet -p ottla-sim --features planted-bugs
 
 .PHONY: help run test test-fast test-programs last-release test-crates test-packages test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
