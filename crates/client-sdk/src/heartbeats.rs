@@ -174,7 +174,7 @@ impl Heartbeats {
         });
     }
 
-    /// Leaves the group, if the coordinator answers within [`LEAVE_MAX`].
+    /// Leaves the group, if the coordinator answers within `LEAVE_MAX`.
     pub async fn leave(mut self) {
         self.task.abort();
         // It has been cancelled, or had ended before.

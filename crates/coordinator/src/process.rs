@@ -122,8 +122,16 @@ fn announce(config: &CoordinatorConfig, file: Option<&Path>) {
     let listeners: Vec<_> = config.listeners.iter().map(ToString::to_string).collect();
     let (listeners, quorum) = (listeners.join(","), config.quorum.addresses().join(","));
     let metadata = config.metadata_log_dir.display().to_string();
-    let version = env!("CARGO_PKG_VERSION");
-    tracing::info!(version, node_id = config.node_id, listeners, quorum, metadata, "{PROGRAM} starts");
+    let (version, commit) = (ottla_process::release::VERSION, ottla_process::release::commit());
+    tracing::info!(
+        version,
+        commit,
+        node_id = config.node_id,
+        listeners,
+        quorum,
+        metadata,
+        "{PROGRAM} starts"
+    );
     let without_any = format!("a quorum of its own, data in {metadata}; see {PROGRAM} --help");
     runner::announce_settings(&config.settings, file, &without_any);
     runner::warn_of_open_listeners(&config.listeners);

@@ -11,5 +11,6 @@ pub mod manual;
 pub mod metrics;
 pub mod options;
 pub mod random;
+pub mod release;
 pub mod runner;
 pub mod shutdown;

@@ -18,6 +18,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 pub use space::{DirectorySpace, log_dirs};
 
+use crate::release;
+
 /// All metrics in OpenMetrics format: those of `collector` with the prefix `ottla_`, and the system's metrics of the process.
 #[must_use]
 pub fn exposition(collector: Box<dyn Collector>) -> String {
@@ -45,8 +47,9 @@ pub fn label(name: &str) -> String {
 /// # Errors
 /// Those of the encoder.
 pub fn build(e: &mut DescriptorEncoder) -> Result<(), Error> {
-    let mut family = e.encode_descriptor("build", "The `version` that runs", None, MetricType::Info)?;
-    family.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])
+    let help = "The `version` that runs, and the `commit` of a packaged program (otherwise `unknown`)";
+    let mut family = e.encode_descriptor("build", help, None, MetricType::Info)?;
+    family.encode_info(&[("version", release::VERSION), ("commit", release::commit())])
 }
 
 /// When the certificates of this process's listeners expire.

@@ -199,8 +199,16 @@ fn announce(config: &BrokerConfig, file: Option<&Path>) {
     let listeners = join(config.listeners.iter().map(ToString::to_string).collect());
     let advertised = join(config.advertised_listeners.iter().map(ToString::to_string).collect());
     let log_dirs = join(config.log_dirs.iter().map(|dir| dir.display().to_string()).collect());
-    let version = env!("CARGO_PKG_VERSION");
-    tracing::info!(version, node_id = config.node_id, listeners, advertised, log_dirs, "{PROGRAM} starts");
+    let (version, commit) = (ottla_process::release::VERSION, ottla_process::release::commit());
+    tracing::info!(
+        version,
+        commit,
+        node_id = config.node_id,
+        listeners,
+        advertised,
+        log_dirs,
+        "{PROGRAM} starts"
+    );
     let without_any = format!(
         "data in {log_dirs}, listening on {listeners} for this machine only; see ottla-broker --help"
     );

@@ -93,9 +93,9 @@ mod tests {
         let text = Format::Classic.write(exposition(Box::new(Few)));
         let version = env!("CARGO_PKG_VERSION");
         let begin = format!(
-            "# HELP ottla_build_info The `version` that runs\n\
+            "# HELP ottla_build_info The `version` that runs, and the `commit` of a packaged program (otherwise `unknown`)\n\
              # TYPE ottla_build_info gauge\n\
-             ottla_build_info{{version=\"{version}\"}} 1\n\
+             ottla_build_info{{version=\"{version}\",commit=\"unknown\"}} 1\n\
              # HELP ottla_requests_total Requests answered\n\
              # TYPE ottla_requests_total counter\n\
              ottla_requests_total 7\n\
