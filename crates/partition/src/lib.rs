@@ -1,7 +1,7 @@
 //! One replica of one partition, synchronous: the log joined with the replica state machine. Determines the order of append, sync,
 //! acknowledge and truncate. Independent of the network and of the async runtime.
 
-// The name by which the replicas in `tests/pair` know this crate.
+// The name by which the replicas in `tests/it/pair` know this crate.
 #[cfg(test)]
 extern crate self as ottla_partition;
 
@@ -17,7 +17,7 @@ mod guard;
 mod invariants;
 mod moving;
 #[cfg(test)]
-#[path = "../tests/pair/node.rs"]
+#[path = "../tests/it/pair/node.rs"]
 #[allow(dead_code, unreachable_pub, reason = "other tests need more of it")]
 mod node;
 pub mod observers;

@@ -6,7 +6,7 @@
     reason = "a test may panic anywhere and print its counts"
 )]
 
-#[path = "codec/filler.rs"]
+#[path = "it/codec/filler.rs"]
 mod filler;
 
 use bytes::Bytes;

@@ -17,7 +17,7 @@ mod texts;
 mod tiered;
 mod transactions;
 
-#[path = "../../../protocol/tests/codec/filler.rs"]
+#[path = "../../../protocol/tests/it/codec/filler.rs"]
 #[allow(dead_code, reason = "the codec's tests use more of it")]
 mod filler;
 #[path = "../../../../fuzz/bodies/tiered_file.rs"]

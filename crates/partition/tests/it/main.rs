@@ -1,0 +1,5 @@
+//! Tests of a partition as a leader alone, and as a pair of replicas.
+#![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
+
+mod leader;
+mod pair;

@@ -1,0 +1,22 @@
+//! Tests of logs and journals through their public interface, on crash images and on files of Kafka.
+#![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
+#![allow(clippy::print_stdout, reason = "the figures belong to the test")]
+
+mod committed;
+mod compaction;
+mod compaction_crash;
+mod compaction_run;
+mod corpus;
+mod crash;
+mod crash_run;
+mod damage;
+mod epochs;
+mod fixtures;
+mod hostile;
+mod journal_crash;
+mod journal_run;
+mod log;
+mod mending;
+mod second_crash;
+mod staged_close;
+mod transactions;
