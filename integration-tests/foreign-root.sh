@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Runs the programs of the tarball of `make dist` in CentOS 7's root file system, whose nsswitch.conf names modules that a static glibc
-# crashes with. They have to look up names in /etc/hosts and the DNS all the same. That needs root and micromamba: without them it is
-# skipped, except with CI=true.
+# crashes with. They have to look up names in /etc/hosts and the DNS all the same. That needs root and micromamba.
 set -euo pipefail
 
 fail() {
@@ -49,10 +48,7 @@ PATH=$PATH:/usr/sbin:/sbin
 [[ -f dist/SHA256SUMS ]] || fail "no packages: run make dist"
 namespaces=(unshare --mount --net --uts --pid --fork --kill-child)
 if ! { [[ $(uname -m) == x86_64 ]] && command -v micromamba >/dev/null && may_be_root && "${as_root[@]}" "${namespaces[@]}" true; }; then
-    needs="x86-64, micromamba, and root with the right to create namespaces"
-    [[ ${CI:-} != true ]] || fail "the test on another distribution needs $needs"
-    echo "left out: the test on another distribution, which needs $needs"
-    exit 0
+    fail "the test on another distribution needs x86-64, micromamba, and root with the right to create namespaces"
 fi
 command -v ip >/dev/null || install_packages "ip" iproute2
 command -v dnsmasq >/dev/null || install_packages "a name server" dnsmasq-base

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Cuts the power of real file systems under a broker (clients/power_cuts.py). Skipped where this user cannot attach loop devices.
+# Cuts the power of real file systems under a broker (clients/power_cuts.py). Needs root and loop devices.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/packages
@@ -9,15 +9,15 @@ namespaces=(unshare --mount --net --pid --fork --kill-child)
 work=$(mktemp -d "${TMPDIR:-/tmp}/ottla-power-cuts.XXXXXX")
 as_root=()
 trap '"${as_root[@]}" rm -rf "$work"' EXIT
-leave_out() {
-    echo "left out: the power cuts, which need root with the right to create namespaces and to mount loop devices"
-    exit 0
+refuse() {
+    echo "the power cuts need root with the right to create namespaces and to mount loop devices" >&2
+    exit 1
 }
-may_be_root || { as_root=() && leave_out; }
+may_be_root || { as_root=() && refuse; }
 command -v mkfs.ext4 >/dev/null || install_packages "mkfs.ext4" e2fsprogs
 mkdir "$work/trial"
 mkfs.ext4 -q "$work/trial.image" 8M >/dev/null
-"${as_root[@]}" "${namespaces[@]}" mount -o loop "$work/trial.image" "$work/trial" 2>/dev/null || leave_out
+"${as_root[@]}" "${namespaces[@]}" mount -o loop "$work/trial.image" "$work/trial" 2>/dev/null || refuse
 
 command -v ip >/dev/null || install_packages "ip" iproute2
 kinds=(ext4)

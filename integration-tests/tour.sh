@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # A tour with real clients: writes a real text with every codec, reads it with another client and compares the SHA-256.
-# Then does so again, and kills the broker with kill -9 in the middle of each codec. tour.sh [debug|release] selects the
-# broker's build.
+# Then does so again, and kills the broker with kill -9 in the middle of each codec. tour.sh [debug|quick|release] selects the
+# broker's build, unless OTTLA_BIN names a directory with programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 codecs=(none gzip snappy lz4 zstd)
-broker=$(scripts/target-directory)/${1:-debug}/ottla-broker
+broker=${OTTLA_BIN:-$(scripts/target-directory)/${1:-debug}}/ottla-broker
 python=$PWD/.venv/bin/python
 clients=$PWD/integration-tests/clients
 work=$(mktemp -d "${TMPDIR:-/tmp}/ottla-tour.XXXXXX")

@@ -358,25 +358,27 @@ pub fn binary() -> PathBuf {
     built("ottla-broker")
 }
 
-/// A binary of the workspace, in the directory of the running test. `make test` or `cargo build --workspace --bins`
-/// builds it with the same profile. The variable `OTTLA_BIN` names another directory.
+/// One of the programs under test.
 pub fn built(name: &str) -> PathBuf {
-    let other = std::env::var_os("OTTLA_BIN").map(|directory| crate::clients::root().join(directory));
-    let path = other.unwrap_or_else(programs).join(name);
+    let path = programs().join(name);
     assert!(path.exists(), "{} is missing: cargo build --workspace --bins", path.display());
     path
 }
 
-/// The directory of the workspace's binaries.
+/// The directory of the programs under test: `OTTLA_BIN`, or where `cargo test` has built them.
 pub fn programs() -> PathBuf {
+    ottla_test_support::other_programs().unwrap_or_else(profile_directory)
+}
+
+fn profile_directory() -> PathBuf {
     let own = std::env::current_exe().expect("own path");
     own.ancestors().nth(2).expect("target/PROFILE/deps/NAME").to_owned()
 }
 
 /// The directory of the last release's programs.
 pub fn released() -> PathBuf {
-    let path = programs().with_file_name("released");
-    assert!(path.exists(), "{} is missing: scripts/released build", path.display());
+    let path = profile_directory().with_file_name("released");
+    assert!(path.exists(), "{} is missing: make last-release", path.display());
     path
 }
 

@@ -4,6 +4,7 @@
 
 pub mod batch;
 pub mod broker;
+pub mod cli;
 pub mod clients;
 pub mod cluster;
 pub mod floods;
@@ -17,8 +18,10 @@ pub mod process;
 pub mod program;
 pub mod random;
 pub mod reference_data;
+pub mod release_data;
 pub mod requests;
 pub mod s3;
+pub mod sdk;
 pub mod unauthenticated;
 pub mod wait;
 pub mod wire;

@@ -4,17 +4,20 @@ use std::time::{Duration, Instant};
 
 use ottla_test_support::TimedOut;
 
-const POLL: Duration = Duration::from_millis(2);
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A pause is this part of the time waited so far: 20 ms after a second. A wait that a benchmark times is thus at most 2 % too long.
+const PAUSES_PER_WAIT: u32 = 50;
 
 /// Returns the result of `condition` once there is one. Times out with `what` after `limit`.
 pub fn wait_until<T>(limit: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + limit;
+    let began = Instant::now();
     loop {
         if let Some(value) = condition() {
             return value;
         }
-        TimedOut::check(deadline, what);
-        std::thread::sleep(POLL);
+        TimedOut::check(began + limit, what);
+        std::thread::sleep((began.elapsed() / PAUSES_PER_WAIT).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 

@@ -19,7 +19,7 @@ use ottla_transport::client::Client;
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn command(directory: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla-broker"));
+    let mut command = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla-broker")));
     command.current_dir(directory).args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
     command.env_remove("RUST_LOG");
     command
@@ -84,8 +84,9 @@ impl BrokerProcess {
     }
 
     fn signal(&self, name: &str) {
-        let pid = self.process.id().to_string();
-        assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
+        // The shell's own `kill`: a minimal system has no program of that name.
+        let line = format!("kill -{name} {}", self.process.id());
+        assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success());
     }
 
     /// The exit code (none: killed by a signal) and the whole log.

@@ -13,7 +13,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 fn run(args: &[&str], input: &str) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_ottla"))
+    let mut child = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")))
         .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -130,7 +130,7 @@ fn what_the_proxy_records_is_for_its_owner_alone() {
     let path = directory.path().join("session.frames");
     std::fs::write(&path, "of an earlier session").unwrap();
     std::fs::set_permissions(&path, PermissionsExt::from_mode(0o644)).unwrap();
-    let mut proxy = Command::new(env!("CARGO_BIN_EXE_ottla"))
+    let mut proxy = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")))
         .args(["dump", "proxy", "--listen", "127.0.0.1:0", "--record", path.to_str().unwrap()])
         .args(["--bootstrap", "first:9092,second:9092"])
         .stdout(Stdio::null())
@@ -148,7 +148,7 @@ fn what_the_proxy_records_is_for_its_owner_alone() {
 
 #[test]
 fn a_proxy_that_cannot_reach_the_broker_says_so() {
-    let mut proxy = Command::new(env!("CARGO_BIN_EXE_ottla"))
+    let mut proxy = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")))
         .args(["dump", "proxy", "--listen", "127.0.0.1:0", "--upstream", "127.0.0.1:1", "--output", "json"])
         .env_remove("RUST_LOG")
         .env_remove("NO_COLOR")
@@ -170,7 +170,7 @@ fn a_proxy_that_cannot_reach_the_broker_says_so() {
 #[test]
 fn whoever_reads_may_stop_early() {
     let session = fixture("sessions/librdkafka.frames");
-    let mut child = Command::new(env!("CARGO_BIN_EXE_ottla"))
+    let mut child = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")))
         .args(["dump", "file", &session, "--hex"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -233,7 +233,7 @@ fn profiles_come_from_a_file_and_are_shown() {
     let path = directory.path().join("config.toml");
     let shown = |file: &str| {
         std::fs::write(&path, file).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")));
         command.args(["profile", "--output", "json"]).env("OTTLA_CONFIG", &path);
         command.env_remove("OTTLA_PROFILE").output().unwrap()
     };
@@ -367,7 +367,7 @@ fn files_from_windows_and_habits_of_shells_are_understood() {
     let home = tempfile::tempdir().unwrap();
     let save = |name: &str, text: &str| std::fs::write(home.path().join(name), of_windows(text)).unwrap();
     let ottla = |args: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = Command::new(ottla_test_support::program(env!("CARGO_BIN_EXE_ottla")));
         command.args(args).env_clear().env("HOME", home.path());
         command.env("OTTLA_CONFIG", "\"~/c.toml\"").env("OTTLA_PROFILE", "p # mine\r");
         command

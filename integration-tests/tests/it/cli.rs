@@ -2,18 +2,12 @@
 
 mod cluster;
 mod consume;
-mod doctor;
-mod faults;
-mod findings;
 mod group_types;
 mod habits;
-mod moves;
 mod quotas;
 mod schemas;
-mod security;
 mod tiers;
 mod transactions;
-mod why;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Output, Stdio};
@@ -22,124 +16,14 @@ use std::time::Duration;
 
 use ottla_client_sdk::Client;
 use ottla_integration_tests::broker::built;
+use ottla_integration_tests::cli::{
+    TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, run, run_with, said, said_with,
+    spawn, text,
+};
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
 use ottla_test_support::{InTime as _, TimedOut};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The cluster that a command connects to.
-pub trait ClusterAddress {
-    fn addresses(&self) -> String;
-}
-
-impl ClusterAddress for Broker {
-    fn addresses(&self) -> String {
-        self.bootstrap()
-    }
-}
-
-impl ClusterAddress for Cluster {
-    fn addresses(&self) -> String {
-        self.bootstrap()
-    }
-}
-
-impl ClusterAddress for String {
-    fn addresses(&self) -> String {
-        self.clone()
-    }
-}
-
-pub fn command(asked: &impl ClusterAddress, arguments: &[&str]) -> Command {
-    let mut command = Command::new(built("ottla"));
-    command.args(["--bootstrap", &asked.addresses()]).args(arguments);
-    command.env_remove("OTTLA_BOOTSTRAP").env("OTTLA_CONFIG", "/dev/null");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
-}
-
-fn spawn(asked: &impl ClusterAddress, arguments: &[&str]) -> Child {
-    command(asked, arguments).spawn().expect("cargo build -p ottla makes it")
-}
-
-/// Runs the command and waits for its end.
-pub fn run_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = spawn(asked, arguments);
-    let mut stdin = child.stdin.take().expect("piped");
-    let input = input.to_vec();
-    let pid = child.id();
-    let (done, result) = mpsc::channel();
-    std::thread::spawn(move || {
-        // A command that does not read its input may have ended already.
-        drop(stdin.write_all(&input));
-        drop(stdin);
-        done.send(child.wait_with_output()).expect("the test waits");
-    });
-    match result.recv_timeout(TIMEOUT) {
-        Ok(output) => output.expect("it ran"),
-        Err(_late) => {
-            interrupt(pid);
-            TimedOut::raise(format!("the end of ottla {arguments:?}"))
-        }
-    }
-}
-
-pub fn run(asked: &impl ClusterAddress, arguments: &[&str]) -> Output {
-    run_with(asked, arguments, b"")
-}
-
-fn interrupt(pid: u32) {
-    let pid = Pid::from_raw(i32::try_from(pid).expect("a pid")).expect("not 0");
-    kill_process(pid, Signal::INT).expect("it runs");
-}
-
-/// The lines that a process writes.
-fn lines_of(pipe: Option<impl Read + Send + 'static>) -> mpsc::Receiver<String> {
-    let (line, lines) = mpsc::channel();
-    let pipe = BufReader::new(pipe.expect("piped"));
-    std::thread::spawn(move || pipe.lines().map_while(Result::ok).try_for_each(|text| line.send(text)));
-    lines
-}
-
-/// Waits for a process to end, and returns its exit code.
-fn end_of(child: &mut Child) -> Option<i32> {
-    wait_until(TIMEOUT, "its end", || child.try_wait().expect("a child")).code()
-}
-
-/// The standard error output of a process that has ended.
-fn errors_of(child: &mut Child) -> String {
-    let mut errors = String::new();
-    child.stderr.take().expect("piped").read_to_string(&mut errors).expect("text");
-    errors
-}
-
-pub fn text(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec()).expect("text")
-}
-
-/// The output of a command, which has to succeed.
-pub fn said_with(asked: &impl ClusterAddress, arguments: &[&str], input: &[u8]) -> String {
-    let output = run_with(asked, arguments, input);
-    assert!(output.status.success(), "ottla {arguments:?}: {}", text(&output.stderr));
-    text(&output.stdout)
-}
-
-fn said(asked: &impl ClusterAddress, arguments: &[&str]) -> String {
-    said_with(asked, arguments, b"")
-}
-
-/// The output as rows of JSON.
-pub fn rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
-    let mut with_json = arguments.to_vec();
-    with_json.extend(["--output", "json"]);
-    said(asked, &with_json).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
-}
-
-fn quick_groups() -> Broker {
-    BrokerOptions::default().set("group.initial.rebalance.delay.ms", 0).start()
-}
 
 #[test]
 fn what_is_consumed_as_json_can_be_produced_again() {

@@ -1,45 +1,13 @@
-//! Tests against real broker processes, one module per subject.
+//! Real broker processes with our own client, our command and raw requests. These tests need nothing but Rust; `tests/clients` has the others.
 
-mod backup;
-#[path = "../../../crates/transport/tests/it/certificates.rs"]
-#[allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "shared with the tests of the transport, which need more of it"
-)]
-mod certificates;
 mod cli;
-mod client_quirks;
 mod cluster;
-mod compaction;
 mod connections;
-mod console;
-mod containers;
-mod directories;
 mod groups;
 mod hostile_clients;
 mod hostile_frames;
 mod hostile_handshakes;
 mod hostile_records;
-mod images;
-mod kafka_tools;
-mod listeners;
-mod logins;
-mod metrics;
-mod migrate;
-mod proxy;
-mod python_clients;
-mod rd;
-mod rdkafka_roundtrip;
-mod released;
-mod restart;
-mod rights;
+mod releases;
 mod sdk;
-mod secrets;
-mod share_groups;
-mod tiering;
-#[allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
-mod tls;
-mod tokens;
-mod upgrade;
 mod versions;

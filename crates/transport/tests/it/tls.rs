@@ -2,6 +2,7 @@
 
 use crate::certificates::{Authority, Issued};
 use crate::support::{TestServer, serve_by, serve_with, until};
+use crate::tls_ends::{ask, connect, echo, pem, trusting};
 use bytes::Bytes;
 use ottla_protocol::generated::ApiKey;
 use ottla_test_support::TimedOut;
@@ -23,45 +24,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
-fn pem(text: String) -> Option<Store> {
-    Some(Store::Pem { place: "the test", text: Secret(text), password: None })
-}
-
-/// Answers with the request's body behind its number; tells who asked last.
-pub fn echo(options: TlsOptions, rules: &str) -> (TestServer, Arc<Mutex<Option<String>>>) {
-    let tls = ServerTls::new(options, Some(PrincipalRules::parse(rules).unwrap())).unwrap();
-    let asked = Arc::new(Mutex::new(None));
-    let told = asked.clone();
-    let server = serve_with(ServerOptions::default(), Some(tls), move |connection, frame| {
-        *told.lock().unwrap() = connection.principal().map(str::to_owned);
-        // Behind the key, the version, the number and the client's name of four letters.
-        Reply::Ready(ReplyFrame::new([&frame[4..8], &frame[14..]].concat()))
-    });
-    (server, asked)
-}
-
-pub async fn connect(
-    server: &TestServer,
-    host: &str,
-    tls: &Result<Arc<ClientTls>, TlsError>,
-) -> Result<Client, ClientError> {
-    let options = ClientOptions {
-        client_id: Some("test".to_owned()),
-        tls: Some(tls.clone().unwrap()),
-        request_max: Duration::from_secs(20),
-        ..ClientOptions::default()
-    };
-    Client::connect_with(format!("{host}:{}", server.address.port()), options).await
-}
-
-pub async fn ask(client: &Client, body: &[u8]) -> Result<Bytes, ClientError> {
-    Ok(client.send(ApiKey::Metadata, 1, body).await?.await?.slice(4..))
-}
-
-fn trusting(authority: &Authority) -> TlsOptions {
-    TlsOptions { trust: pem(authority.pem.clone()), ..TlsOptions::default() }
-}
 
 fn serving(issued: &Issued) -> TlsOptions {
     TlsOptions { keys: pem(issued.store()), ..TlsOptions::default() }
@@ -412,73 +374,6 @@ async fn authorities_that_change_on_disk_are_used_for_new_connections() {
     assert!(!is_let_in(&of_old).await);
 }
 
-/// Runs a command line in `directory`.
-pub fn run(directory: &std::path::Path, line: &str) {
-    let done = Command::new("sh").args(["-c", line]).current_dir(directory).output().unwrap();
-    assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
-}
-
-#[test]
-fn stores_of_other_tools_are_read() {
-    let authority = Authority::new("ours");
-    let directory = tempfile::tempdir().unwrap();
-    let at = |name: &str| directory.path().join(name);
-    let issued = authority.host(&["localhost"]);
-    std::fs::write(at("key.pem"), &issued.key).unwrap();
-    std::fs::write(at("chain.pem"), &issued.certificate).unwrap();
-    std::fs::write(at("ca.pem"), &authority.pem).unwrap();
-    for line in [
-        "openssl pkcs12 -export -inkey key.pem -in chain.pem -certfile ca.pem -passout pass:hush -out new.p12",
-        "openssl pkcs8 -topk8 -in key.pem -passout pass:hush -out locked.key",
-        "openssl pkcs12 -export -nokeys -in ca.pem -passout pass:hush -out trust.p12",
-        "cat chain.pem locked.key > locked.pem",
-        "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in key.pem -passout pass:hush -out old.key",
-        "printf '\\376\\355\\376\\355\\0\\0\\0\\2' > old.jks",
-        "printf '\\316\\316\\316\\316' > old.jceks",
-    ] {
-        run(directory.path(), line);
-    }
-    let trusting = |password: &str| {
-        let get = |key: &str| match key {
-            "ssl.truststore.location" => Some(at("trust.p12").display().to_string()),
-            "ssl.truststore.password" => Some(password.to_owned()),
-            "ssl.client.auth" => Some("required".to_owned()),
-            _ => None,
-        };
-        TlsOptions::from_keys(&get).unwrap()
-    };
-    let opened = |options| ServerTls::new(options, None).map(drop).map_err(|error| error.to_string());
-    let server = |files: &[&str], password: Option<&str>| {
-        let password = password.map(|word| Secret(word.to_owned()));
-        let paths = files.iter().map(|name| at(name)).collect();
-        let keys = Some(Store::Files { paths, format: StoreFormat::Any, password, key_password: None });
-        opened(TlsOptions { keys, ..trusting("hush") })
-    };
-    let keys = pem(issued.store());
-    let error = opened(TlsOptions { keys, ..trusting("hash") }).unwrap_err();
-    assert!(error.contains("its password is wrong"), "{error}");
-    for files in [&["new.p12"][..], &["locked.pem"], &["locked.key", "chain.pem"], &["key.pem", "chain.pem"]]
-    {
-        server(files, Some("hush")).unwrap();
-    }
-    for (files, password, reason) in [
-        (&["new.p12"][..], Some("hash"), "its password is wrong"),
-        (&["new.p12"], None, "it is encrypted, but no password is set"),
-        (&["locked.pem"], Some("hash"), "its key's password is wrong"),
-        (&["locked.pem"], None, "its key is encrypted; set ssl.key.password"),
-        (&["old.key"], Some("hush"), "convert it: openssl pkcs8"),
-        (&["key.pem"], None, "there is no certificate in it"),
-        (&["ca.pem"], None, "there is no private key in it"),
-        (&["key.pem", "ca.pem"], None, "the certificate does not belong to the private key"),
-        (&["old.jks"], Some("hush"), "it begins as JKS, but is damaged"),
-        (&["old.jceks"], Some("hush"), "convert it: keytool -importkeystore"),
-        (&["missing"], None, "No such file"),
-    ] {
-        let error = server(files, password).unwrap_err();
-        assert!(error.contains(reason), "{files:?}: {error}");
-    }
-}
-
 /// A key that whoever opens it needs a pebibyte for.
 fn dear_key() -> String {
     let salt = Salt::new(b"salt").unwrap();
@@ -512,37 +407,12 @@ fn a_store_takes_neither_all_memory_nor_a_thread() {
 #[test]
 fn a_store_may_come_by_a_pipe() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "mkfifo pipe");
     let pipe = directory.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let options = TlsOptions { keys: Some(Store::file(&pipe)), ..TlsOptions::default() };
     let store = Authority::new("ours").host(&["localhost"]).store();
     std::thread::scope(|scope| {
         scope.spawn(|| std::fs::write(&pipe, store).unwrap());
         ServerTls::new(options, None).unwrap();
     });
-}
-
-#[tokio::test]
-async fn a_server_takes_its_locked_key_from_the_configuration_itself() {
-    let authority = Authority::new("ours");
-    let issued = authority.host(&["localhost"]);
-    let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("key.pem"), &issued.key).unwrap();
-    run(directory.path(), "openssl pkcs8 -topk8 -in key.pem -passout pass:hush -out locked.key");
-    let locked = std::fs::read_to_string(directory.path().join("locked.key")).unwrap();
-    let options = |password: Option<&str>| {
-        let get = |key: &str| match key {
-            "ssl.keystore.type" => Some("PEM".to_owned()),
-            "ssl.keystore.key" => Some(locked.clone()),
-            "ssl.keystore.certificate.chain" => Some(issued.certificate.clone()),
-            "ssl.key.password" => password.map(str::to_owned),
-            _ => None,
-        };
-        TlsOptions::from_keys(&get).unwrap()
-    };
-    let error = ServerTls::new(options(None), None).unwrap_err().to_string();
-    assert!(error.contains("its key is encrypted; set ssl.key.password"), "{error}");
-    let (server, _) = echo(options(Some("hush")), "DEFAULT");
-    let client = connect(&server, "localhost", &ClientTls::new(trusting(&authority))).await.unwrap();
-    assert_eq!(&ask(&client, b"well").await.unwrap()[..], b"well");
 }

@@ -4,11 +4,12 @@ use std::io::Write;
 use std::time::Duration;
 
 use ottla_client_sdk::{Client, StartAt};
+use ottla_integration_tests::cli::{
+    TIMEOUT, end_of, interrupt, lines_of, quick_groups, rows, run, said, said_with, spawn, text,
+};
 use ottla_integration_tests::{Broker, Cluster, wait_until};
 use ottla_test_support::InTime as _;
 use serde_json::{Value, json};
-
-use super::{TIMEOUT, end_of, interrupt, lines_of, quick_groups, rows, run, said, said_with, spawn, text};
 
 fn numbers(range: std::ops::Range<u32>) -> String {
     range.map(|number| format!("{number}\n")).collect()

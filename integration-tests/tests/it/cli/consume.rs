@@ -3,10 +3,11 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout};
 
+use ottla_integration_tests::cli::{
+    TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn,
+};
 use ottla_integration_tests::{Broker, wait_until};
 use ottla_test_support::InTime as _;
-
-use super::{TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn};
 
 /// A command that prints a topic of 10,000 records, and is blocked by a full pipe. These are more records than it
 /// prefetches.
@@ -76,7 +77,8 @@ fn a_share_group_gets_again_only_what_was_not_written() {
     said_with(&broker, &["produce", "t"], b"1\n2\n3\n");
     let share = |count| ["consume", "t", "--share", "g", "--count", count];
     let full = std::fs::File::create("/dev/full").expect("Linux has it");
-    let mut child = super::command(&broker, &share("1")).stdout(full).spawn().expect("built");
+    let mut child =
+        ottla_integration_tests::cli::command(&broker, &share("1")).stdout(full).spawn().expect("built");
     assert_ne!(end_of(&mut child), Some(0));
     assert_eq!(said(&broker, &share("1")), "1\n");
     assert_eq!(said(&broker, &share("2")), "2\n3\n");

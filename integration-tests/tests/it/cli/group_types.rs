@@ -1,6 +1,7 @@
 //! `ottla group` and `ottla config` with consumer, share and streams groups. The members are raw requests, which stay until told to leave.
 
 use ottla_client_sdk::Client;
+use ottla_integration_tests::cli::{TIMEOUT, rows, run, said, said_with, text};
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 use ottla_protocol::generated::consumer_group_heartbeat::{
@@ -13,8 +14,6 @@ use ottla_protocol::generated::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, Topology,
 };
 use serde_json::{Value, json};
-
-use super::{TIMEOUT, rows, run, said, said_with, text};
 
 const LEAVE: i32 = -1;
 const RESET: [&str; 7] = ["group", "reset", "g", "--topic", "t", "--to", "2"];

@@ -1,10 +1,9 @@
 //! What users of Kafka's scripts, kcat and rpk expect of `ottla`.
 
 use ottla_client_sdk::{Client, TopicPartition};
+use ottla_integration_tests::cli::{quick_groups, rows, run, said, said_with, text};
 use ottla_integration_tests::{Broker, BrokerOptions};
 use serde_json::{Value, json};
-
-use super::{quick_groups, rows, run, said, said_with, text};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

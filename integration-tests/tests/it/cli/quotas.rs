@@ -1,9 +1,8 @@
 //! Client quotas on the command line.
 
 use ottla_integration_tests::Broker;
+use ottla_integration_tests::cli::{rows, run, said, text};
 use serde_json::json;
-
-use super::{rows, run, said, text};
 
 fn words(command: &str) -> Vec<&str> {
     ["quota"].into_iter().chain(command.split(' ')).collect()

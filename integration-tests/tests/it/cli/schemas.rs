@@ -1,10 +1,9 @@
 //! Schemas on the command line, through the cluster's own client and over HTTP.
 
 use ottla_integration_tests::broker::free_port;
+use ottla_integration_tests::cli::{rows, run_with, said, said_with, text};
 use ottla_integration_tests::{Broker, BrokerOptions};
 use serde_json::json;
-
-use super::{rows, run_with, said, said_with, text};
 
 const MONEY: &str = r#"{"type":"record","name":"Money","fields":[{"name":"cents","type":"long"}]}"#;
 

@@ -2,10 +2,9 @@
 
 use ottla_client_sdk::{Client, TopicPartition};
 use ottla_integration_tests::broker::free_port;
+use ottla_integration_tests::cli::{TIMEOUT, rows, run, said, said_with, text};
 use ottla_integration_tests::{BrokerOptions, http, wait_until, work_directory};
 use serde_json::{Value, json};
-
-use super::{TIMEOUT, rows, run, said, said_with, text};
 
 #[test]
 fn both_tiers_are_shown_and_a_bucket_that_is_gone_is_named() {

@@ -4,15 +4,14 @@ use std::io::Write;
 use std::process::{Child, Output};
 
 use ottla_integration_tests::batch::Batch;
+use ottla_integration_tests::cli::{
+    ClusterAddress, TIMEOUT, end_of, errors_of, interrupt, lines_of, rows, run, run_with, said, said_with,
+    spawn, text,
+};
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
 use ottla_test_support::InTime as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-
-use super::{
-    ClusterAddress, TIMEOUT, end_of, errors_of, interrupt, lines_of, rows, run, run_with, said, said_with,
-    spawn, text,
-};
 
 const SEGMENT: &str = "00000000000000000000.log";
 /// The bit of a batch's attributes.

@@ -1,6 +1,7 @@
 //! Requests that a well-behaved client never sends to a coordinator, and Kafka's error codes for them.
 
 use bytes::Bytes;
+use ottla_integration_tests::cli::quick_groups;
 use ottla_integration_tests::groups::commit_request;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, BrokerOptions, HealthyClient};
@@ -14,8 +15,6 @@ use ottla_protocol::generated::sync_group::{
     SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
 };
 use ottla_protocol::wire::Str;
-
-use super::table::broker;
 
 /// A version that identifies topics by name.
 const COMMIT_VERSION: i16 = 8;
@@ -117,7 +116,7 @@ fn with_topic(broker: &Broker) -> Connection {
 
 #[test]
 fn a_group_needs_a_name() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let invalid = ErrorCode::InvalidGroupId.code();
     assert_eq!(ask_join(&mut connection, &join("", "", b"")).error_code, invalid);
@@ -131,7 +130,7 @@ fn a_group_needs_a_name() {
 
 #[test]
 fn strangers_are_told_so() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let member = stable(&mut connection, "known", b"");
     let unknown = ErrorCode::UnknownMemberId.code();
@@ -154,7 +153,7 @@ fn strangers_are_told_so() {
 
 #[test]
 fn other_generations_are_refused() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let member = stable(&mut connection, "old", b"");
     let illegal = ErrorCode::IllegalGeneration.code();
@@ -174,7 +173,7 @@ fn other_generations_are_refused() {
 
 #[test]
 fn a_second_static_member_fences_the_first() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let mut request = join("fenced", "", b"");
     request.group_instance_id = Some("one".into());
@@ -203,7 +202,7 @@ fn a_second_static_member_fences_the_first() {
 
 #[test]
 fn protocols_must_agree() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let member = stable(&mut connection, "agreed", b"");
     let inconsistent = ErrorCode::InconsistentGroupProtocol.code();
@@ -230,7 +229,7 @@ fn protocols_must_agree() {
 /// A member's metadata is only for the group's leader: the broker passes on what it cannot parse.
 #[test]
 fn metadata_that_nobody_can_read() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let healthy = HealthyClient::start(broker.address());
     let far = [&[0, 3, 0x7f, 0xff, 0xff, 0xff][..], &[0xff; 64]].concat();
@@ -252,7 +251,7 @@ fn metadata_that_nobody_can_read() {
 
 #[test]
 fn metadata_of_an_offset_has_a_limit() {
-    let broker = broker();
+    let broker = quick_groups();
     let mut connection = with_topic(&broker);
     let most = "m".repeat(4096);
     assert_eq!(connection.commit_alone("words", "topic", 1, &most), 0);

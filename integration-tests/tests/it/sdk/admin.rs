@@ -1,9 +1,8 @@
 //! Changes that administrators make with the client crate: settings of all kinds, and members of groups.
 
 use ottla_client_sdk::{ConfigChange, ErrorCode, NewTopic, Resource};
+use ottla_integration_tests::sdk::{HEARTBEAT, TIMEOUT, client, run};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
-
-use super::{HEARTBEAT, TIMEOUT, client, run};
 
 #[test]
 fn settings_of_every_kind_are_changed_and_listed() {

@@ -9,11 +9,10 @@ use ottla_client_sdk::{
     Client, Consumer, ConsumerRecord, Election, ErrorCode, NewTopic, Position, Producer, Record, StartAt,
     TopicPartition,
 };
+use ottla_integration_tests::sdk::client;
 use ottla_integration_tests::{Cluster, wait_until};
 use ottla_test_support::InTime as _;
 use rustix::process::Signal;
-
-use super::client;
 
 const TOPIC: &str = "survives";
 const PARTITIONS: i32 = 3;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use ottla_client_sdk::{
     Client, ErrorCode, GroupConsumer, GroupOptions, GroupProtocol, NewTopic, Record, StartAt, TopicPartition,
 };
+use ottla_integration_tests::sdk::{HEARTBEAT, client, delivered, run};
 use ottla_integration_tests::{Broker, BrokerOptions};
-
-use super::{HEARTBEAT, client, run};
 
 fn broker() -> Broker {
     let options = BrokerOptions::default().set("group.consumer.min.heartbeat.interval.ms", 200);
@@ -27,7 +26,7 @@ pub(super) async fn write(client: &Client, topic: &str, partitions: impl IntoIte
         deliveries
             .push(producer.send(Record::to(topic).partition(partition).value("v")).await.expect("queued"));
     }
-    super::delivered(deliveries).await;
+    delivered(deliveries).await;
 }
 
 /// The group is named after its topic.

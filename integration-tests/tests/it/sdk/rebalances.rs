@@ -9,10 +9,9 @@ use ottla_client_sdk::{
     Assignor, Client, GroupConsumer, GroupHandle, GroupOptions, RebalanceListener, Record, StartAt,
     TopicPartition,
 };
+use ottla_integration_tests::sdk::{HEARTBEAT, TIMEOUT, client, run};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 use ottla_protocol::generated::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
-
-use super::{HEARTBEAT, TIMEOUT, client, run};
 
 const PARTITIONS: i32 = 4;
 

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use ottla_client_sdk::{
     Client, ConfigChange, ErrorCode, NewTopic, Record, Resource, ShareConsumer, ShareOptions, ShareRecord,
 };
+use ottla_integration_tests::sdk::{client, run};
 use ottla_integration_tests::{Broker, Cluster};
 
 use super::consumer_protocol::{create, write};
-use super::{client, run};
 
 /// A topic, and a group of the same name that reads it from the beginning.
 async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {

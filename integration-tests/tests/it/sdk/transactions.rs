@@ -8,13 +8,12 @@ use ottla_client_sdk::{
     Assignor, Client, Consumer, ConsumerRecord, Error, ErrorCode, Isolation, NewTopic, Position, Record,
     StartAt, TopicPartition, Transaction, TransactionalProducer,
 };
+use ottla_integration_tests::sdk::{HEARTBEAT, client, run, take};
 use ottla_integration_tests::{Broker, Cluster, wait_until};
 use ottla_test_support::InTime as _;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-use super::{HEARTBEAT, client, run, take};
 
 const PARTITIONS: i32 = 4;
 /// The time for a step of the copy loop while brokers are killed, on a loaded machine.

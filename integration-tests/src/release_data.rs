@@ -1,0 +1,160 @@
+//! What a release leaves in `fixtures/releases`, and every later version must find there: a data directory with all kinds of state, a
+//! backup and a bucket. The release's own programs write them.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::Output;
+
+use crate::cli::{TIMEOUT, command, finish, interrupt, rows, said, said_with, text};
+use crate::wire::Connection;
+use crate::{Broker, BrokerOptions, reference_data, wait_until};
+
+/// The `ottla.version` that has brought tiered storage, deletion protection and the schema registry.
+const BUCKET_LEVEL: i64 = 9;
+const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
+const GROUPS: [&str; 2] = ["--group shipping --group-protocol consumer", "--share workers"];
+const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
+
+/// A broker with its data and bucket in `place`. Nothing expires, since the fixtures are opened for years.
+fn options(place: &Path, level: i64) -> BrokerOptions {
+    let options = BrokerOptions::default()
+        .directory(&place.join("data"))
+        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .set("super.users", "User:ANONYMOUS")
+        .set("offsets.retention.minutes", i32::MAX)
+        .set("offsets.topic.num.partitions", 1)
+        .set("transaction.state.log.num.partitions", 1)
+        .set("share.coordinator.state.topic.num.partitions", 1)
+        .set("group.share.heartbeat.interval.ms", 500)
+        .set("group.share.min.heartbeat.interval.ms", 500);
+    if level < BUCKET_LEVEL {
+        return options;
+    }
+    options
+        .set("remote.log.storage.system.enable", true)
+        .set("ottla.remote.storage", format!("file://{}", place.join("bucket").display()))
+        .set("remote.log.manager.task.interval.ms", 100)
+        .set("log.retention.check.interval.ms", 100)
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Runs `ottla` in the directory `place`. It has to succeed.
+fn run_in(place: &Path, broker: &Broker, line: &str, input: &str) {
+    let mut command = command(broker, &words(line));
+    let Output { status, stderr, .. } = finish(command.current_dir(place), input.as_bytes());
+    assert!(status.success(), "ottla {line}: {}", text(&stderr));
+}
+
+/// Fills the empty directory `place` with the programs under test, whose highest `ottla.version` is `level`. The caller stops or
+/// kills the broker.
+pub fn write(level: i64, place: &Path) -> Broker {
+    let broker = options(place, level).start();
+    let run = |line: &str, input: &str| run_in(place, &broker, line, input);
+    reference_data::write(broker.address());
+    run("user create alice", "secret\n");
+    run("acl add alice --allow read --topic orders", "");
+    run("quota set alice --produce 3MiB", "");
+    run("config set group workers share.auto.offset.reset=earliest share.isolation.level=read_committed", "");
+
+    let mut connection = Connection::open(broker.address());
+    let orders = connection.create_topic("orders", 1, &[("retention.ms", "-1")]);
+    let transaction = "produce orders --transaction --transactional-id billing";
+    let mut aborting = command(&broker, &words(transaction)).spawn().expect("it starts");
+    let mut input = aborting.stdin.take().expect("a pipe");
+    writeln!(input, "aborted").expect("it reads");
+    wait_until(TIMEOUT, "the record", || (connection.fetch(&orders, 0, 12).high_watermark > 0).then_some(()));
+    interrupt(aborting.id());
+    assert!(!aborting.wait().expect("own child").success());
+    run(transaction, "read\n");
+    GROUPS.iter().for_each(|group| run(&format!("consume orders --count 1 {group}"), ""));
+    run(transaction, "unread\n");
+    run("backup backup --topic orders", "");
+
+    if level >= BUCKET_LEVEL {
+        run("topic create typed tiered --config retention.ms=-1", "");
+        run("schema register typed-value -", ORDER_SCHEMA);
+        run("produce typed --schema typed-value", r#"{"id":7}"#);
+        run("config set topic typed ottla.deletion.protection=true", "");
+        run("produce tiered", TIERED_RECORDS);
+        run("config set topic tiered remote.storage.enable=true local.retention.ms=1", "");
+        let segment = place.join(format!("data/tiered-0/{:020}.log", 0));
+        wait_until(TIMEOUT, "the segment to leave the disk", || (!segment.exists()).then_some(()));
+    }
+    // Small writes to many partitions go through the journal, which a kill leaves behind.
+    run("topic create wide --partitions 8 --config retention.ms=-1", "");
+    for _ in 0..2 {
+        run(
+            "produce wide --key-separator :",
+            &(0..50).map(|key| format!("{key}:small\n")).collect::<String>(),
+        );
+    }
+    broker
+}
+
+/// Checks that this version finds in `place` all that `write` has put there: at the release's level, and again after the newest level
+/// is finalized and the broker killed.
+pub fn check(level: i64, place: &Path) {
+    check_restores(level, place);
+    let mut broker = options(place, level).start();
+    assert_eq!(finalized_level(&broker), level);
+    check_state(&broker, level, 0);
+    said(&broker, &words("cluster upgrade --yes"));
+    broker.kill();
+    broker.start();
+    check_state(&broker, level, 1);
+    for group in GROUPS {
+        assert_eq!(
+            said(&broker, &words(&format!("consume orders --count 1 {group}"))),
+            "unread\n",
+            "{group}"
+        );
+    }
+    said_with(&broker, &words("produce orders --transaction --transactional-id billing"), b"new\n");
+
+    // This version continues the release's backup.
+    run_in(place, &broker, "backup backup --topic orders", "");
+    let target = options(&place.join("restored-again"), level).start();
+    run_in(place, &target, "restore backup", "");
+    assert_eq!(said(&target, &words("consume orders")), "read\nunread\nnew\n");
+}
+
+fn check_restores(level: i64, place: &Path) {
+    let target = options(&place.join("restored"), level).start();
+    run_in(place, &target, "restore backup", "");
+    assert_eq!(said(&target, &words("consume orders")), "read\nunread\n");
+    if level >= BUCKET_LEVEL {
+        run_in(place, &target, "restore bucket", "");
+        assert_eq!(said(&target, &words("consume tiered")), TIERED_RECORDS);
+    }
+}
+
+/// `before` is how often this directory has been checked already.
+fn check_state(broker: &Broker, level: i64, before: i32) {
+    let run = |line: &str| said(broker, &words(line));
+    reference_data::check(broker.address(), true, before);
+    assert_eq!(run("consume orders"), "read\nunread\n");
+    assert_eq!(run("consume wide"), "small\n".repeat(100));
+    assert!(run("user list").contains("alice"));
+    assert!(run("acl list --topic orders").contains("alice"));
+    assert!(run("quota list alice").contains("3MiB/s"));
+    if level >= BUCKET_LEVEL {
+        assert_eq!(run("consume typed --decode"), "{\"id\":7}\n");
+        assert_eq!(run("consume tiered"), TIERED_RECORDS);
+        let refusal = text(&crate::cli::run(broker, &words("topic delete typed --yes")).stderr);
+        assert!(refusal.contains("ottla.deletion.protection"), "{refusal}");
+    }
+}
+
+fn finalized_level(broker: &Broker) -> i64 {
+    let features = rows(broker, &["cluster", "features"]);
+    let row = features.iter().find(|row| row["feature"] == "ottla.version").expect("Ottla's feature");
+    row["finalized"].as_i64().expect("a level")
+}
+
+/// The highest `ottla.version` that `programs` support, which a new cluster of theirs has.
+pub fn highest_level(programs: &Path) -> i64 {
+    finalized_level(&BrokerOptions::default().programs(programs).start())
+}

@@ -1,0 +1,8 @@
+//! The command `ottla` beside third-party clients, and with certificates.
+
+mod doctor;
+mod faults;
+mod findings;
+mod moves;
+mod security;
+mod why;

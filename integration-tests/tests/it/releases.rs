@@ -1,0 +1,28 @@
+//! The data directories, backups and buckets that releases have written open, whole. Those of the first release are in
+//! `tests/clients/upgrade.rs`, since it had neither transactions nor backups.
+
+use std::path::Path;
+use std::process::Command;
+
+use ottla_integration_tests::{release_data, work_directory};
+
+fn opens(release: &str, level: i64) {
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/releases/{release}-{level}.tar.gz"));
+    let place = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let status = Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(place.path()).status();
+    assert!(status.expect("tar is there").success());
+    for end in ["clean", "killed"] {
+        release_data::check(level, &place.path().join(end));
+    }
+}
+
+#[test]
+fn the_data_and_backup_of_c5549b1a_open() {
+    opens("c5549b1a", 8);
+}
+
+#[test]
+fn the_data_backup_bucket_and_schemas_of_e3c56d39_open() {
+    opens("e3c56d39", 9);
+}
