@@ -486,12 +486,22 @@ impl Partition {
         // It is known once the log is open.
         let high_watermark = inner.replica.high_watermark();
         inner.markers.expire(now_ms);
-        let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
-        let removed = match confirmed_end {
-            Some(end) => log.apply_local_retention(now_ms, high_watermark, end),
-            None => log.apply_retention(now_ms, high_watermark),
+        let apply_retention = |inner: &mut Inner| {
+            let removed = match (inner.slot.log(), confirmed_end) {
+                (Some(log), Some(end)) => log.apply_local_retention(now_ms, high_watermark, end),
+                (Some(log), None) => log.apply_retention(now_ms, high_watermark),
+                (None, _) => Ok(Vec::new()),
+            };
+            removed.map_err(|error| self.write_error(inner, error))
         };
-        let removed = removed.map_err(|error| self.write_error(&mut inner, error))?;
+        let mut removed = apply_retention(&mut inner)?;
+        if inner.slot.log().is_some_and(|log| log.removal_lacked_room(now_ms))
+            && let Some(directory) = inner.slot.directory().filter(|directory| !directory.is_full())
+        {
+            // The owner releases the directory's reserve, which makes room for the producer snapshot.
+            self.observers.health().no_room(directory, 0);
+            removed.extend(apply_retention(&mut inner)?);
+        }
         let Some(log) = inner.slot.log() else { return Ok(Maintained::default()) };
         let start_moved = log.start_offset() > before;
         // After the sync, a follower tells its leader, which then no longer sends consumers here for what is only in the bucket.

@@ -37,6 +37,8 @@ pub enum Bug {
     MovedUnsynced,
     /// A log keeps the producers of another cluster when its copy has ended.
     CopiedProducersKept,
+    /// Segments leave a full disk without a snapshot of their producers.
+    RemovedWithoutSnapshot,
 }
 
 #[cfg(feature = "planted-bugs")]

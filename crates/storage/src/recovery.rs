@@ -39,7 +39,8 @@ use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError, segment_
 use batch_scanner::BatchScanner;
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
 pub(crate) use producers::{
-    keep_snapshot, newest_snapshot, producers_before, replay_transactions, snapshot_offsets,
+    count_below_snapshot, keep_snapshot, newest_snapshot, producers_before, replay_transactions,
+    snapshot_offsets,
 };
 use producers::{rebuild, remove_snapshots_above};
 

@@ -306,6 +306,9 @@ impl Cleaning {
         if !matches!(swapped, Ok(Swapped::Done)) {
             writer::remove(log.files(), &self.plan.dir, base_offset);
         }
+        if matches!(swapped, Err(LogError::NoSpace)) {
+            return Err(CleaningError::NoSpace);
+        }
         match swapped? {
             Swapped::Done => {
                 let replaced = std::mem::take(&mut self.groups[index]);

@@ -8,7 +8,7 @@ use ottla_protocol::ids::Offset;
 use super::is_passing;
 use crate::checkpoint;
 use crate::files::{Files, Open};
-use crate::producers::{ProducerStates, snapshot_file_name};
+use crate::producers::{ACTIVE_MS, ProducerStates, snapshot_file_name};
 
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
@@ -16,6 +16,16 @@ pub(crate) struct Snapshots {
     last_at: Option<Offset>,
     /// Bytes of the segments that were closed since.
     unnoted_bytes: u64,
+    wait: Option<WaitForRoom>,
+}
+
+/// Segments are due for removal, but the disk has no room for the snapshot of their producers.
+#[derive(Clone, Copy, Debug)]
+struct WaitForRoom {
+    /// The log's end. A new batch may be sent again, so the wait begins anew if the log grows.
+    end: Offset,
+    tried_at_ms: i64,
+    waited_ms: i64,
 }
 
 impl Snapshots {
@@ -29,6 +39,21 @@ impl Snapshots {
 
     pub(crate) fn set_last(&mut self, at: Option<Offset>) {
         self.last_at = at;
+    }
+
+    /// Notes that a removal has found no room for its snapshot. True if the segments are to be removed nevertheless: the log has not
+    /// grown for longer than clients repeat a batch, and these segments may be all that can free the disk.
+    pub(super) fn note_no_room(&mut self, end: Offset, now_ms: i64) -> bool {
+        let waited_ms = self.wait.filter(|wait| wait.end == end).map_or(0, |wait| {
+            // One jump of the clock must not end the wait.
+            wait.waited_ms + now_ms.saturating_sub(wait.tried_at_ms).clamp(0, ACTIVE_MS / 2)
+        });
+        self.wait = Some(WaitForRoom { end, tried_at_ms: now_ms, waited_ms });
+        waited_ms >= ACTIVE_MS
+    }
+
+    pub(super) fn found_no_room_at(&self, now_ms: i64) -> bool {
+        self.wait.is_some_and(|wait| wait.tried_at_ms == now_ms)
     }
 
     /// A segment of `closed_bytes` was closed at `end`. True if a snapshot is to be made there.

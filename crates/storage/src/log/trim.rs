@@ -64,6 +64,12 @@ impl Log {
         Ok(removed)
     }
 
+    /// Whether the removal at `now_ms` has found no room for a producer snapshot. The owner should make some, and apply retention again.
+    #[must_use]
+    pub fn removal_lacked_room(&self, now_ms: i64) -> bool {
+        self.snapshots.found_no_room_at(now_ms)
+    }
+
     pub(super) fn remove_below_start(&mut self, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
         if self.start_offset() == self.end_offset() {
             self.roll_if_room()?;
@@ -113,7 +119,8 @@ impl Log {
         newest.map_err(|error| self.segment_error(segment, segment.base_offset, error))
     }
 
-    /// Removes the first `count` segments, the oldest first, but never the last one.
+    /// Removes the first `count` segments, the oldest first, but never the last one. On a full disk, segments stay for a while if
+    /// no snapshot holds their producers: after a crash, a batch that is sent again would be stored twice.
     pub(super) fn remove_first(
         &mut self,
         count: usize,
@@ -127,7 +134,14 @@ impl Log {
         self.leave_journal(self.segments[count].base_offset)?;
         // The names of what follows must be on disk before these are removed.
         self.sync_names()?;
-        self.write_snapshots_below(count, now_ms)?;
+        let end = self.end_offset();
+        let count = match self.write_snapshots_below(count, now_ms) {
+            Err(LogError::NoSpace) => match self.snapshots.note_no_room(end, now_ms) {
+                true => count,
+                false => crate::recovery::count_below_snapshot(self, count, now_ms)?,
+            },
+            written => written.map(|()| count)?,
+        };
         for _ in 0..count {
             self.rename_deleted(0, now_ms)
                 .map_err(|error| LogError::io("cannot remove a segment from the log", error))?;
@@ -369,6 +383,9 @@ impl Log {
         self.unstable = Unstable::above(self.end_offset());
         self.snapshots.set_last(None);
         self.remove_first(self.segments.len(), now_ms)?;
+        if self.segments.len() > 1 {
+            return Err(LogError::NoSpace);
+        }
         self.epochs.clear();
         self.sync_names()
     }

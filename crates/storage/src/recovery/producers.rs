@@ -1,6 +1,5 @@
 //! Rebuilds a log's producer state: from the newest snapshot that is whole, and the batches after it.
 
-use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -9,7 +8,7 @@ use ottla_protocol::records::BatchHeader;
 
 use super::{each_header, list, sync_dir};
 use crate::files::{Entry, Files};
-use crate::log::{Log, LogError, is_passing};
+use crate::log::{Log, LogError, is_no_space};
 use crate::planted::{Bug, planted};
 use crate::producers::{
     CompletedTransaction, ProducerStates, Replay, SnapshotError, snapshot_file_name, snapshot_offset,
@@ -27,25 +26,35 @@ pub(crate) fn producers_before(
     Ok((producers, found.filter(|&offset| offset == end)))
 }
 
-/// Makes sure that there is a producer snapshot at `offset`, where a segment begins: what lies before it is about to be removed or
-/// cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
-/// another one. If the disk is full now, it is left out: making room is more important.
+/// Makes sure that there is a whole producer snapshot at `offset`, where a segment begins: what lies before it is about to be removed
+/// or cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
+/// another one. After an error, such as `NoSpace`, only the segments before `offset` show their producers.
 pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-    let path = log.dir.join(snapshot_file_name(offset));
-    let failed = |error: io::Error| LogError::io(format!("cannot write {}", path.display()), error);
-    if log.files().exists(&path).map_err(failed)? {
-        return Ok(());
-    }
     let mut offsets = snapshot_offsets(&list(log)?);
     let producers = match producers_at(log, &mut offsets, offset, offset, now_ms) {
+        Ok((_, found)) if found == Some(offset) => return Ok(()),
         // What is damaged says nothing about producers, and must not stay forever because of that.
         Err(LogError::Damaged(_)) => return Ok(()),
         found => found?.0,
     };
-    match producers.write_snapshot(log.files(), &log.dir, offset) {
-        Err(error) if is_passing(&error) => Ok(()),
-        written => written.map_err(failed),
+    match log.descriptors.with_reclaim(|| producers.write_snapshot(log.files(), &log.dir, offset)) {
+        Ok(()) => Ok(()),
+        Err(error) if !is_no_space(&error) => {
+            let path = log.dir.join(snapshot_file_name(offset));
+            Err(LogError::io(format!("cannot write {}", path.display()), error))
+        }
+        Err(_) if producers.is_empty() || planted(Bug::RemovedWithoutSnapshot) => Ok(()),
+        Err(_) => Err(LogError::NoSpace),
     }
+}
+
+/// How many of the first `count` segments can be removed without writing anything, since a whole producer snapshot follows them.
+pub(crate) fn count_below_snapshot(log: &Log, count: usize, now_ms: i64) -> Result<usize, LogError> {
+    let mut offsets = snapshot_offsets(&list(log)?);
+    offsets.retain(|&offset| log.segment_start(offset) == offset);
+    let within = log.segments.first_base()..=log.segments[count].base_offset;
+    let (_, found) = newest_snapshot(log.files(), &log.dir, &mut offsets, within, now_ms)?;
+    Ok(found.map_or(0, |offset| log.segments.index_of(offset)))
 }
 
 /// Sets the log's producers. Returns whether there was a snapshot of them.

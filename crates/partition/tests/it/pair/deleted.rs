@@ -155,3 +155,68 @@ fn a_replica_that_cannot_append_the_batch_around_its_start_counts_nothing_beyond
     one.catch_up(&two);
     assert_eq!((two.bounds(), two.high_watermark()), ((5, 10), 10));
 }
+
+const EXPIRED: i64 = NOW + 365 * 86_400_000;
+
+/// A leader with two segments, each with a batch of producer 7. Only the first is followed by a snapshot.
+fn with_two_segments() -> Node {
+    let node = Node::new(1);
+    node.lead(0, 0, &[1], 1);
+    node.try_append(2, ProducerId(7), 0, 0).unwrap();
+    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.try_append(2, ProducerId(7), 0, 2).unwrap();
+    node.partition.flush_now();
+    node
+}
+
+fn leave_no_room_for_snapshots(node: &Node) {
+    let (operation, error) = (Operation::Write, ErrorKind::StorageFull);
+    node.files.fail(Fault {
+        operation,
+        path_suffix: ".snapshot.tmp".into(),
+        after: 0,
+        error,
+        written_bytes: 0,
+    });
+}
+
+#[test]
+fn a_full_disk_gives_up_only_segments_whose_producers_outlast_a_crash() {
+    for is_expired in [true, false] {
+        let node = with_two_segments();
+        leave_no_room_for_snapshots(&node);
+        let before = node.files.operation_count();
+        if !is_expired {
+            assert_eq!(node.partition.delete_records(Offset(4), NOW).unwrap(), Offset(4));
+        }
+        let now_ms = if is_expired { EXPIRED } else { NOW };
+        let segments_left = |now_ms| {
+            node.partition.maintain(now_ms).unwrap();
+            node.partition.with_open_log(|log| log.segment_count()).unwrap()
+        };
+        let without_room = segments_left(now_ms);
+        node.files.heal();
+        let with_room = segments_left(now_ms + 1);
+        assert!(crashes(&node, before).all(|again| has_written(&again)));
+        assert_eq!((without_room, with_room), (2, 1));
+    }
+}
+
+#[test]
+fn a_disk_that_stays_full_gives_up_all_segments_once_no_client_repeats_their_batches() {
+    let node = with_two_segments();
+    leave_no_room_for_snapshots(&node);
+    let starts = [0, 5, 9, 10].map(|minutes| {
+        node.partition.maintain(EXPIRED + minutes * 60_000).unwrap();
+        node.bounds().0
+    });
+    assert_eq!(starts, [2, 2, 2, 4]);
+}
+
+#[test]
+fn a_damaged_snapshot_is_written_anew_before_its_segments_are_removed() {
+    let node = with_two_segments();
+    node.files.rot("/data/t-0/00000000000000000002.snapshot".as_ref(), 20, 1).unwrap();
+    node.partition.delete_records(Offset(2), NOW).unwrap();
+    assert!(crashes(&node, node.files.operation_count()).all(|again| has_written(&again)));
+}
