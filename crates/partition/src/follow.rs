@@ -175,10 +175,12 @@ impl Partition {
                     return self.wait_for_bucket(inner, data.log_start_offset, now_ms);
                 }
                 self.log(inner, now_ms)?
-                    .delete_all(now_ms)
-                    .map_err(|error| self.write_error(inner, error))?;
+                    .delete_all(data.start_producers, now_ms)
+                    .map_err(|error| self.copying_error(inner, error, 0))?;
             }
         }
+        // The producers come before the first segment, with which the log counts as complete.
+        self.adopt_producers(inner, data, now_ms)?;
         let log = self.log(inner, now_ms)?;
         if data.high_watermark <= log.end_offset() {
             // The replica may join the ISR, and lead, without getting a record. Then only the name of its first file tells the next
@@ -186,7 +188,6 @@ impl Partition {
             log.keep_start().map_err(|error| self.write_error(inner, error))?;
         }
         inner.leaders_start = inner.leaders_start.max(data.log_start_offset);
-        self.adopt_producers(inner, data, now_ms)?;
         let appended = self.append_fetched(inner, &batches, data, now_ms);
         if let Some(log) = inner.slot.log() {
             let local = progress_of(log);
@@ -306,12 +307,8 @@ impl Partition {
         }
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
-        if let Err(error) = self.writing(|| log.append_fetched(new, data.high_watermark, now_ms)) {
-            if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
-                self.observers.health().no_room(directory, bytes);
-            }
-            return Err(self.write_error(inner, error));
-        }
+        let appended = self.writing(|| log.append_fetched(new, data.high_watermark, now_ms));
+        appended.map_err(|error| self.copying_error(inner, error, bytes))?;
         inner.unsynced.add_bytes(bytes);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));
         if new.iter().zip(ends).any(|(batch, end)| batch.header().base_offset > end) {
@@ -328,7 +325,17 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), PartitionError> {
         let Some(producers) = data.start_producers else { return Ok(()) };
-        self.log(inner, now_ms)?.adopt_producers(producers).map_err(|error| self.write_error(inner, error))
+        self.log(inner, now_ms)?
+            .adopt_producers(producers)
+            .map_err(|error| self.copying_error(inner, error, 0))
+    }
+
+    /// [`Partition::write_error`], which also tells the owner if the disk had no room for the leader's answer with `bytes` of batches.
+    fn copying_error(&self, inner: &mut Inner, error: LogError, bytes: usize) -> PartitionError {
+        if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
+            self.observers.health().no_room(directory, bytes);
+        }
+        self.write_error(inner, error)
     }
 
     /// The leader's log starts inside of a batch. An empty log that starts there, too, is restarted where that batch begins.

@@ -118,8 +118,7 @@ impl Partition {
         if fetch.offset < start {
             return Err(out_of_range());
         }
-        let (traffic, tiers, is_tiered) =
-            (inner.traffic_to(fetch), inner.leader_tiers(), inner.tier().is_some());
+        let (traffic, tiers) = (inner.traffic_to(fetch), inner.leader_tiers());
         // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
         let at_least_one_batch = limits.at_least_one_batch
             || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
@@ -135,9 +134,8 @@ impl Partition {
         // A follower begins anew if it has nothing, or only deleted records that are not known to be of this leadership.
         let is_doubtful = fetch.log_start < start && fetch.last_epoch != fetch.leader_epoch;
         let is_blank = fetch.last_epoch == LeaderEpoch::NONE;
-        // Replicas of a tiered partition begin at different offsets: a follower may have skipped to the start of an earlier leader.
-        let begins = diverging.is_none()
-            && if fetch.offset == start { is_blank || is_doubtful } else { is_blank && is_tiered };
+        // Replicas begin at different offsets: a follower may have skipped to the start of an earlier leader.
+        let begins = diverging.is_none() && (is_blank || (is_doubtful && fetch.offset == start));
         let start_producers = if begins { log.start_producers(fetch.offset, now.wall_ms)? } else { None };
         if let Some(slice) = &slice {
             self.check_refetched(&mut inner, fetch.id, fetch.offset, slice);

@@ -45,11 +45,33 @@ impl Log {
     /// `NoSpace`, `Io`: they were not taken. `Failed`.
     pub fn adopt_producers(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
         let is_blank = self.start_offset() == self.end_offset() && self.producers.is_empty();
-        // The leader may have answered before it knew the mark.
-        if !is_blank || self.is_at_mark() || planted(Bug::DeletedProducersUnknown) {
+        if !is_blank || !self.takes_producers() {
             return Ok(());
         }
-        self.keep_start()?;
+        self.check_usable()?;
+        let end = self.end_offset();
+        if self.segments.is_empty() {
+            // A log with a segment counts as knowing its producers, and may lead. So the snapshot is on disk first.
+            self.write_beginning(end, producers, &[])?;
+            if let Err(error) = self.keep_start() {
+                self.remove_beginning(end)?;
+                return Err(error);
+            }
+        } else {
+            self.write_adopted(producers)?;
+        }
+        self.producers = producers.clone();
+        self.snapshots.set_last(Some(end));
+        Ok(())
+    }
+
+    /// False at the mark of a copy, where all producers end: the leader may have answered before it knew the mark.
+    pub(super) fn takes_producers(&self) -> bool {
+        !self.is_at_mark() && !planted(Bug::DeletedProducersUnknown)
+    }
+
+    /// Writes the leader's producers as the snapshot at the end of a log that has a segment.
+    pub(super) fn write_adopted(&mut self, producers: &ProducerStates) -> Result<(), LogError> {
         // Recovery removes a snapshot beyond the log's end, so the segment that shows the end is on disk first.
         let written = self.durability.sync_all_names(&self.descriptors, &self.dir).and_then(|()| {
             self.descriptors
@@ -58,9 +80,6 @@ impl Log {
         written.map_err(|error| match is_passing(&error) {
             true => self.creation_error("cannot write a producer snapshot in", error),
             false => self.fence("cannot write a producer snapshot", &error),
-        })?;
-        self.producers = producers.clone();
-        self.snapshots.set_last(Some(self.end_offset()));
-        Ok(())
+        })
     }
 }

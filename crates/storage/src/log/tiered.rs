@@ -220,7 +220,7 @@ impl Log {
     }
 
     /// Writes the files of a log that has none. The segment's name comes last: without it, recovery removes the snapshot.
-    fn write_beginning(
+    pub(super) fn write_beginning(
         &mut self,
         start: Offset,
         producers: &ProducerStates,
@@ -244,7 +244,7 @@ impl Log {
         }
     }
 
-    fn remove_beginning(&mut self, start: Offset) -> Result<(), LogError> {
+    pub(super) fn remove_beginning(&mut self, start: Offset) -> Result<(), LogError> {
         self.durability.note_names();
         for path in [segment_path(&self.dir, start, "log"), self.dir.join(snapshot_file_name(start))] {
             if let Err(error) = remove_if_there(self.files(), &path) {

@@ -7,7 +7,7 @@ use ottla_protocol::ids::Offset;
 use super::rolled::UNSYNCED_MARK;
 use super::{Log, LogError, Unstable};
 use crate::aborts::{INDEX_EXTENSION, SEAL_EXTENSION, remove_index};
-use crate::producers::snapshot_offset;
+use crate::producers::{ProducerStates, snapshot_offset};
 use crate::segment::{Segment, SegmentError};
 
 /// Extensions of the files beside a segment's `.log`.
@@ -369,19 +369,29 @@ impl Log {
 
     /// Deletes all records with their producers and leader epochs, for a replica that cannot tell whether its records are its
     /// leader's. Others may rely on the log's end offset, so the log continues there, even after a crash in between: the next
-    /// segment is on disk before the others are removed.
+    /// segment, and the snapshot of the leader's [`Log::start_producers`], are on disk before the others are removed.
     ///
     /// # Errors
     /// `NoSpace`, `Io`: some records may still be there. `Failed`.
-    pub fn delete_all(&mut self, now_ms: i64) -> Result<(), LogError> {
+    pub fn delete_all(
+        &mut self,
+        start_producers: Option<&ProducerStates>,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
         self.roll()?;
         self.cancel_snapshots_above(Offset(-1));
-        let removed = self.remove_snapshots(|_| true);
+        self.snapshots.set_last(None);
+        let adopted = start_producers.filter(|_| self.takes_producers());
+        if let Some(producers) = adopted {
+            self.write_adopted(producers)?;
+        }
+        let adopted_at = adopted.map(|_| self.end_offset());
+        let removed = self.remove_snapshots(|at| Some(at) != adopted_at);
         removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
         // Before the segments are removed, or a snapshot would keep their producers.
-        self.producers.clear();
+        self.producers = adopted.cloned().unwrap_or_default();
         self.unstable = Unstable::above(self.end_offset());
-        self.snapshots.set_last(None);
+        self.snapshots.set_last(adopted_at);
         self.remove_first(self.segments.len(), now_ms)?;
         if self.segments.len() > 1 {
             return Err(LogError::NoSpace);

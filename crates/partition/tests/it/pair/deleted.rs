@@ -27,7 +27,7 @@ fn parted(start: i64) -> (Node, Node) {
 
 /// Whether that batch counts as written once the first leads again.
 fn has_written(one: &Node) -> bool {
-    one.lead(2, 2, &[1], 1);
+    one.lead(2, 2, &[one.id], 1);
     one.try_append(2, ProducerId(7), 0, 0).unwrap().duplicate_of.is_some()
 }
 
@@ -219,4 +219,33 @@ fn a_damaged_snapshot_is_written_anew_before_its_segments_are_removed() {
     node.files.rot("/data/t-0/00000000000000000002.snapshot".as_ref(), 20, 1).unwrap();
     node.partition.delete_records(Offset(2), NOW).unwrap();
     assert!(crashes(&node, node.files.operation_count()).all(|again| has_written(&again)));
+}
+
+#[test]
+fn a_replica_in_sync_that_deletes_its_doubtful_records_knows_their_producers_after_any_crash() {
+    let (one, two) = pair();
+    one.try_append(2, ProducerId(7), 0, 0).unwrap();
+    one.catch_up(&two);
+    one.partition.flush_now();
+    two.partition.flush_now();
+    one.hear(&two);
+    one.partition.delete_records(Offset(2), NOW).unwrap();
+    one.lead(1, 1, &[1, 2], 2);
+    two.follow(1, 1);
+    let before = two.files.operation_count();
+    one.serve(&two).unwrap();
+    assert_eq!(two.bounds(), (2, 2));
+    assert!(crashes(&two, before).all(|again| has_written(&again)));
+}
+
+#[test]
+fn a_replica_that_has_skipped_to_the_start_of_one_leader_gets_the_producers_from_the_next() {
+    let (first, next, follower) = (with_two_segments(), with_two_segments(), Node::new(2));
+    first.partition.delete_records(Offset(2), NOW).unwrap();
+    follower.follow(1, 0);
+    first.serve(&follower).unwrap();
+    next.lead(1, 1, &[1], 1);
+    follower.follow(1, 1);
+    next.catch_up(&follower);
+    assert!(has_written(&follower));
 }

@@ -460,3 +460,23 @@ fn both_starts_hold_after_a_crash_at_any_moment() {
     println!("{images} images");
     assert_eq!(local_starts, HashSet::from([1, 3, 4]));
 }
+
+#[test]
+fn a_follower_that_has_skipped_to_the_local_start_stores_no_batch_twice_after_any_crash() {
+    let (leader, follower) = (leader(0), node_on(2, FaultyFiles::new(), tier(0, 2, 0)));
+    let send = |node: &Node| node.try_append(2, ProducerId(7), 0, 0).unwrap();
+    send(&leader);
+    leader.roll();
+    let ending = leader.partition.upload_ending(ANY, Offset(2), NOW).unwrap();
+    leader.offload(2, 0);
+    follower.confirm(2);
+    follower.follow(1, 0);
+    let from = follower.files.operation_count();
+    leader.catch_up(&follower);
+    let images = each_crash(&follower, from, tier(0, 2, 0), |again| {
+        again.lead(1, 1, &[2], 1);
+        again.partition.restart_behind_upload(ANY, Offset(2), &ending, NOW).unwrap();
+        assert!(send(&again).duplicate_of.is_some());
+    });
+    println!("{images} images");
+}
