@@ -79,9 +79,13 @@ impl Partition {
         }
     }
 
+    /// For a caller that changes nothing, so that there is nothing to check, publish or wake afterwards.
+    pub(crate) fn lock_to_look(&self) -> MutexGuard<'_, Inner> {
+        self.lock_held_in_writes(&self.inner).expect("a panic under the partition's lock ends the process")
+    }
+
     fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
-        let inner = self.lock_held_in_writes(&self.inner);
-        let mut inner = inner.expect("a panic under the partition's lock ends the process");
+        let mut inner = self.lock_to_look();
         let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
         PartitionGuard { inner: Some(inner), partition: self, before, sync }
     }

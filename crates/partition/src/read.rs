@@ -302,7 +302,7 @@ impl Partition {
 
     /// Runs `f` on a consistent view of the log and the high watermark, if the log is open.
     pub fn observe<T>(&self, f: impl FnOnce(&Log, Offset) -> T) -> Option<T> {
-        let mut inner = self.lock();
+        let mut inner = self.lock_to_look();
         let high_watermark = inner.replica.high_watermark();
         inner.slot.log().map(|log| f(log, high_watermark))
     }
