@@ -7,6 +7,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batches, HEADER_BYTES};
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_storage::files::{Files, Open};
+use ottla_storage::producers::snapshot_offset;
 
 use crate::broker::DIRECTORIES;
 use crate::random::Random;
@@ -48,18 +49,17 @@ impl Disk {
         }
     }
 
-    /// Inverts a bit in the synced records of a batch, in a closed segment that `is_meant` selects by the name of its directory and
+    /// Inverts a bit in the synced records of a batch, in a closed segment that `is_meant` selects by its path and
     /// its end. Returns the file and the base offset of the batch.
     pub(crate) fn rot(
         &mut self,
         random: &mut Random,
-        is_meant: impl Fn(&str, Offset) -> bool,
+        is_meant: impl Fn(&Path, Offset) -> bool,
     ) -> Option<(PathBuf, Offset)> {
         let segments = self.paths(".log");
         let meant = segments.windows(2).filter_map(|pair| {
             let (dir, end) = (pair[0].parent()?, pair[1].file_stem()?.to_str()?.parse().ok()?);
-            (pair[1].parent() == Some(dir) && is_meant(dir.file_name()?.to_str()?, Offset(end)))
-                .then_some(&pair[0])
+            (pair[1].parent() == Some(dir) && is_meant(&pair[0], Offset(end))).then_some(&pair[0])
         });
         let path = *random.pick(&meant.collect::<Vec<_>>())?;
         let synced = read(&self.files.crash_image(usize::MAX, Survival::SyncedOnly, 0), path)?;
@@ -104,6 +104,13 @@ impl Disk {
         let (path, size_bytes) = random.pick(&files)?;
         self.files.rot(path, random.below(*size_bytes), 1 << random.below(8)).ok()?;
         Some(path.clone())
+    }
+
+    /// The offset of this file if it is a producer snapshot with no segment before it, from which it could be rebuilt.
+    pub(crate) fn first_snapshot_offset(&self, path: &Path) -> Option<Offset> {
+        let offset = snapshot_offset(path.file_name()?.to_str()?)?;
+        let first = self.paths(".log").into_iter().find(|segment| segment.parent() == path.parent())?;
+        (first.file_stem() == path.file_stem()).then_some(offset)
     }
 
     fn paths(&self, suffix: &str) -> Vec<PathBuf> {

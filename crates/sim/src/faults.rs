@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ottla_cluster::image::PartitionImage;
+use ottla_cluster::image::{MetadataImage, PartitionImage};
 use ottla_cluster::replica::Durability;
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -17,7 +17,7 @@ use crate::broker::{Cleanup, DIRECTORIES, RunConfig};
 use crate::bucket::{self, Outage};
 use crate::disk::Disk;
 use crate::env::Env;
-use crate::message::{Address, ControlRequest, Timer};
+use crate::message::{Address, ControlRequest, Timer, Tp};
 use crate::quorum::COORDINATORS;
 use crate::world::World;
 
@@ -228,7 +228,6 @@ impl World {
                     let known = &DIRECTORIES[..self.config.directories];
                     let below = *self.env.random.pick(known).expect("there is one");
                     self.brokers[&victim].disk.files.set_device_fault(Path::new(below), Some(fault));
-                    self.history.may_lack_snapshots |= fault == DeviceFault::Full;
                     self.faults.add(&mut self.env, 5_000_000, TemporaryFault::Disk(victim, below));
                 }
             }
@@ -282,7 +281,12 @@ impl World {
             let suffix = *self.env.random.pick(&suffixes).expect("there are some");
             if let Some(path) = broker.disk.flip(suffix, &mut self.env.random) {
                 self.env.trace.count("flips");
-                self.history.may_lack_snapshots |= suffix == ".snapshot";
+                if let Some((tp, below)) =
+                    partition_of(self.quorum.image(), &path).zip(broker.disk.first_snapshot_offset(&path))
+                {
+                    self.env.trace.count("irreplaceable snapshots damaged");
+                    self.history.forget_producers(victim, tp, below);
+                }
                 self.env.trace.tell(|| format!("a bit flips in {}", path.display()));
             }
         }
@@ -398,21 +402,17 @@ impl World {
         let (victim, others) = (all.next().expect("there are some"), all.collect::<Vec<_>>());
         let is_read_again = self.env.random.one_in(2);
         let (victim_id, image) = (self.brokers[&victim].id, self.quorum.image());
-        let known: Vec<_> = image.topics().map(|topic| (topic.name.clone(), topic.id)).collect();
         let history = &self.history;
-        let is_meant = |dir: &str, next: Offset| {
-            let Some((name, number)) = dir.rsplit_once('-') else { return false };
-            let topic = known.iter().find(|(topic, _)| **topic == *name);
-            let tp = topic.zip(number.parse().ok()).map(|((_, id), number)| (*id, number));
-            tp.is_some_and(|tp| {
+        let is_meant = |segment: &Path, next: Offset| {
+            partition_of(image, segment).is_some_and(|tp| {
                 let leads = image.partition(tp.0, tp.1).is_some_and(|known| known.leader == victim_id);
-                (leads || !is_read_again) && next <= history.read_to(tp, name != crate::TOPIC)
+                (leads || !is_read_again) && next <= history.read_to(tp)
             })
         };
         let disk = &mut self.brokers.get_mut(&victim).expect("brokers do not go").disk;
         if let Some((path, offset)) = disk.rot(&mut self.env.random, is_meant) {
             self.env.trace.count("rotten batches");
-            self.history.rotted = Some(victim);
+            self.history.rotten.extend(partition_of(image, &path).map(|tp| (victim, tp, offset)));
             self.env.trace.tell(|| format!("a bit flips in {} at {offset}", path.display()));
             if is_read_again {
                 let other = *self.env.random.pick(&others).expect("there are some");
@@ -555,4 +555,10 @@ impl World {
             }
         }
     }
+}
+
+/// The partition in whose directory a file lies.
+fn partition_of(image: &MetadataImage, file: &Path) -> Option<Tp> {
+    let (name, number) = file.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+    Some((image.topic_by_name(name)?.id, number.parse().ok()?))
 }

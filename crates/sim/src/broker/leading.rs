@@ -213,7 +213,7 @@ impl Process {
                 Ok(false) | Err(_) => Err(Failure::Unknown),
             };
             if let (Written::Batch(crc), Ok(base)) = (parked.kind, answer) {
-                history.acknowledge(env, me, parked.tp, base, crc);
+                history.acknowledge(env, me, (parked.tp, epoch), base, crc);
             }
             let answer = match parked.kind {
                 Written::Copy(copy_epoch) => ClientAnswer::Copied(answer.and_then(|_| {

@@ -564,7 +564,8 @@ impl Process {
         if self.is_active {
             for (tp, partition) in self.partitions.iter() {
                 // The epoch that the broker knows only matters after an unclean election.
-                let lossy = history.is_lossy(*tp).then(|| self.image.partition(tp.0, tp.1)).flatten();
+                let lossy =
+                    history.had_unclean_election(*tp).then(|| self.image.partition(tp.0, tp.1)).flatten();
                 let known = lossy.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch);
                 history.look(env, self.address(), self.life, self.epoch, (*tp, known), partition);
             }
@@ -576,7 +577,7 @@ impl Process {
             }
             history.check_acknowledged(env);
             for (tp, fault) in std::mem::take(&mut self.faults) {
-                if history.is_lossy(tp) {
+                if history.may_hold_lost(self.address(), tp) {
                     history.gone(self.address(), tp);
                 } else {
                     history.violate(env, format!("broker {}: {fault}", self.id));

@@ -12,6 +12,8 @@ use crate::message::{ClientAnswer, ClientRequest, Failure, Tp};
 pub(crate) struct Consumer {
     tp: Tp,
     position: Offset,
+    /// The epoch of the leader from which it has its position.
+    position_epoch: LeaderEpoch,
     /// Whether its position is the start of the log, which may be within a batch.
     is_at_start: bool,
     /// Leader epoch and time of its last request.
@@ -26,6 +28,7 @@ impl Consumer {
         Self {
             tp,
             position: Offset(0),
+            position_epoch: LeaderEpoch::NONE,
             is_at_start: true,
             asked: (LeaderEpoch::NONE, 0),
             begins_again,
@@ -33,15 +36,23 @@ impl Consumer {
         }
     }
 
+    /// Whether its position and the answer may be of different histories.
+    fn may_be_astray(&self, history: &History) -> bool {
+        history.is_overruled(self.tp, self.position_epoch.min(self.asked.0))
+    }
+
+    fn move_to(&mut self, position: Offset, is_at_start: bool) {
+        (self.position, self.position_epoch, self.is_at_start) = (position, self.asked.0, is_at_start);
+    }
+
     fn take(&mut self, env: &Env, history: &mut History, batch: BatchSummary) {
         let is_expected = batch.base == self.position || (self.is_at_start && batch.base < self.position);
-        if !is_expected && !history.is_lossy(self.tp) {
+        if !is_expected && !self.may_be_astray(history) {
             let at = self.position;
             history.violate(env, format!("consumed: {batch:?} at {at} of {}", self.tp.1));
         }
         history.consumed(env, self.tp, batch, self.asked);
-        self.position = batch.next;
-        self.is_at_start = false;
+        self.move_to(batch.next, false);
     }
 }
 
@@ -68,7 +79,9 @@ impl Workload for Consumer {
                 for batch in Batches::new(&bytes) {
                     let batch = batch.expect("a leader sends whole batches");
                     // Records that were read before may be rotten by now.
-                    if !(self.begins_again && history.rotted.is_some()) {
+                    let read = (self.tp, batch.header().base_offset);
+                    if !(self.begins_again && history.rotten.iter().any(|(_, tp, base)| (*tp, *base) == read))
+                    {
                         batch.verify_crc().expect("a leader sends sound batches");
                     }
                     self.take(env, history, BatchSummary::from(batch.header()));
@@ -80,11 +93,11 @@ impl Workload for Consumer {
                 if start > self.position && history.may_begin_at(self.tp, start) =>
             {
                 env.trace.count("consumers at the start");
-                (self.position, self.is_at_start) = (start, true);
+                self.move_to(start, true);
                 NextAction::after(1000)
             }
-            Err(Failure::OutOfRange(_)) if history.is_lossy(self.tp) => {
-                (self.position, self.is_at_start) = (history.end_of(self.tp), true);
+            Err(Failure::OutOfRange(_)) if self.may_be_astray(history) => {
+                self.move_to(history.end_of(self.tp), true);
                 NextAction::after(10_000)
             }
             Err(Failure::OutOfRange(start)) => {

@@ -25,6 +25,10 @@ pub(crate) struct Producer {
     /// Batches from the first unacknowledged one on. That one is sent again unchanged, and the later ones keep their
     /// places.
     sent: Vec<Sent>,
+    /// The leader epoch of its last request.
+    asked: LeaderEpoch,
+    /// The leader epoch in which the batch before those of `sent` was acknowledged.
+    last_acknowledged_in: Option<LeaderEpoch>,
     served_us: u64,
     pace_us: u64,
 }
@@ -32,14 +36,24 @@ pub(crate) struct Producer {
 struct Sent {
     batch: Bytes,
     crc: u32,
-    is_acknowledged: bool,
+    acknowledged_in: Option<LeaderEpoch>,
     /// Whether it was refused as out of order when it was last sent.
     is_out_of_order: bool,
 }
 
 impl Producer {
     pub(crate) fn new(tp: Tp, id: Option<ProducerId>, pace_us: u64) -> Self {
-        Self { tp, id, epoch: 0, sequence: 0, sent: Vec::new(), served_us: 0, pace_us }
+        Self {
+            tp,
+            id,
+            epoch: 0,
+            sequence: 0,
+            sent: Vec::new(),
+            asked: LeaderEpoch::NONE,
+            last_acknowledged_in: None,
+            served_us: 0,
+            pace_us,
+        }
     }
 
     fn make(&mut self, env: &mut Env) {
@@ -54,7 +68,7 @@ impl Producer {
         self.sequence += builder.records_count();
         let batch = Bytes::from(builder.finish().expect("it is small"));
         let crc = BatchHeader::parse(&batch).expect("it was just built").crc;
-        self.sent.push(Sent { batch, crc, is_acknowledged: false, is_out_of_order: false });
+        self.sent.push(Sent { batch, crc, acknowledged_in: None, is_out_of_order: false });
     }
 
     /// Begins a new epoch, so that new batches cannot be taken for earlier ones, whatever became of those (KIP-360).
@@ -62,6 +76,7 @@ impl Producer {
         env.trace.count("producer epochs");
         self.epoch += 1;
         self.sequence = 0;
+        self.last_acknowledged_in = None;
         self.sent.clear();
     }
 
@@ -75,9 +90,12 @@ impl Workload for Producer {
         self.tp
     }
 
-    fn request(&mut self, env: &mut Env, _: LeaderEpoch) -> ClientRequest {
-        let done = self.sent.iter().take_while(|sent| sent.is_acknowledged).count();
-        self.sent.drain(..done);
+    fn request(&mut self, env: &mut Env, epoch: LeaderEpoch) -> ClientRequest {
+        self.asked = epoch;
+        let done = self.sent.iter().take_while(|sent| sent.acknowledged_in.is_some()).count();
+        if let Some(last) = self.sent.drain(..done).next_back() {
+            self.last_acknowledged_in = last.acknowledged_in;
+        }
         self.sent.iter_mut().for_each(|sent| sent.is_out_of_order = false);
         if self.id.is_none() {
             self.sent.clear();
@@ -93,7 +111,7 @@ impl Workload for Producer {
     }
 
     fn requests_behind(&self) -> Vec<ClientRequest> {
-        let rest = self.sent.iter().skip(1).filter(|sent| !sent.is_acknowledged);
+        let rest = self.sent.iter().skip(1).filter(|sent| sent.acknowledged_in.is_none());
         rest.map(|sent| self.produce(sent)).collect()
     }
 
@@ -104,9 +122,9 @@ impl Workload for Producer {
         };
         let next = match produced {
             Ok(base) => {
-                self.sent[at].is_acknowledged = true;
+                self.sent[at].acknowledged_in = Some(self.asked);
                 if self.id.is_some() {
-                    history.acknowledge(env, 0, self.tp, base, crc);
+                    history.acknowledge(env, 0, (self.tp, self.asked), base, crc);
                     history.check_acknowledged(env);
                 }
                 self.served_us = env.now_us;
@@ -120,10 +138,13 @@ impl Workload for Producer {
         };
         // Later batches may be out of order because this one was refused, or lost with its leader. An acknowledgement
         // may arrive after a refusal that it proves wrong, so every answer counts.
-        let first = self.sent.iter().find(|sent| !sent.is_acknowledged);
+        let first = self.sent.iter().find(|sent| sent.acknowledged_in.is_none());
         if first.is_some_and(|sent| sent.is_out_of_order) {
-            if history.is_lossy(self.tp) {
-                // Records that were acknowledged to it have been lost.
+            let epochs =
+                self.sent.iter().filter_map(|sent| sent.acknowledged_in).chain(self.last_acknowledged_in);
+            let is_forgotten = self.id.is_some_and(|id| history.may_have_forgotten(self.tp, self.asked, id));
+            if is_forgotten || history.is_overruled(self.tp, epochs.fold(self.asked, Ord::min)) {
+                // The leader does not know the batches that were acknowledged to it.
                 self.begin_epoch(env);
             } else {
                 let name = self.name();

@@ -12,12 +12,14 @@ pub(crate) struct Reader {
     position: Offset,
     /// The position to return to after a look back.
     furthest: Offset,
+    /// The leader epoch of its last request.
+    asked: LeaderEpoch,
     served_us: u64,
 }
 
 impl Reader {
     pub(crate) fn new(tp: Tp) -> Self {
-        Self { tp, position: Offset(0), furthest: Offset(0), served_us: 0 }
+        Self { tp, position: Offset(0), furthest: Offset(0), asked: LeaderEpoch::NONE, served_us: 0 }
     }
 }
 
@@ -27,7 +29,7 @@ impl Workload for Reader {
     }
 
     fn request(&mut self, env: &mut Env, epoch: LeaderEpoch) -> ClientRequest {
-        self.position = self.furthest;
+        (self.position, self.asked) = (self.furthest, epoch);
         if env.random.one_in(4) {
             self.position = Offset(env.random.below(self.furthest.0.cast_unsigned()).cast_signed());
         }
@@ -36,6 +38,9 @@ impl Workload for Reader {
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         match answer {
+            ClientAnswer::FetchedCommitted(Ok(_)) if history.is_overruled(self.tp, self.asked) => {
+                NextAction::look_again(env)
+            }
             ClientAnswer::FetchedCommitted(Ok(read)) => {
                 let next = history.check_isolation(env, self.tp, &read).unwrap_or(self.position);
                 if next > self.position || next >= read.last_stable_offset {

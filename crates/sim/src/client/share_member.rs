@@ -67,8 +67,7 @@ impl Workload for ShareMember {
         match answer {
             ClientAnswer::ShareState(reply) if reply.is_ok() => self.coordinator = None,
             ClientAnswer::Shared(Ok(locked)) => {
-                // After a loss the group may be far ahead of the log.
-                if self.is_acknowledging || history.is_lossy(self.tp) {
+                if self.is_acknowledging || history.is_share_group_ahead(self.tp) {
                     self.served_us = env.now_us;
                 }
                 locked.into_iter().flatten().for_each(|offset| self.process(env, offset));

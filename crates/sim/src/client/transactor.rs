@@ -46,6 +46,8 @@ pub(crate) struct Transactor {
     current: Incarnation,
     zombie: Option<Incarnation>,
     is_zombies_turn: bool,
+    /// The leader epoch of its last request.
+    asked: LeaderEpoch,
     served_us: u64,
 }
 
@@ -162,7 +164,15 @@ impl Incarnation {
 impl Transactor {
     pub(crate) fn new(env: &mut Env, index: usize, places: Places) -> Self {
         let current = Incarnation::new(env);
-        Self { index, places, current, zombie: None, is_zombies_turn: false, served_us: 0 }
+        Self {
+            index,
+            places,
+            current,
+            zombie: None,
+            is_zombies_turn: false,
+            asked: LeaderEpoch::NONE,
+            served_us: 0,
+        }
     }
 
     fn actor(&self) -> &Incarnation {
@@ -214,6 +224,14 @@ impl Transactor {
         }
     }
 
+    /// Whether the leader that it has asked may not know its last batch.
+    fn may_be_unknown(&self, history: &History) -> bool {
+        let (tp, id) = (self.tp(), self.actor().producer().id);
+        history.is_overruled(tp, self.asked)
+            || history.may_have_lost_last_batch(tp, id)
+            || history.may_have_forgotten(tp, self.asked, id)
+    }
+
     fn recover(&mut self, env: &mut Env, history: &mut History, code: ErrorCode) {
         let is_final = matches!(
             code,
@@ -227,8 +245,7 @@ impl Transactor {
         if !is_final {
             return;
         }
-        let tp = self.tp();
-        if code == ErrorCode::OutOfOrderSequenceNumber && !history.may_forget_transactions(tp) {
+        if code == ErrorCode::OutOfOrderSequenceNumber && !self.may_be_unknown(history) {
             history.violate(env, format!("acknowledged: what comes next is refused to the {}", self.name()));
         }
         let actor = self.actor_mut();
@@ -277,7 +294,8 @@ impl Workload for Transactor {
         }
     }
 
-    fn request(&mut self, env: &mut Env, _: LeaderEpoch) -> ClientRequest {
+    fn request(&mut self, env: &mut Env, epoch: LeaderEpoch) -> ClientRequest {
+        self.asked = epoch;
         let (actor, id, tp) = (self.actor(), TRANSACTIONAL_IDS[self.index], self.tp());
         let (transactional_id, version) = (id.into(), actor.version);
         // The broker chooses it.

@@ -8,7 +8,7 @@
 
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 
-use super::{History, TransactionNumber};
+use super::{BatchSummary, History, TransactionNumber};
 use crate::env::Env;
 use crate::message::Tp;
 
@@ -42,8 +42,17 @@ impl History {
         self.violate(env, format!("atomicity: transaction {number} {wrong}"));
     }
 
-    /// Called when a write of a transaction is in the committed log. False if that has ended there before.
-    pub(super) fn check_belongs(&mut self, env: &mut Env, tp: Tp, number: TransactionNumber) -> bool {
+    /// Called when a write of a transaction is in the committed log. False if that has, or may have, ended there before.
+    pub(super) fn check_belongs(
+        &mut self,
+        env: &mut Env,
+        tp: Tp,
+        number: TransactionNumber,
+        batch: &BatchSummary,
+    ) -> bool {
+        if self.may_have_lost_part_of(tp, number) {
+            return false;
+        }
         let is_offset = self.is_internal(tp);
         let transaction = self.transaction(number);
         if transaction.unended.contains(&tp) {
@@ -52,7 +61,7 @@ impl History {
         if is_offset && transaction.version == TransactionVersion::V1 {
             env.trace.count("stray offsets");
             transaction.has_stray_offset = true;
-        } else if !transaction.may_be_torn && !self.may_forget_transactions(tp) {
+        } else if !transaction.may_be_torn && !self.may_have_forgotten(tp, batch.epoch, batch.producer) {
             self.violate(env, format!("atomicity: transaction {number} writes to {} after its end", tp.1));
         }
         false
@@ -101,7 +110,7 @@ impl History {
                 (TransactionVersion::V1, false) => "transactions aborted with V1",
                 (TransactionVersion::V2, false) => "transactions aborted with V2",
             });
-            let missing = transaction.unended.iter().find(|tp| !self.may_have_lost_transactions(**tp));
+            let missing = transaction.unended.iter().find(|tp| !self.may_have_lost_part_of(**tp, number));
             if let Some(tp) = missing.filter(|_| is_commit && !transaction.may_be_torn) {
                 self.violate(env, format!("atomicity: transaction {number} is committed, but not in {tp:?}"));
             }

@@ -15,6 +15,8 @@ pub(crate) struct Committed {
     pub batches: Vec<BatchSummary>,
     /// The offset after the last transactional batch or marker.
     pub transactional_end: Offset,
+    /// The batches below are unknown: the leader of an unclean election had deleted them, and they may be of another history.
+    pub known_from: Offset,
     /// Last sequence number in each epoch of each producer.
     sequences: BTreeMap<(ProducerId, i16), i32>,
 }
@@ -56,6 +58,7 @@ impl Committed {
             is_transactional: false,
         };
         self.batches = Vec::from_iter((end > Offset(0)).then_some(unknown));
+        self.known_from = end;
         self.sequences.clear();
     }
 
@@ -76,7 +79,7 @@ impl History {
         upto: Offset,
         batches: &[BatchSummary],
     ) -> bool {
-        let (is_lossy, is_compacted) = (self.is_lossy(tp), self.is_compacted(tp));
+        let is_compacted = self.is_compacted(tp);
         let is_cleaned = self.cleaned.get(&tp).is_some_and(|cleaned| upto <= *cleaned);
         let (end, last) = (self.end_of(tp), batches.last());
         let batches = if !self.source.is_empty() && self.is_copy(tp) {
@@ -84,16 +87,14 @@ impl History {
         } else {
             batches
         };
-        // A full disk removes segments without a snapshot of their producers, who are unknown after a crash.
-        let view = self.views.get(&(broker, tp)).filter(|_| self.may_lack_snapshots);
-        let forgotten_below = view.map_or(Offset(0), |view| view.start);
-        let committed = self.committed.get_or_default(tp);
         let mut wrong = None;
         let is_gap = |pair: &&[BatchSummary]| pair[0].next != pair[1].base;
         if let Some(gap) = batches.windows(2).find(is_gap).filter(|_| !is_compacted) {
             wrong = Some(format!("a gap: {gap:?}"));
         }
         for batch in batches {
+            let may_break_sequence = batch.base >= end && self.may_break_sequence(tp, batch);
+            let committed = self.committed.get_or_default(tp);
             if batch.base < end {
                 let known = committed.at(batch.base);
                 if known != Some(batch) && !(is_compacted && known.is_some_and(|known| known.became(batch))) {
@@ -106,13 +107,8 @@ impl History {
             }
             if batch.has_sequence() {
                 let writer = (batch.producer, batch.producer_epoch);
-                let last = committed.sequences.get(&writer);
-                let expected = last.map_or(0, |last| last + 1);
-                let is_forgotten =
-                    || committed.from(forgotten_below).iter().all(|known| known.producer != batch.producer);
-                // If records of an unknown producer were lost, it goes on behind them.
-                let may_skip = || is_lossy && batch.sequence > expected && (last.is_none() || is_forgotten());
-                if batch.sequence != expected && !may_skip() {
+                let expected = committed.sequences.get(&writer).map_or(0, |last| last + 1);
+                if batch.sequence != expected && !may_break_sequence {
                     wrong = Some(format!("{batch:?} is not the next of its producer, {expected}"));
                 }
                 committed.sequences.insert(writer, batch.last_sequence());
@@ -124,6 +120,7 @@ impl History {
             env.trace.mix(&[batch.base.0.cast_unsigned(), u64::from(batch.crc)]);
             env.trace.count("committed");
         }
+        let committed = self.committed.get_or_default(tp);
         let now = committed.end();
         // After a start, a high watermark from a checkpoint may follow a batch that compaction has removed since.
         let follows_removed = is_cleaned && committed.at(upto).is_some();
@@ -135,5 +132,13 @@ impl History {
             self.violate(env, format!("one value: broker {broker} has committed in {}: {wrong}", tp.1));
         }
         now > end
+    }
+
+    /// A leader takes any sequence from a producer that it does not know, since all its batches were lost or are forgotten.
+    fn may_break_sequence(&self, tp: Tp, batch: &BatchSummary) -> bool {
+        let mut writers =
+            self.committed.get(&tp).into_iter().flat_map(|committed| committed.sequences.keys());
+        (self.had_unclean_election(tp) && writers.all(|(producer, _)| *producer != batch.producer))
+            || self.may_have_forgotten(tp, batch.epoch, batch.producer)
     }
 }

@@ -21,7 +21,7 @@ impl History {
     ) {
         // In a later leader epoch, or after a restart, the follower may have less than it reported.
         let epoch = self.image.partition(tp.0, tp.1).map(|known| known.leader_epoch);
-        if epoch != Some(report.leader_epoch) || self.is_lossy(tp) {
+        if epoch != Some(report.leader_epoch) || self.is_unsettled(tp) {
             return;
         }
         let follower = u32::try_from(report.id.0).expect("ids are positive");

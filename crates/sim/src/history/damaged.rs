@@ -51,9 +51,9 @@ impl History {
         for topic in &response.responses {
             for data in &topic.partitions {
                 let tp = (topic.topic_id, data.partition_index);
-                let (Records::Bytes(records), Some(partition)) = (&data.records, partitions.get(&tp)) else {
-                    continue;
-                };
+                let Some(partition) = partitions.get(&tp) else { continue };
+                self.pass_on_forgotten((leader, follower), tp, partition);
+                let Records::Bytes(records) = &data.records else { continue };
                 let Ok(first) = Batch::parse(records) else { continue };
                 if first.verify_crc().is_ok() {
                     self.sent_damaged.remove(&(follower, tp));

@@ -12,7 +12,8 @@ impl History {
     }
 
     fn must_be_intact(&self, broker: Address, tp: Tp) -> bool {
-        self.moving.contains(&(broker, tp)) && self.rotted != Some(broker) && !self.is_lossy(tp)
+        self.moving.contains(&(broker, tp))
+            && self.rotten.iter().all(|(of, within, _)| (*of, *within) != (broker, tp))
     }
 
     /// Called when a broker finds damage in a log.

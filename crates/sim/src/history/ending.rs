@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::ids::Offset;
 use ottla_storage::producers::ProducerStates;
 use ottla_tier::{Ending, Manifest, MemoryStore, PartitionPath, at_once};
 
 use super::History;
+use super::forgotten::BUCKET;
 use super::uploaded::text;
 use crate::env::Env;
 use crate::message::Tp;
@@ -23,11 +23,9 @@ impl History {
         let ending = at_once(Ending::read(store, path, last)).map_err(text)?;
         let producers = ProducerStates::decode(&ending.producers, 0)?;
         let expected = self.deleted_producers(tp, last.end);
-        if !self.may_lack_snapshots && !expected.are_known_to(&producers, Offset(0)) {
+        let remembered_from = self.remembered_from(BUCKET, tp);
+        if !expected.are_known_to(&producers, remembered_from) {
             return Err(format!("it ends with {producers:?}, the log with {expected:?}"));
-        }
-        if self.may_forget_transactions(tp) {
-            return Ok(());
         }
         let mut open = BTreeMap::new();
         for batch in committed.batches.iter().filter(|batch| batch.is_transactional && batch.base < last.end)
@@ -39,10 +37,15 @@ impl History {
             }
         }
         let outcome = |first| self.ledgers.get(&tp)?.is_committed.get(&first).copied();
-        let expected: Vec<_> = open.into_iter().map(|(id, first)| (id, first, outcome(first))).collect();
+        let mut expected: Vec<_> = open.into_iter().map(|(id, first)| (id, first, outcome(first))).collect();
         let found = ending.crossing.iter().map(|it| (it.producer_id, it.first_offset, Some(!it.is_aborted)));
         let mut found: Vec<_> = found.collect();
         found.sort_unstable();
+        let sure_from = remembered_from.max(self.outcomes_known_from(tp));
+        let unsure = expected.iter().chain(&found).filter(|(_, first, _)| *first < sure_from);
+        let unsure: Vec<_> = unsure.map(|(id, ..)| *id).collect();
+        expected.retain(|(id, ..)| !unsure.contains(id));
+        found.retain(|(id, ..)| !unsure.contains(id));
         if found != expected {
             return Err(format!("{found:?} cross its end, in the log {expected:?}"));
         }

@@ -35,7 +35,7 @@ impl History {
     }
 
     fn check_shown(&mut self, env: &mut Env, tp: Tp, base: Offset, is_shown: bool) {
-        if self.may_have_lost_transactions(tp) {
+        if base < self.outcomes_known_from(tp) {
             return;
         }
         env.trace.count(if is_shown { "committed batches read" } else { "aborted batches dropped" });
@@ -43,8 +43,6 @@ impl History {
             Some(is_committed) if *is_committed == is_shown => return,
             Some(true) => "committed",
             Some(false) => "aborted",
-            // After a loss only the present leader is heard, and its predecessor may have committed the marker.
-            None if self.is_lossy(tp) => return,
             None => "open",
         };
         let how = if is_shown { "read as committed" } else { "dropped as aborted" };

@@ -26,7 +26,7 @@ impl History {
             }
             let has = match self.durability_of(tp) {
                 // After an unclean election, the leader may not have synced everything that it has.
-                Durability::Durable if !self.is_lossy(tp) => view.durable,
+                Durability::Durable if end > self.inherited_end(tp) => view.durable,
                 Durability::Durable | Durability::Replicated => view.end,
             };
             let (isr, eligible, durable) = (&partition.isr, &partition.eligible, view.durable);
@@ -38,7 +38,9 @@ impl History {
                     tp.1
                 );
                 self.violate(env, what);
-            } else if durable < transactional_end && !has_skipped_all && !self.may_have_lost_transactions(tp)
+            } else if durable < transactional_end
+                && !has_skipped_all
+                && transactional_end > self.outcomes_known_from(tp)
             {
                 let what = format!(
                     "isr: broker {member} is in {isr:?} or {eligible:?} of {} with {durable} on disk, transactions end at {transactional_end}",

@@ -33,6 +33,7 @@ impl History {
             None => {}
         }
         self.leaders.insert((tp, epoch), broker);
+        self.download_forgotten(broker, tp);
         env.trace.count("elections");
         env.trace.tell(|| format!("broker {broker} leads {} in epoch {epoch}", tp.1));
         if self.counts(env, broker, tp, epoch, partition) {
@@ -125,8 +126,8 @@ impl History {
         if self.is_internal(tp) {
             return;
         }
-        let first = match knows_deleted && !self.may_lack_snapshots {
-            true => Offset(0),
+        let first = match knows_deleted {
+            true => self.remembered_from(broker, tp),
             false => producer_batches.first.unwrap_or(Offset(i64::MAX)),
         };
         let wrong = partition.with_open_log(|log| {

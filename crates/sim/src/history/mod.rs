@@ -14,6 +14,7 @@ mod deleted;
 mod directories;
 mod ending;
 mod fenced;
+mod forgotten;
 mod groups;
 mod isolation;
 mod isr;
@@ -128,10 +129,10 @@ pub(crate) struct History {
     views: SmallMap<(Address, Tp), ReplicaView>,
     /// The producer state according to each replica's log.
     producer_batches: SmallMap<(Address, Tp), ProducerBatches>,
-    /// A producer snapshot was damaged, or there was no room for one: producers of deleted records may be unknown.
-    pub(crate) may_lack_snapshots: bool,
+    /// The offset below which a replica may not know the batches of producers.
+    forgotten: SmallMap<(Address, Tp), Offset>,
     leaders: BTreeMap<(Tp, LeaderEpoch), Address>,
-    acknowledged: Vec<(Tp, Offset, u32)>,
+    acknowledged: Vec<(Tp, LeaderEpoch, Offset, u32)>,
     cleanup: Cleanup,
     compacts: bool,
     /// Offset up to which any replica has been compacted.
@@ -157,8 +158,8 @@ pub(crate) struct History {
     pub(crate) source: Vec<BatchSummary>,
     /// Replicas that have begun to move between log directories.
     moving: BTreeSet<(Address, Tp)>,
-    /// The broker in whose records bits have flipped.
-    pub(crate) rotted: Option<Address>,
+    /// The batches in which a bit has flipped, until their replica has cut them off.
+    pub(crate) rotten: Vec<(Address, Tp, Offset)>,
     transactions: BTreeMap<TransactionNumber, Transaction>,
     ledgers: SmallMap<Tp, Ledger>,
     tiers: Tiers,
@@ -174,7 +175,7 @@ impl History {
             committed: SmallMap::default(),
             views: SmallMap::default(),
             producer_batches: SmallMap::default(),
-            may_lack_snapshots: false,
+            forgotten: SmallMap::default(),
             leaders: BTreeMap::new(),
             acknowledged: Vec::new(),
             cleanup: config.cleanup,
@@ -192,7 +193,7 @@ impl History {
             shared: BTreeMap::new(),
             source: Vec::new(),
             moving: BTreeSet::new(),
-            rotted: None,
+            rotten: Vec::new(),
             transactions: BTreeMap::new(),
             ledgers: SmallMap::default(),
             tiers: Tiers::default(),
@@ -232,10 +233,6 @@ impl History {
     pub(crate) fn gone(&mut self, broker: Address, tp: Tp) {
         self.views.remove(&(broker, tp));
         self.moving.remove(&(broker, tp));
-    }
-
-    fn leads_now(&self, broker: Address, tp: Tp) -> bool {
-        self.image.partition(tp.0, tp.1).is_some_and(|p| u32::try_from(p.leader.0) == Ok(broker))
     }
 
     /// Whether it belongs to another topic than the one under test.
@@ -288,6 +285,7 @@ impl History {
             self.check_reopened(env, broker, tp, &now);
         }
         if before.is_none_or(|before| !before.shows_same(&now)) {
+            self.rotten.retain(|(of, within, base)| (*of, *within) != (broker, tp) || *base < end);
             self.look_closely(env, (broker, tp), partition, before, now);
         }
     }
@@ -308,10 +306,8 @@ impl History {
         if before.is_none_or(|before| (before.end, before.start) != (end, start)) {
             self.follow_producers(env, broker, tp, partition, (before, now));
         }
-        // After an unclean election, replicas other than the leader may still have what was lost.
-        let is_heard = !self.is_lossy(tp) || self.leads_now(broker, tp);
-        let from =
-            if self.is_lossy(tp) { self.end_of(tp).min(known.high_watermark) } else { known.high_watermark };
+        let is_heard = !self.may_hold_lost(broker, tp);
+        let from = known.high_watermark.max(self.known_from(tp));
         if before.is_some() && is_heard {
             self.check_watermark(env, broker, tp, known.high_watermark, high_watermark);
         }

@@ -9,6 +9,7 @@ use ottla_protocol::ids::LeaderEpoch;
 
 use super::History;
 use crate::env::Env;
+use crate::message::Tp;
 
 /// What became of a record of the share group's partition.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,6 +35,14 @@ impl History {
                 );
             }
         }
+    }
+
+    /// Whether the group has got records that were lost, and the log has not passed their offsets yet.
+    pub(crate) fn is_share_group_ahead(&self, tp: Tp) -> bool {
+        self.shared.last_key_value().is_some_and(|(offset, record)| {
+            record.delivered.is_some_and(|epoch| self.is_overruled(tp, epoch))
+                && self.end_of(tp).0 <= offset + 1
+        })
     }
 
     /// Called when a leader tells a member that its acknowledgement is stored.

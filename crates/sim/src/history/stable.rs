@@ -16,12 +16,16 @@ const READS_MAX: usize = 2000;
 
 impl History {
     pub(super) fn check_stable(&mut self, env: &mut Env, broker: Address, tp: Tp, replica: &Arc<Partition>) {
+        let bounds = replica.observe(|log, high_watermark| {
+            (log.start_offset(), high_watermark, log.producers().first_open_offset())
+        });
+        let Some((mut at, end, open)) = bounds else { return };
         // If a marker was lost, an operator has to abort its transaction.
-        if self.may_have_lost_transactions(tp) {
-            return;
+        let is_doubtful =
+            |first| self.ledgers.get(&tp).is_some_and(|ledger| ledger.doubtful.contains(&first));
+        if open.is_some_and(|first| first < self.outcomes_known_from(tp) || is_doubtful(first)) {
+            return env.trace.count("transactions that hang after an unclean election");
         }
-        let bounds = replica.observe(|log, high_watermark| (log.start_offset(), high_watermark));
-        let Some((mut at, end)) = bounds else { return };
         for _ in 0..READS_MAX {
             // The time does not matter if the log is open.
             let Ok(read) = read_committed(replica, at, ReadFrom::AnyReplica, 0) else { break };
@@ -35,7 +39,6 @@ impl History {
             at = self.check_isolation(env, tp, &read).unwrap_or(at);
         }
         let key = replica.key();
-        let open = replica.with_open_log(|log| log.producers().first_open_offset()).flatten();
         let what = format!("stable: {key} of broker {broker} is stuck at {at} of {end}, open is {open:?}");
         self.violate(env, what);
     }

@@ -8,7 +8,7 @@ use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{Batch, DecompressLimit};
 use ottla_storage::producers::EndMarker;
 
-use super::History;
+use super::{BatchSummary, History};
 use crate::env::Env;
 use crate::message::Tp;
 
@@ -42,12 +42,22 @@ pub(super) struct Ledger {
     open: BTreeMap<ProducerId, Vec<(Offset, Option<TransactionNumber>)>>,
     /// Whether each of the others was committed, by base offset.
     pub is_committed: BTreeMap<Offset, bool>,
+    /// The base offsets of batches whose marker may have gone to an overruled leader.
+    pub doubtful: Vec<Offset>,
+}
+
+impl Ledger {
+    /// Forgets what an unclean election has made unknown: the open transactions, and the batches from `kept` on.
+    pub(super) fn cut_to(&mut self, kept: Offset) {
+        self.open.clear();
+        self.doubtful.retain(|base| *base < kept);
+        self.is_committed.retain(|base, _| *base < kept);
+    }
 }
 
 /// The meaning of a transactional batch.
 pub(super) struct Entry {
-    base: Offset,
-    producer: ProducerId,
+    batch: BatchSummary,
     kind: EntryKind,
 }
 
@@ -66,7 +76,7 @@ impl Entry {
         } else {
             EntryKind::Write(i64::from_be_bytes(*record.value?.get(2..)?.first_chunk()?))
         };
-        Some(Self { base: header.base_offset, producer: header.producer_id, kind })
+        Some(Self { batch: header.into(), kind })
     }
 }
 
@@ -108,13 +118,14 @@ impl History {
 
     /// Called with batches that are committed for the first time.
     pub(super) fn follow_transactions(&mut self, env: &mut Env, tp: Tp, entries: Vec<Entry>) {
-        if self.may_have_lost_transactions(tp) {
-            return;
-        }
-        for Entry { base, producer, kind } in entries {
+        for Entry { batch, kind } in entries {
+            let BatchSummary { base, producer, .. } = batch;
             match kind {
                 EntryKind::Write(number) => {
-                    let number = Some(number).filter(|number| self.check_belongs(env, tp, *number));
+                    if self.may_have_lost_part_of(tp, number) {
+                        self.ledgers.get_or_default(tp).doubtful.push(base);
+                    }
+                    let number = Some(number).filter(|number| self.check_belongs(env, tp, *number, &batch));
                     self.ledgers.get_or_default(tp).open.entry(producer).or_default().push((base, number));
                 }
                 EntryKind::Marker { is_commit } => {
@@ -129,11 +140,5 @@ impl History {
                 }
             }
         }
-    }
-
-    /// Whether a replica may not know the sequences or the open transactions of some producers.
-    pub(crate) fn may_forget_transactions(&self, tp: Tp) -> bool {
-        let may_lack_records = self.may_begin_at(tp, Offset(1)) || self.tier(tp).is_some();
-        self.may_have_lost_transactions(tp) || (self.may_lack_snapshots && may_lack_records)
     }
 }

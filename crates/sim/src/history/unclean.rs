@@ -1,24 +1,46 @@
 //! Unclean elections, if the topic allows them: records that the new leader lacks are lost, once. After that all
 //! invariants hold again for replicas that know this leadership. Reports of others do not count.
 //!
+//! Each excuse here names what it is for: an earlier epoch, a replica that has yet to compare its log, the records that the new leader
+//! had at its election, or the transactions that an earlier leader could take part in.
+//!
 //! The same goes for a blackout of a topic with `ottla.durability=replicated`, except that it loses nothing of a transaction.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::Partition;
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
-use super::{History, batches_of};
+use super::{History, TransactionNumber, batches_of};
 use crate::env::Env;
 use crate::message::{Address, Tp};
 
 /// The last unclean election of a partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct UncleanElection {
     epoch: LeaderEpoch,
     /// Whether the leader's log has been read, so that the loss is known.
     is_settled: bool,
+    /// Where that log ended.
+    inherited_end: Offset,
+    /// The replicas that have led since, or have compared their log with a leader's.
+    matched: BTreeSet<Address>,
+    /// The last transaction that began while an overruled leader could still take its writes and markers.
+    last_doubtful: Option<TransactionNumber>,
+}
+
+impl UncleanElection {
+    fn new(epoch: LeaderEpoch) -> Self {
+        Self {
+            epoch,
+            is_settled: false,
+            inherited_end: Offset(0),
+            matched: BTreeSet::new(),
+            last_doubtful: None,
+        }
+    }
 }
 
 impl History {
@@ -39,7 +61,7 @@ impl History {
                 let leads = now.leader.0 >= 0 && now.leader != before.leader;
                 if is_other || (leads && !had_all(&now.leader)) {
                     env.trace.count("unclean elections");
-                    let unclean = UncleanElection { epoch: now.leader_epoch, is_settled: false };
+                    let unclean = UncleanElection::new(now.leader_epoch);
                     self.unclean_elections.insert((topic.id, number), unclean);
                 }
             }
@@ -58,22 +80,55 @@ impl History {
         }
     }
 
-    /// Whether the partition has lost records, as its topic allows.
-    pub(crate) fn is_lossy(&self, tp: Tp) -> bool {
+    /// This alone excuses nothing, since it never ends.
+    pub(crate) fn had_unclean_election(&self, tp: Tp) -> bool {
         self.unclean_elections.get(&tp).is_some()
     }
 
-    /// Whether the partition may have lost parts of transactions. Nothing is promised for them there.
-    pub(super) fn may_have_lost_transactions(&self, tp: Tp) -> bool {
-        self.allows_unclean && self.is_lossy(tp)
+    /// Whether an unclean election has followed this epoch, so that what its leader has told may be lost.
+    pub(crate) fn is_overruled(&self, tp: Tp, epoch: LeaderEpoch) -> bool {
+        self.unclean_elections.get(&tp).is_some_and(|unclean| epoch < unclean.epoch)
+    }
+
+    /// Whether a replica may still have lost records, and take them for committed.
+    pub(crate) fn may_hold_lost(&self, broker: Address, tp: Tp) -> bool {
+        self.unclean_elections.get(&tp).is_some_and(|unclean| !unclean.matched.contains(&broker))
+    }
+
+    /// Where the log of the last unclean leader ended at its election; 0 if there was none.
+    pub(super) fn inherited_end(&self, tp: Tp) -> Offset {
+        let end = |it: &UncleanElection| if it.is_settled { it.inherited_end } else { Offset(i64::MAX) };
+        self.unclean_elections.get(&tp).map_or(Offset(0), end)
+    }
+
+    /// The markers of batches below this offset may be lost. A blackout loses none.
+    pub(super) fn outcomes_known_from(&self, tp: Tp) -> Offset {
+        if self.allows_unclean { self.inherited_end(tp) } else { Offset(0) }
+    }
+
+    /// The first offset whose batch the history knows.
+    pub(super) fn known_from(&self, tp: Tp) -> Offset {
+        self.committed.get(&tp).map_or(Offset(0), |committed| committed.known_from)
+    }
+
+    /// Whether the partition may have lost a write or the marker of a transaction.
+    pub(super) fn may_have_lost_part_of(&self, tp: Tp, number: TransactionNumber) -> bool {
+        let unclean = self.unclean_elections.get(&tp).filter(|_| self.allows_unclean);
+        unclean.is_some_and(|unclean| Some(number) <= unclean.last_doubtful)
+    }
+
+    /// Whether the last batch of a transactional producer may be lost: it has written none since an unclean election.
+    pub(crate) fn may_have_lost_last_batch(&self, tp: Tp, producer: ProducerId) -> bool {
+        self.allows_unclean
+            && self.had_unclean_election(tp)
+            && self.written_since(tp, producer, self.inherited_end(tp)) == 0
     }
 
     /// Called when all brokers have lost what they had only in memory.
     pub(crate) fn note_blackout(&mut self) {
         let Some(topic) = self.image.topic_by_name(crate::TOPIC) else { return };
         for (number, partition) in topic.partitions() {
-            let next =
-                UncleanElection { epoch: LeaderEpoch(partition.leader_epoch.0 + 1), is_settled: false };
+            let next = UncleanElection::new(LeaderEpoch(partition.leader_epoch.0 + 1));
             self.unclean_elections.insert((topic.id, number), next);
         }
     }
@@ -93,14 +148,22 @@ impl History {
         known: LeaderEpoch,
         partition: &Arc<Partition>,
     ) -> bool {
-        let Some(unclean) = self.unclean_elections.get(&tp).copied() else { return true };
+        let Some(unclean) = self.unclean_elections.get_mut(&tp) else { return true };
+        let leads = self.leaders.get(&(tp, known)) == Some(&broker);
+        if leads && (known < unclean.epoch || !unclean.is_settled) {
+            unclean.last_doubtful = self.transactions.last_key_value().map(|(number, _)| *number);
+        }
         if known < unclean.epoch {
             return false;
         }
         if unclean.is_settled {
+            if !unclean.matched.contains(&broker) && (leads || partition.durable_report().is_some()) {
+                unclean.matched.insert(broker);
+                // The next look compares its whole log with the history.
+                self.views.remove(&(broker, tp));
+            }
             return true;
         }
-        let leads = self.leaders.get(&(tp, known)) == Some(&broker);
         let bounds = partition.with_open_log(|log| (log.start_offset(), log.end_offset()));
         let Some((start, end)) = bounds.filter(|_| leads) else { return false };
         // A leader that does not continue the bucket serves nobody until it does. The time does not matter if the log is open.
@@ -116,11 +179,13 @@ impl History {
             // The leader has nothing of this history. What it has deleted, and so its producers, may be of another.
             env.trace.count("unclean losses down to the log start");
             committed.forget_below(found.first().map_or(start, |first| first.base));
-            self.may_lack_snapshots = true;
         }
         let (kept, needed) = (committed.end(), committed.transactional_end);
+        committed.transactional_end = needed.min(kept);
         self.check_continued(env, broker, tp, (start, kept));
-        if kept < needed && !self.may_have_lost_transactions(tp) {
+        if self.allows_unclean {
+            self.ledgers.get_or_default(tp).cut_to(kept);
+        } else if kept < needed {
             self.violate(
                 env,
                 format!("atomicity: {} ends at {kept} after a blackout, transactions at {needed}", tp.1),
@@ -130,7 +195,9 @@ impl History {
         env.trace.tell(|| format!("{lost} batches of {} are lost: broker {broker} leads in {known}", tp.1));
         self.views.retain(|(_, of)| *of != tp);
         self.consumed.remove(&tp);
-        self.unclean_elections.insert(tp, UncleanElection { is_settled: true, ..unclean });
+        let unclean = self.unclean_elections.get_mut(&tp).expect("it was found above");
+        (unclean.is_settled, unclean.inherited_end) = (true, end);
+        unclean.matched.insert(broker);
         true
     }
 

@@ -23,6 +23,9 @@ impl History {
         env.trace.count(if uploaded.end > from { "uploads" } else { "manifests without uploads" });
         let name = path_of(tp, now).manifest(manifest_stamp(&uploaded));
         self.tiers.manifests.entry(tp).or_default().push((name, uploaded.end));
+        if uploaded.end > from {
+            self.upload_forgotten(tp, uploaded.epoch);
+        }
         self.check_bucket(env, tp, now, from);
     }
 
