@@ -13,11 +13,13 @@ mod bucket;
 #[cfg(feature = "planted-bugs")]
 mod bugs;
 mod client;
+mod coverage;
 mod disk;
 mod env;
 mod faults;
 mod history;
 mod message;
+mod parallel;
 mod queue;
 mod quorum;
 mod random;
@@ -28,6 +30,8 @@ mod world;
 
 #[cfg(feature = "planted-bugs")]
 pub use bugs::{catch_all, plant};
+pub use coverage::missing_events;
+pub use parallel::for_each_seed;
 pub use world::{Report, run};
 
 /// The topic that clients write and read.

@@ -1,6 +1,7 @@
 //! `ottla-sim`: simulates a cluster for each seed, and prints a line about it.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Instant;
@@ -22,8 +23,8 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Number of seeds to run in parallel, each on its own core.
-    #[arg(long, default_value_t = 1)]
+    /// Number of seeds to run in parallel, by default one on each core.
+    #[arg(long, default_value_t = std::thread::available_parallelism().map_or(1, usize::from))]
     jobs: usize,
     /// Plant one bug at a time instead, and check that it is caught.
     #[cfg(feature = "planted-bugs")]
@@ -62,18 +63,11 @@ fn main() -> ExitCode {
         Some(seed) => seed..seed + 1,
         None => arguments.from..arguments.from + arguments.seeds,
     };
-    let (waiting, total) = (Mutex::new(seeds), Mutex::new(Total::default()));
+    let (seed_count, total) = (seeds.end - seeds.start, Mutex::new(Total::default()));
     let begun = Instant::now();
-    let work = || {
-        let next = || waiting.lock().expect("no panic under this lock").next();
-        while let Some(seed) = next() {
-            run(seed, is_verbose, &total);
-        }
-    };
-    // This thread runs seeds, too: allocating memory is cheaper while it is the only one.
-    std::thread::scope(|scope| {
-        (1..arguments.jobs).for_each(|_| drop(scope.spawn(work)));
-        work();
+    ottla_sim::for_each_seed(seeds, arguments.jobs, |seed| {
+        run(seed, is_verbose, &total);
+        ControlFlow::Continue(())
     });
     let Total { mut failed, seen, events, simulated_s } =
         total.into_inner().expect("no panic under this lock");
@@ -81,9 +75,15 @@ fn main() -> ExitCode {
         println!("{seen:#?}");
     }
     let speed = simulated_s / begun.elapsed().as_secs_f64();
-    println!("{simulated_s:.0} simulated seconds, {events} events, {speed:.0} times as fast as real time");
+    println!(
+        "{seed_count} seeds, {simulated_s:.0} simulated seconds, {events} events, {speed:.0} times as fast as real time"
+    );
+    let missing = ottla_sim::missing_events(seed_count, &seen);
+    if !missing.is_empty() {
+        println!("these events never happened, so the run shows too little: {missing:?}");
+    }
     if failed.is_empty() {
-        return ExitCode::SUCCESS;
+        return if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     failed.sort_unstable();
     println!("{} seeds with violations: {failed:?}", failed.len());

@@ -1,0 +1,53 @@
+//! The events without which a run of many seeds shows little: invariants hold easily if nothing happens.
+
+use std::collections::BTreeMap;
+
+/// Any range of this many seeds has all needed events.
+const SEEDS_MIN: u64 = 100;
+
+const NEEDED: &[&str] = &[
+    "aborted batches dropped",
+    "acknowledged",
+    "assignments",
+    "bucket outages",
+    "commits",
+    "committed batches read",
+    "controllers",
+    "copied batches",
+    "crashes in moves",
+    "cut off",
+    "duplicates",
+    "elections",
+    "epochs exhausted",
+    "files deleted from the bucket",
+    "group loads",
+    "isr changes",
+    "journal files retired",
+    "journal groups",
+    "kills",
+    "logs moved",
+    "new owners",
+    "power losses",
+    "producer epochs",
+    "reads from the bucket",
+    "redeliveries",
+    "share acknowledgements",
+    "stable offsets",
+    "stragglers",
+    "transactions aborted with V1",
+    "transactions aborted with V2",
+    "transactions committed with V1",
+    "transactions committed with V2",
+    "transactions timed out",
+    "truncations",
+    "twice",
+    "unshared buckets",
+    "uploads that transactions cross",
+    "zombies",
+];
+
+/// The events that this number of seeds should have had, but that are not among those `seen`.
+#[must_use]
+pub fn missing_events(seed_count: u64, seen: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
+    NEEDED.iter().copied().filter(|what| seed_count >= SEEDS_MIN && !seen.contains_key(what)).collect()
+}
