@@ -1,11 +1,14 @@
-//! Tests the simulation itself: every planted bug must be caught.
+//! Tests the simulation itself: each planted bug must have a seed that fails with it and passes without it.
 
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use ottla_cluster::planted as cluster;
 use ottla_storage::planted as storage;
 
 use self::Planted::{Cluster, Storage};
+use crate::parallel::for_each_seed;
 use crate::workloads::Workloads;
 use crate::world::{Report, run};
 
@@ -22,83 +25,92 @@ enum Planted {
 /// Whether a seed with these workloads can show a bug.
 type Shows = fn(Workloads) -> bool;
 
-const ALL: &[(Shows, &[Planted])] = &[
+/// Each bug has the seed that caught it last, which is tried first. A change of the simulated code may give a seed other events; then
+/// the run searches, and prints the seed to put here.
+const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (
         |_| true,
         &[
-            Storage(storage::Bug::AckBeforeSync),
-            Storage(storage::Bug::RecoveryCuts),
-            Storage(storage::Bug::ProducersForgotten),
-            Storage(storage::Bug::EarlierBatchesForgotten),
-            Storage(storage::Bug::SyncCoversCut),
-            Storage(storage::Bug::JournalLeavesGap),
-            Storage(storage::Bug::ReplayIgnoresVoid),
-            Storage(storage::Bug::JournalDroppedEarly),
-            Storage(storage::Bug::AckBeforeJournalSync),
-            Cluster(cluster::Bug::TruncateToHighWatermark),
-            Cluster(cluster::Bug::WatermarkOnLeaderChange),
-            Cluster(cluster::Bug::JoinsBehind),
-            Cluster(cluster::Bug::ReportBeforeMatch),
-            Cluster(cluster::Bug::CommittedIsrOnly),
-            Cluster(cluster::Bug::StaleIsrEpoch),
-            Cluster(cluster::Bug::WipedReplicaElected),
-            Cluster(cluster::Bug::ForgetfulReplicaEligible),
-            Cluster(cluster::Bug::UncleanElection),
-            Cluster(cluster::Bug::AcknowledgedEarly),
-            Cluster(cluster::Bug::AnsweredUncommitted),
-            Cluster(cluster::Bug::ChecksumsIgnored),
-            Cluster(cluster::Bug::DamageKept),
-            Cluster(cluster::Bug::CancelDropsEligible),
+            (Storage(storage::Bug::AckBeforeSync), 0),
+            (Storage(storage::Bug::RecoveryCuts), 0),
+            (Storage(storage::Bug::ProducersForgotten), 0),
+            (Storage(storage::Bug::EarlierBatchesForgotten), 0),
+            (Storage(storage::Bug::SyncCoversCut), 0),
+            (Storage(storage::Bug::JournalLeavesGap), 0),
+            (Storage(storage::Bug::ReplayIgnoresVoid), 0),
+            (Storage(storage::Bug::JournalDroppedEarly), 0),
+            (Storage(storage::Bug::AckBeforeJournalSync), 0),
+            (Cluster(cluster::Bug::TruncateToHighWatermark), 0),
+            (Cluster(cluster::Bug::WatermarkOnLeaderChange), 0),
+            (Cluster(cluster::Bug::JoinsBehind), 0),
+            (Cluster(cluster::Bug::ReportBeforeMatch), 0),
+            (Cluster(cluster::Bug::CommittedIsrOnly), 0),
+            (Cluster(cluster::Bug::StaleIsrEpoch), 0),
+            (Cluster(cluster::Bug::WipedReplicaElected), 0),
+            (Cluster(cluster::Bug::ForgetfulReplicaEligible), 0),
+            (Cluster(cluster::Bug::UncleanElection), 0),
+            (Cluster(cluster::Bug::AcknowledgedEarly), 0),
+            (Cluster(cluster::Bug::AnsweredUncommitted), 0),
+            (Cluster(cluster::Bug::ChecksumsIgnored), 0),
+            (Cluster(cluster::Bug::DamageKept), 0),
+            (Cluster(cluster::Bug::CancelDropsEligible), 0),
         ],
     ),
     (
         |it| it.deletion,
-        &[Storage(storage::Bug::DeletedProducersUnknown), Cluster(cluster::Bug::DeletedHereOnly)],
+        &[(Storage(storage::Bug::DeletedProducersUnknown), 0), (Cluster(cluster::Bug::DeletedHereOnly), 0)],
     ),
-    (|it| it.classic_group, &[Storage(storage::Bug::CleanerForgets)]),
+    (|it| it.classic_group, &[(Storage(storage::Bug::CleanerForgets), 0)]),
     (
         |it| it.transactions,
         &[
-            Storage(storage::Bug::StableIgnoresOpen),
-            Storage(storage::Bug::StablePassesMarker),
-            Storage(storage::Bug::AbortForgotten),
-            Cluster(cluster::Bug::TransactionsUnsynced),
-            Cluster(cluster::Bug::GuardIgnoresMarker),
-            Cluster(cluster::Bug::MarkersBeforePrepare),
-            Cluster(cluster::Bug::PrepareNotResumed),
-            Cluster(cluster::Bug::FailedMarkerIgnored),
-            Cluster(cluster::Bug::TimeoutNeverAborts),
-            Cluster(cluster::Bug::EpochNotRaised),
-            Cluster(cluster::Bug::AbortedOffsetsKept),
-            Cluster(cluster::Bug::OngoingForgotten),
+            (Storage(storage::Bug::StableIgnoresOpen), 0),
+            (Storage(storage::Bug::StablePassesMarker), 0),
+            (Storage(storage::Bug::AbortForgotten), 0),
+            (Cluster(cluster::Bug::TransactionsUnsynced), 0),
+            (Cluster(cluster::Bug::GuardIgnoresMarker), 0),
+            (Cluster(cluster::Bug::MarkersBeforePrepare), 0),
+            (Cluster(cluster::Bug::PrepareNotResumed), 0),
+            (Cluster(cluster::Bug::FailedMarkerIgnored), 0),
+            (Cluster(cluster::Bug::TimeoutNeverAborts), 0),
+            (Cluster(cluster::Bug::EpochNotRaised), 0),
+            (Cluster(cluster::Bug::AbortedOffsetsKept), 0),
+            (Cluster(cluster::Bug::OngoingForgotten), 0),
         ],
     ),
-    (|it| it.consumer_group, &[Cluster(cluster::Bug::AssignedBeforeRevoked)]),
+    (|it| it.consumer_group, &[(Cluster(cluster::Bug::AssignedBeforeRevoked), 0)]),
     (
         |it| it.share_group,
-        &[Cluster(cluster::Bug::AcknowledgementsForgotten), Cluster(cluster::Bug::ShareLeaderNotFenced)],
+        &[
+            (Cluster(cluster::Bug::AcknowledgementsForgotten), 0),
+            (Cluster(cluster::Bug::ShareLeaderNotFenced), 0),
+        ],
     ),
     (
         |it| it.copy,
-        &[Storage(storage::Bug::CopiedProducersKept), Cluster(cluster::Bug::RepeatedCopyAnsweredEarly)],
+        &[
+            (Storage(storage::Bug::CopiedProducersKept), 0),
+            (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 0),
+        ],
     ),
-    (|it| it.moves, &[Storage(storage::Bug::MovedUnsynced)]),
+    (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 0)]),
     (
         |it| it.tiering,
         &[
-            Cluster(cluster::Bug::RemovedBeforeUpload),
-            Cluster(cluster::Bug::RemovedUnconfirmed),
-            Cluster(cluster::Bug::FailedUploadCommitted),
-            Cluster(cluster::Bug::UploadNotFenced),
-            Cluster(cluster::Bug::SweepTakesPending),
+            (Cluster(cluster::Bug::RemovedBeforeUpload), 0),
+            (Cluster(cluster::Bug::RemovedUnconfirmed), 0),
+            (Cluster(cluster::Bug::FailedUploadCommitted), 0),
+            (Cluster(cluster::Bug::UploadNotFenced), 0),
+            (Cluster(cluster::Bug::SweepTakesPending), 0),
         ],
     ),
-    (|it| it.tiering && !it.deletion, &[Cluster(cluster::Bug::BucketIgnored)]),
-    (|it| it.tiering && it.transactions, &[Cluster(cluster::Bug::CrossingAbortsForgotten)]),
+    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 0)]),
+    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 0)]),
+    (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
 ];
 
-fn all() -> impl Iterator<Item = (Shows, Planted)> {
-    ALL.iter().flat_map(|(shows, bugs)| bugs.iter().map(|bug| (*shows, *bug)))
+fn all() -> impl Iterator<Item = (Shows, Planted, u64)> {
+    ALL.iter().flat_map(|(shows, bugs)| bugs.iter().map(|(bug, seed)| (*shows, *bug, *seed)))
 }
 
 impl Planted {
@@ -122,32 +134,48 @@ impl Planted {
 /// Plants the bug with this name; false if there is none.
 #[must_use]
 pub fn plant(name: &str) -> bool {
-    all().find(|(_, bug)| bug.name() == name).map(|(_, bug)| bug.plant()).is_some()
+    all().find(|(_, bug, _)| bug.name() == name).map(|(_, bug, _)| bug.plant()).is_some()
 }
 
 /// Plants one bug after the other; returns true if all were caught. Passes a line for each to `say`.
-pub fn catch_all(mut say: impl FnMut(&str)) -> bool {
+pub fn catch_all(jobs: usize, mut say: impl FnMut(&str)) -> bool {
     let mut caught = 0;
-    for (shows, bug) in all() {
-        bug.plant();
+    for (shows, bug, known_seed) in all() {
         let started = Instant::now();
-        let seeds = (0..SEEDS).filter(|seed| shows(Workloads::of(*seed)));
-        let found = seeds.map(|seed| run(seed, false)).find(|report| !report.violations.is_empty());
-        let wall_s = started.elapsed().as_secs_f64();
-        match found {
-            Some(Report { seed, simulated_us, violations, .. }) => {
-                caught += 1;
-                let (simulated_s, name) = (simulated_us as f64 / 1e6, bug.name());
-                let first = violations.first().map_or("", String::as_str);
-                say(&format!(
-                    "bug={name} caught seed={seed} simulated_s={simulated_s:.1} wall_s={wall_s:.1}: {first}"
-                ));
+        bug.plant();
+        let failed = failure(known_seed).or_else(|| first_failure(shows, jobs));
+        storage::plant(None);
+        cluster::plant(None);
+        let verdict = match failed.map(|with| (failure(with.seed), with)) {
+            None => format!("NOT CAUGHT by a seed below {SEEDS}"),
+            Some((Some(Report { seed, violations, .. }), _)) => {
+                format!("NOT SHOWN: seed={seed} also fails without it: {}", violations[0])
             }
-            None => say(&format!("bug={} not caught within {wall_s:.1} s", bug.name())),
-        }
+            Some((None, Report { seed, violations, .. })) => {
+                caught += 1;
+                let hint = if seed == known_seed { "" } else { " (new: put it in bugs.rs)" };
+                format!("seed={seed}{hint} passes without it and fails with it: {:.200}", violations[0])
+            }
+        };
+        say(&format!("bug={} wall_s={:.1} {verdict}", bug.name(), started.elapsed().as_secs_f64()));
     }
-    storage::plant(None);
-    cluster::plant(None);
     say(&format!("caught {caught} of {}", all().count()));
     caught == all().count()
+}
+
+fn failure(seed: u64) -> Option<Report> {
+    Some(run(seed, false)).filter(|report| !report.violations.is_empty())
+}
+
+/// The report of the lowest seed that fails.
+fn first_failure(shows: Shows, jobs: usize) -> Option<Report> {
+    let lowest = AtomicU64::new(SEEDS);
+    for_each_seed((0..SEEDS).filter(|seed| shows(Workloads::of(*seed))), jobs, |seed| {
+        if failure(seed).is_none() {
+            return ControlFlow::Continue(());
+        }
+        lowest.fetch_min(seed, Ordering::Relaxed);
+        ControlFlow::Break(())
+    });
+    Some(lowest.into_inner()).filter(|seed| *seed < SEEDS).and_then(failure)
 }

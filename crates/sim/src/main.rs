@@ -26,7 +26,7 @@ struct Arguments {
     /// Number of seeds to run in parallel, by default one on each core.
     #[arg(long, default_value_t = std::thread::available_parallelism().map_or(1, usize::from))]
     jobs: usize,
-    /// Plant one bug at a time instead, and check that it is caught.
+    /// Plant one bug at a time instead, and show a seed that fails with it and passes without it.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
     bugs: bool,
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     }));
     #[cfg(feature = "planted-bugs")]
     if arguments.bugs {
-        let all = ottla_sim::catch_all(|line| println!("{line}"));
+        let all = ottla_sim::catch_all(arguments.jobs, |line| println!("{line}"));
         return if all { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     #[cfg(feature = "planted-bugs")]
