@@ -1,11 +1,12 @@
 //! Development tasks: `cargo xtask gen` and `cargo xtask api`, each also with `--check`; `cargo xtask api --release`
-//! when the crates are published; `cargo xtask tidy`.
+//! after a release, and `cargo xtask version VERSION` to begin the next; `cargo xtask tidy`.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 
 mod api;
 mod r#gen;
 mod semver;
 mod tidy;
+mod version;
 
 use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
@@ -20,8 +21,9 @@ fn main() -> Result<()> {
         ["api"] => api::run(&root, true),
         ["api", "--check"] => api::run(&root, false),
         ["api", "--release"] => api::release(&root),
+        ["version", new] => version::set(&root, new),
         ["tidy"] => tidy::run(),
-        _ => bail!("usage: cargo xtask gen [--check] | api [--check | --release] | tidy"),
+        _ => bail!("usage: cargo xtask gen [--check] | api [--check | --release] | version VERSION | tidy"),
     }
 }
 

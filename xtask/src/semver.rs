@@ -8,12 +8,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use crate::version;
+
 /// Compares the listing with that of the last release.
 pub fn check(root: &Path, name: &str, page: &str) -> Result<()> {
     let path = released(root, name);
     let known = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let (released, known) = known.split_once('\n').context("the first line is a version")?;
-    let version = version(root)?;
+    let version = version::current(root)?;
     let broken = broken(known, page);
     if broken.is_empty() || series(released) != series(&version) {
         return Ok(());
@@ -26,22 +28,16 @@ pub fn check(root: &Path, name: &str, page: &str) -> Result<()> {
 
 /// Stores the listing as that of a release.
 pub fn release(root: &Path, name: &str, page: &str) -> Result<()> {
-    Ok(fs::write(released(root, name), format!("{}\n{page}", version(root)?))?)
+    Ok(fs::write(released(root, name), format!("{}\n{page}", version::current(root)?))?)
 }
 
 fn released(root: &Path, name: &str) -> PathBuf {
     root.join("crates").join(name).join("released-api.txt")
 }
 
-fn version(root: &Path) -> Result<String> {
-    let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
-    let line = manifest.lines().find_map(|line| line.strip_prefix("version = \""));
-    Ok(line.context("the workspace has a version")?.trim_end_matches('"').to_owned())
-}
-
 /// The part of a version that must change for a breaking change: 1.2.3 and 1.4.0 are compatible, and so are 0.2.1 and
 /// 0.2.2.
-fn series(version: &str) -> Vec<&str> {
+pub fn series(version: &str) -> Vec<&str> {
     let parts: Vec<&str> = version.split('.').collect();
     let count = 1 + parts.iter().take_while(|part| **part == "0").count();
     parts.into_iter().take(count).collect()

@@ -1,4 +1,4 @@
-//! Writes `crates/protocol/src/generated` and `docs/protocol` from `protocol-spec`.
+//! Writes `crates/protocol/src/generated` and `docs/protocol` from `protocol-spec`, and the copies of the workspace's version.
 
 /// Adds formatted text to a string.
 macro_rules! text {
@@ -54,6 +54,7 @@ pub fn run(root: &Path, mode: Mode) -> Result<()> {
     for (path, text) in docs::files(&spec) {
         files.insert(root.join("docs/protocol").join(path), text);
     }
+    files.extend(crate::version::copies(root)?);
     let owned = [root.join("crates/protocol/src/generated"), root.join("docs/protocol")];
     let mut stale: BTreeSet<PathBuf> = BTreeSet::new();
     for directory in &owned {
@@ -79,7 +80,7 @@ pub fn run(root: &Path, mode: Mode) -> Result<()> {
     }
     different.extend(stale);
     for path in &different {
-        println!("differs from protocol-spec: {}", path.strip_prefix(root).unwrap_or(path).display());
+        println!("out of date: {}", path.strip_prefix(root).unwrap_or(path).display());
     }
     ensure!(different.is_empty(), "run `cargo xtask gen`");
     Ok(())
