@@ -1,0 +1,51 @@
+# Every step is a command that also runs on a developer's machine; CONTRIBUTING.md describes them.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        # Each change must pass .ci/run. All tiers run for a release's tag, once a week, and on request.
+        command: >-
+          ${{ fromJSON((github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+          && '["make check", "make test-all"]' || '[".ci/run"]') }}
+    env:
+      CARGO_INCREMENTAL: "0"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The rolling upgrade builds the last release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Make room for the builds
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - name: Install the oldest supported Rust
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
+          rustup default "$version"
+      # The tiers fetch their tools with micromamba and apt. GitHub sets CI=true, which lets them start Docker.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: ${{ matrix.command }}
