@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::version;
 
@@ -16,6 +16,12 @@ pub fn check(root: &Path, name: &str, page: &str) -> Result<()> {
     let known = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let (released, known) = known.split_once('\n').context("the first line is a version")?;
     let version = version::current(root)?;
+    let changelog = fs::read_to_string(root.join("CHANGELOG.md")).context("CHANGELOG.md")?;
+    ensure!(
+        is_last_release(released, &version, &changelog),
+        "{} is that of {released}, which is not the last release in CHANGELOG.md: run `cargo xtask api --release` at that release's commit",
+        path.display()
+    );
     let broken = broken(known, page);
     if broken.is_empty() || series(released) != series(&version) {
         return Ok(());
@@ -33,6 +39,12 @@ pub fn release(root: &Path, name: &str, page: &str) -> Result<()> {
 
 fn released(root: &Path, name: &str) -> PathBuf {
     root.join("crates").join(name).join("released-api.txt")
+}
+
+/// Whether `released` is the current version or the one before it. An older listing would not protect what was added since.
+fn is_last_release(released: &str, current: &str, changelog: &str) -> bool {
+    let mut versions = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    released == current || versions.find(|version| *version != current) == Some(released)
 }
 
 /// The part of a version that must change for a breaking change: 1.2.3 and 1.4.0 are compatible, and so are 0.2.1 and
@@ -122,6 +134,15 @@ mod tests {
         assert_eq!(broken_by("    All\n", "    All\n    None\n"), ["new: enum Acks: None"]);
         assert_eq!(broken_by("struct B", ""), ["gone: struct B"]);
         assert_eq!(broken_by("enum", "#[non_exhaustive] enum"), ["non_exhaustive: enum Acks"]);
+    }
+
+    #[test]
+    fn a_listing_that_has_missed_a_release_is_noticed() {
+        let changelog = "# Changelog\n## 0.1.1\n## 0.1.0\n";
+        assert!(is_last_release("0.1.0", "0.1.1", changelog));
+        assert!(is_last_release("0.1.1", "0.1.1", changelog));
+        assert!(is_last_release("0.1.1", "0.1.2", changelog));
+        assert!(!is_last_release("0.1.0", "0.1.2", changelog));
     }
 
     #[test]
