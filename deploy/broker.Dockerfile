@@ -11,6 +11,7 @@ COPY --chown=65532:65532 data /bitnami
 COPY --chown=65532:65532 data /bitnami/kafka
 COPY --chown=65532:65532 data /bitnami/kafka/data
 COPY --chown=65532:65532 data /kafka
+COPY notices /usr/share/doc/ottla
 COPY ottla-broker /ottla-broker
 USER 65532:65532
 # A mounted server.properties overrides OTTLA_DEFAULT_*, but not the addresses for HTTP: the health check does not read that

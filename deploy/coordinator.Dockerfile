@@ -1,6 +1,7 @@
 # An image with only the coordinator: `make images` builds the static binary and puts it beside this file.
 FROM scratch
 COPY --chown=65532:65532 data /var/lib/ottla
+COPY notices /usr/share/doc/ottla
 COPY ottla-coordinator /ottla-coordinator
 USER 65532:65532
 # A mounted server.properties overrides OTTLA_DEFAULT_*, but not the addresses for HTTP: the health check does not read that

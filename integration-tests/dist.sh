@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tarball and the .deb of `make dist` outside of the checkout, and writes and reads records. The .deb goes into an overlay of
 # this machine's root, with its own processes and network, so only the tools for that are installed on the machine. That needs root:
-# without it, the .deb is skipped, except with CI=true.
+# without it, the .deb is skipped, except with CI=true. It also checks the packages' version, commit, notices and links.
 set -euo pipefail
 shopt -s inherit_errexit
 programs=(ottla-broker ottla-coordinator ottla)
@@ -36,6 +36,60 @@ has_manuals() {
     done
 }
 
+# has_notices DIRECTORY: looks for one text of each kind: of a crate, of bundled C code, and of the toolchain's libraries.
+has_notices() {
+    local text
+    grep -q 'Apache License' "$1/LICENSE" || fail "$1 lacks Ottla's licence"
+    for text in 'Copyright.*Tokio Contributors' ': aws-lc/LICENSE' 'For Zstandard software' 'notices for The Rust Standard Library' \
+        'GNU LESSER GENERAL PUBLIC LICENSE' 'GCC RUNTIME LIBRARY EXCEPTION'; do
+        grep -q "$text" "$1/THIRD-PARTY-NOTICES.txt" || fail "the notices in $1 lack '$text'"
+    done
+}
+
+# has_no_dead_links PATH...: checks the relative links of these pages, with their anchors.
+has_no_dead_links() {
+    local report
+    # lychee takes the NAME://host:port in the description of listeners for a link.
+    report=$("$lychee" --offline --include-fragments --no-ignore --no-progress --exclude /host:port -- "$@" 2>&1) || fail "dead links: $report"
+}
+
+# has_documents DIRECTORY
+has_documents() {
+    has_notices "$1"
+    [[ -s $1/README.md && -s $1/SECURITY.md && -s $1/docs/install.md ]] || fail "$1 lacks the manual"
+    grep -qxF "## $version" "$1/CHANGELOG.md" || fail "the changelog in $1 has no section for $version"
+    has_no_dead_links "$1/**/*.md"
+}
+
+wheel_contents() {
+    python3 -m zipfile --extract ottla-*.whl wheel
+    has_notices wheel/*.dist-info/licenses
+    # The metadata end with the wheel's README. Python spells a pre-release in its own way.
+    cp wheel/*.dist-info/METADATA wheel/README.md
+    grep -qxE "Version: ${version/-*/.+}" wheel/README.md || fail "the wheel's version is not $version"
+    has_no_dead_links wheel/README.md
+}
+
+deb_contents() {
+    [[ $(dpkg-deb --field ./*.deb Version) == "${version/-/\~}" ]] || fail "the .deb's version is not $version"
+    dpkg-deb --extract ./*.deb unpacked
+    has_documents unpacked/usr/share/doc/ottla
+}
+
+# names_release PROGRAM: the running program has the version and the commit in its log and in its metrics.
+names_release() {
+    local line commit address metrics
+    line=$(grep "$1 starts" broker.log | tr -d '"')
+    [[ $line =~ version="$version"\ commit=(([0-9a-f]{7,})[^ ]*) ]] || fail "$1 does not log $version and a commit: $line"
+    commit=${BASH_REMATCH[1]}
+    [[ -z $built_commit || $built_commit == "${BASH_REMATCH[2]}"* ]] || fail "$1 is built from $commit, not from $built_commit"
+    address=$(grep -oP 'http on \K\S+' broker.log | tail -n 1)
+    metrics=$(no_proxy=127.0.0.1 python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=30).read().decode())' "$address/metrics")
+    [[ $metrics == *"ottla_build_info{version=\"$version\",commit=\"$commit\"} 1"* ]] || fail "the metrics of $1 lack $version and $commit"
+}
+
+free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+
 # start COMMAND...
 start() {
     "$@" >>broker.log 2>&1 &
@@ -45,7 +99,7 @@ start() {
 
 stop() {
     kill "$pid"
-    wait "$pid" || fail "the broker did not stop cleanly"
+    wait "$pid" || fail "the node did not stop cleanly"
     pid=
 }
 
@@ -60,13 +114,25 @@ appends() {
 tarball() {
     local program port
     mkdir prefix
-    tar --extract --file ottla-*.tar.gz --strip-components 1 --no-overwrite-dir --keep-directory-symlink --directory prefix
+    tar --extract --file "ottla-$version"-*.tar.gz --strip-components 1 --no-overwrite-dir --keep-directory-symlink --directory prefix
     has_manuals prefix site-functions
-    port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+    has_documents prefix/share/doc/ottla
+    for program in "${programs[@]}"; do
+        [[ $("prefix/bin/$program" --version) == "$program $version" ]] || fail "the version of $program is not $version"
+    done
+    port=$(free_port)
     local -x PATH=$PWD/prefix/bin:$PATH OTTLA_BOOTSTRAP=127.0.0.1:$port OTTLA_CONFIG=/dev/null
     start ottla-broker --override "listeners=PLAINTEXT://127.0.0.1:$port" --override ottla.http.listener=127.0.0.1:0
     ottla topic create kept >/dev/null
     appends one "one"
+    names_release ottla-broker
+    stop
+
+    local -x KAFKA_OTTLA_HTTP_LISTENER=127.0.0.1:$port
+    ottla-coordinator --override "listeners=CONTROLLER://127.0.0.1:$(free_port)" --override log.dirs=quorum >>broker.log 2>&1 &
+    pid=$!
+    timeout 30 sh -c 'until ottla-coordinator health; do sleep 0.1; done' &>/dev/null || fail "the coordinator does not become ready"
+    names_release ottla-coordinator
     stop
     echo "the tarball works"
 }
@@ -185,12 +251,19 @@ script=$(realpath "$0")
 cd "$(dirname "$script")/.."
 source scripts/packages
 [[ -f dist/SHA256SUMS ]] || fail "no packages: run make dist"
+version=$(scripts/version)
+lychee=$(scripts/conda-tool lychee 0.23)
+# Programs that were built beforehand may be of any commit, unless OTTLA_COMMIT names it.
+built_commit=${OTTLA_COMMIT:-}
+if [[ -z $built_commit && -z ${OTTLA_STATIC:-} ]]; then built_commit=$(git rev-parse HEAD); fi
 work=$(mktemp -d "${TMPDIR:-/tmp}/ottla-dist-test.XXXXXX")
 trap leave EXIT
 cp dist/* "$work"
 cd "$work"
 sha256sum --check --strict --quiet SHA256SUMS
 for file in ottla*; do grep -qF "  $file" SHA256SUMS || fail "no checksum of $file"; done
+wheel_contents
+if command -v dpkg >/dev/null; then deb_contents; fi
 tarball
 
 namespaces=(unshare --mount --net --pid --fork --kill-child)
