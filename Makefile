@@ -136,7 +136,7 @@ fix: tools ## format, and apply the fixes that lints suggest
 	scripts/check-python --fix
 	scripts/check-javascript --fix
 
-gen: tools ## write generated code and reference from protocol-spec, the listings of the crates' public API, docs/configuration.md, docs/metrics.md and deploy/kubernetes
+gen: tools ## write generated code and reference from protocol-spec, the copies of the version, the listings of the crates' public API, docs/configuration.md, docs/metrics.md and deploy/kubernetes
 	cargo xtask gen
 	cargo xtask api
 	page=$$(cargo run --locked --quiet -p ottla-broker -- print-config-docs); printf '%s\n' "$$page" > docs/configuration.md

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tarball and the .deb of `make dist` outside of the checkout, and writes and reads records. The .deb goes into an overlay of
-# this machine's root, with its own processes and network, so only the tools for that are installed on the machine. That needs root:
-# without it, the .deb is skipped, except with CI=true. It also checks the packages' version, commit, notices and links.
+# this machine's root, with its own processes and network, so only the tools for that are installed on the machine. That needs root.
+# It also checks the packages' version, commit, notices and links.
 set -euo pipefail
 shopt -s inherit_errexit
 programs=(ottla-broker ottla-coordinator ottla)
@@ -272,8 +272,6 @@ if command -v dpkg >/dev/null && may_be_root && "${as_root[@]}" "${namespaces[@]
     PATH=$PATH:/usr/sbin command -v ip >/dev/null || install_packages "ip" iproute2
     PATH=$PATH:/usr/sbin command -v adduser >/dev/null || install_packages "adduser" adduser
     "${as_root[@]}" env PATH="$PATH:/usr/sbin:/sbin" "${namespaces[@]}" "$script" overlay
-elif [[ ${CI:-} == true ]]; then
-    fail "the test of the .deb needs dpkg, and root with the right to create namespaces"
 else
-    echo "left out: the test of the .deb, which needs dpkg, and root with the right to create namespaces"
+    fail "the test of the .deb needs dpkg, and root with the right to create namespaces"
 fi

@@ -9,9 +9,8 @@ mod schemas;
 mod tiers;
 mod transactions;
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ottla_client_sdk::Client;
@@ -20,9 +19,9 @@ use ottla_integration_tests::cli::{
     TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, run, run_with, said, said_with,
     spawn, text,
 };
-use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
-use ottla_test_support::{InTime as _, TimedOut};
-use rustix::process::{Pid, Signal, kill_process};
+use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
+use ottla_test_support::InTime as _;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 #[test]

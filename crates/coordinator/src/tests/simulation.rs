@@ -18,6 +18,7 @@ use ottla_protocol::generated::incremental_alter_configs::{
 };
 use ottla_protocol::generated::records::ConfigRecord;
 use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
+use ottla_test_support::by_tier;
 use tokio::task::{LocalSet, spawn_local};
 
 use super::crashes::SURVIVALS;
@@ -218,8 +219,9 @@ fn simulate<T>(what: impl Future<Output = T>) -> T {
     LocalSet::new().block_on(&runtime, what)
 }
 
-/// Runs some of the seeds: the test runner uses several processors, and has a timeout for each test.
+/// Runs a part of the seeds, so that several processors share them. Outside the deep tier, only the first two of each part run.
 fn live_through_all(seeds: Range<u64>) {
+    let seeds = by_tier(seeds.start..seeds.start + 2, seeds);
     let (mut acknowledged, mut terms) = (0, 0);
     for seed in seeds.clone() {
         println!("seed {seed}");

@@ -11,12 +11,11 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{FaultyFiles, Operation, Survival};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
+use ottla_test_support::by_tier;
 
 use crate::committed;
 use crate::compaction_run::{Driver, Model, START_MS, clean, config, dir, from_checkpoints, open, options};
 
-const SEEDS: u64 = 22;
-const IMAGES_MIN: usize = 2_000;
 const IMAGES_PER_MOMENT: [(Survival, u64); 5] = [
     (Survival::All, 2),
     (Survival::SyncedOnly, 1),
@@ -130,7 +129,7 @@ impl Counts {
 #[test]
 fn a_power_loss_in_a_cleaning_loses_nothing() {
     let mut counts = Counts::default();
-    for seed in 0..SEEDS {
+    for seed in 0..by_tier(4, 22) {
         let config = LogConfig { segment_bytes: 1_200, ..config() };
         let mut driver = Driver::new(seed, config, 1 << 20);
         for _ in 0..2 {
@@ -153,13 +152,13 @@ fn a_power_loss_in_a_cleaning_loses_nothing() {
     writeln!(told, "by what they hold: {by_kind:?}").unwrap();
     writeln!(told, "by what survived: {by_survival:?}").unwrap();
     writeln!(told, "by the operation that was next: {by_operation:?}").unwrap();
-    assert!(seen.len() >= IMAGES_MIN, "{} images", seen.len());
+    assert!(seen.len() >= by_tier(300, 2_000), "{} images", seen.len());
     for kind in ["decided", "about to be decided", "being written", "no swap"] {
-        assert!(by_kind.get(kind).is_some_and(|&count| count > 100), "{kind}: {by_kind:?}");
+        assert!(by_kind.get(kind).is_some_and(|&count| count > by_tier(10, 100)), "{kind}: {by_kind:?}");
     }
     for operation in ["Write", "Sync", "Rename", "Remove", "SyncDir"] {
         assert!(
-            by_operation.get(operation).is_some_and(|&count| count > 50),
+            by_operation.get(operation).is_some_and(|&count| count > by_tier(5, 50)),
             "{operation}: {by_operation:?}"
         );
     }

@@ -12,17 +12,15 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::faulty::{FaultyFiles, PAGE_BYTES, Survival};
 use ottla_storage::files::{Files, Open};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, OpenFrom};
+use ottla_test_support::by_tier;
 
 use crate::committed;
 use crate::crash_run;
 use crate::crash_run::{Run, batch, dir, from_checkpoints, is_part_of, now_ms, read_log};
 
-const SEEDS: std::ops::Range<u64> = 0..12;
 const STEPS: usize = 70;
-const IMAGES_MIN: usize = 5_000;
 /// What a segment in use goes on with.
 const FILLER: u8 = 0xD6;
-const UNSYNCED_ROLLS_MIN: usize = 2_000;
 const IMAGES_PER_MOMENT: [(Survival, u64); 5] = [
     (Survival::All, 2),
     (Survival::SyncedOnly, 1),
@@ -93,8 +91,9 @@ fn what_is_durable_survives_a_power_loss_at_any_moment() {
     let mut by_survival: BTreeMap<Survival, usize> = BTreeMap::new();
     let mut by_operation: BTreeMap<String, usize> = BTreeMap::new();
     let (mut damaged, mut with_unsynced_rolls, mut with_aborts) = (0, 0, 0);
-    let runs = SEEDS.map(|seed| (seed, Run::new(seed, STEPS)));
-    let rolling = (0..6).map(|seed| (100 + seed, Run::with_unsynced_rolls(seed, STEPS)));
+    let (images_min, unsynced_rolls_min, per_operation_min) = by_tier((1_000, 300, 2), (5_000, 2_000, 20));
+    let runs = (0..by_tier(2, 12)).map(|seed| (seed, Run::new(seed, STEPS)));
+    let rolling = (0..by_tier(1, 6)).map(|seed| (100 + seed, Run::with_unsynced_rolls(seed, STEPS)));
     for (seed, run) in runs.chain(rolling) {
         let history = run.files.history();
         for at in run.first_operation..=history.len() {
@@ -127,12 +126,15 @@ fn what_is_durable_survives_a_power_loss_at_any_moment() {
     writeln!(told, "{with_aborts} with aborted batches").unwrap();
     writeln!(told, "by what survived: {by_survival:?}").unwrap();
     writeln!(told, "by the operation that was next: {by_operation:?}").unwrap();
-    assert!(seen.len() >= IMAGES_MIN, "{} images", seen.len());
-    assert!(with_aborts >= IMAGES_MIN / 2, "{with_aborts} images with aborted batches");
+    assert!(seen.len() >= images_min, "{} images", seen.len());
+    assert!(with_aborts >= images_min / 2, "{with_aborts} images with aborted batches");
     assert!(damaged > 0, "no image had a hole");
-    assert!(with_unsynced_rolls >= UNSYNCED_ROLLS_MIN, "{with_unsynced_rolls} images with unsynced rolls");
+    assert!(with_unsynced_rolls >= unsynced_rolls_min, "{with_unsynced_rolls} images with unsynced rolls");
     for kind in ["Write", "Sync", "Rename", "Remove", "SetLen", "Create", "SyncDir"] {
-        assert!(by_operation.get(kind).is_some_and(|&count| count > 20), "{kind}: {by_operation:?}");
+        assert!(
+            by_operation.get(kind).is_some_and(|&count| count > per_operation_min),
+            "{kind}: {by_operation:?}"
+        );
     }
 }
 

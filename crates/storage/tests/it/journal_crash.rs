@@ -10,6 +10,7 @@ use std::path::Path;
 use ottla_storage::checkpoint::read_whole;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
 use ottla_storage::files::{Files, Open, remove_if_there};
+use ottla_test_support::by_tier;
 
 use crate::compaction_run::{DATA, Random};
 use crate::journal_run::{Expected, LOGS, Life, Process, journal_files};
@@ -101,7 +102,7 @@ fn check_seeds(seeds: Range<u64>) -> BTreeMap<&'static str, usize> {
 
 #[test]
 fn what_is_durable_survives_a_crash_at_any_moment() {
-    let seen = check_seeds(0..4);
+    let seen = check_seeds(0..by_tier(1, 4));
     // `cargo test` keeps what `println!` says to itself where a test passes.
     writeln!(io::stderr(), "{seen:?}").unwrap();
     let needed = [

@@ -9,11 +9,11 @@ use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{FaultyFiles, Operation, Survival};
 use ottla_storage::log::{Log, LogConfig, OpenFrom};
 use ottla_storage::meta::PartitionMetadata;
+use ottla_test_support::by_tier;
 
 use crate::committed;
 use crate::crash_run::{DATA, Run, batch, dir, is_part_of, now_ms, read_log, reopen};
 
-const SEEDS: std::ops::Range<u64> = 0..6;
 const STEPS: usize = 70;
 /// The process is killed behind every cut, and at one of so many other moments.
 const MOMENTS_PER_KILL: usize = 32;
@@ -70,7 +70,7 @@ fn check_second_life(run: &Run, killed_at: usize, first: FirstAction) {
 #[test]
 fn what_a_killed_process_left_survives_a_power_loss_at_the_next_start() {
     let (mut cuts, mut lives) = (0, 0);
-    for seed in SEEDS {
+    for seed in 0..by_tier(1, 6) {
         for (kind, run) in [Run::new(seed, STEPS), Run::with_unsynced_rolls(seed, STEPS)].iter().enumerate() {
             let history = run.files.history();
             for killed_at in run.first_operation + 1..=history.len() {
@@ -89,7 +89,7 @@ fn what_a_killed_process_left_survives_a_power_loss_at_the_next_start() {
         }
     }
     println!("{lives} second lives, {} of them behind a cut", 3 * cuts);
-    assert!(cuts > 20, "{cuts} cuts");
+    assert!(cuts > by_tier(2, 20), "{cuts} cuts");
 }
 
 fn open(files: &FaultyFiles, recovery_point: Offset) -> Log {

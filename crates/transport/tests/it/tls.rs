@@ -1,17 +1,15 @@
 //! TLS between this crate's two ends: what is let through, who is refused and what both are told.
 
 use crate::certificates::{Authority, Issued};
-use crate::support::{TestServer, serve_by, serve_with, until};
+use crate::support::{serve_by, serve_with, until};
 use crate::tls_ends::{ask, connect, echo, pem, trusting};
 use bytes::Bytes;
-use ottla_protocol::generated::ApiKey;
 use ottla_test_support::TimedOut;
-use ottla_transport::client::{Client, ClientError, ClientOptions};
+use ottla_transport::client::ClientError;
 use ottla_transport::limits::TLS_UNREAD_BYTES_MAX;
 use ottla_transport::server::{Body, ConnectionInfo, Reply, ReplyFrame, ServerOptions, Service, Splice};
 use ottla_transport::tls::{
-    ClientAuth, ClientTls, PrincipalRules, Secret, ServerTls, Store, StoreFormat, TlsError, TlsOptions,
-    TlsVersion,
+    ClientAuth, ClientTls, PrincipalRules, Secret, ServerTls, Store, TlsError, TlsOptions, TlsVersion,
 };
 use pkcs8::EncryptedPrivateKeyInfoOwned;
 use pkcs8::der::Encode as _;
@@ -20,7 +18,7 @@ use pkcs8::pkcs5::pbes2::{EncryptionScheme, Kdf, Parameters, Salt, ScryptParams}
 use rustls::HandshakeKind;
 use std::io;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_test_support::by_tier;
+
 use super::notation::{assignment, subscription};
 use super::*;
 use crate::groups::classic::{ClassicGroup, State};
 use crate::groups::record::{Key, read_key};
 use crate::testing::Rng;
 
-const SEEDS: u64 = 2000;
 const STEPS: usize = 120;
 const CLIENTS: usize = 5;
 const PARTITIONS: i32 = 4;
@@ -484,7 +485,8 @@ fn describe_of(shard: &GroupShard) -> ottla_protocol::generated::describe_groups
 fn whatever_clients_do_the_rules_hold() {
     let mut stable_seen = 0;
     let mut histories = BTreeSet::new();
-    for seed in 1..=SEEDS {
+    let seeds = by_tier(200, 2000);
+    for seed in 1..=seeds {
         let mut world = World::new(seed);
         for step in 0..STEPS {
             world.step();
@@ -496,7 +498,7 @@ fn whatever_clients_do_the_rules_hold() {
         stable_seen += world.stable_seen;
         histories.insert(world.history);
     }
-    println!("{SEEDS} seeds, {} different histories, stable after {stable_seen} events", histories.len());
-    assert!(histories.len() as u64 > SEEDS * 9 / 10, "the schedules are too much alike");
-    assert!(stable_seen as u64 > SEEDS * 5, "the schedules hardly ever get anywhere");
+    println!("{seeds} seeds, {} different histories, stable after {stable_seen} events", histories.len());
+    assert!(histories.len() as u64 > seeds * 9 / 10, "the schedules are too much alike");
+    assert!(stable_seen as u64 > seeds * 5, "the schedules hardly ever get anywhere");
 }
