@@ -35,6 +35,8 @@ pub(crate) type BucketAnswer = Result<(Bytes, Vec<String>), StoreError>;
 #[derive(Clone, Debug)]
 pub(crate) struct Landing {
     from: Address,
+    /// Whether its sender had a bucket of its own. A request of an earlier process does not land in that of the next.
+    is_unshared: bool,
     request: BucketRequest,
     /// The process and the number of its call, unless it is told of a failure.
     awaited: Option<(u64, Correlation)>,
@@ -74,8 +76,9 @@ pub(crate) fn send(env: &mut Env, (from, life): (Address, u64), call: Correlatio
     let fails = !env.is_healed && env.random.one_in(outage.map_or(FAILURE_ODDS, |outage| outage.odds));
     let is_slow = !env.is_healed && env.random.one_in(30);
     let takes_us = env.random.between(500, if is_slow { DEADLINE_US / 2 } else { 10_000 });
+    let is_unshared = env.bucket.unshared.as_ref().is_some_and(|(of, _)| *of == from);
     if !fails {
-        let landing = Landing { from, request, awaited: Some((life, call)) };
+        let landing = Landing { from, is_unshared, request, awaited: Some((life, call)) };
         return env.timer(BUCKET, 0, takes_us, Timer::Land(Box::new(landing)));
     }
     env.trace.count("bucket failures");
@@ -86,14 +89,23 @@ pub(crate) fn send(env: &mut Env, (from, life): (Address, u64), call: Correlatio
     if matches!(request, BucketRequest::Write(..) | BucketRequest::Delete(_)) && env.random.one_in(2) {
         let lands_us = if env.random.one_in(2) { takes_us / 2 } else { env.random.below(LATE_US) };
         env.trace.count("failed requests that take effect");
-        env.timer(BUCKET, 0, lands_us, Timer::Land(Box::new(Landing { from, request, awaited: None })));
+        env.timer(
+            BUCKET,
+            0,
+            lands_us,
+            Timer::Land(Box::new(Landing { from, is_unshared, request, awaited: None })),
+        );
     }
 }
 
 /// Lets a request take effect.
-pub(crate) fn land(env: &mut Env, history: &mut History, Landing { from, request, awaited }: Landing) {
+pub(crate) fn land(
+    env: &mut Env,
+    history: &mut History,
+    Landing { from, is_unshared, request, awaited }: Landing,
+) {
     env.trace.tell(|| format!("the bucket serves broker {from}: {}", request.describe()));
-    let store = env.bucket.seen_by(from).clone();
+    let store = if is_unshared { env.bucket.seen_by(from) } else { &env.bucket.shared }.clone();
     let (contents, names) = (|contents| (contents, Vec::new()), |names| (Bytes::new(), names));
     let answer = match &request {
         BucketRequest::Read(name, bytes_max) => at_once(store.read(name, *bytes_max)).map(contents),
