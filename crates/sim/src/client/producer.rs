@@ -27,6 +27,8 @@ pub(crate) struct Producer {
     sent: Vec<Sent>,
     /// The leader epoch of its last request.
     asked: LeaderEpoch,
+    /// The oldest epoch in which that request may be answered.
+    answering: LeaderEpoch,
     /// The leader epoch in which the batch before those of `sent` was acknowledged.
     last_acknowledged_in: Option<LeaderEpoch>,
     served_us: u64,
@@ -50,6 +52,7 @@ impl Producer {
             sequence: 0,
             sent: Vec::new(),
             asked: LeaderEpoch::NONE,
+            answering: LeaderEpoch::NONE,
             last_acknowledged_in: None,
             served_us: 0,
             pace_us,
@@ -115,6 +118,10 @@ impl Workload for Producer {
         rest.map(|sent| self.produce(sent)).collect()
     }
 
+    fn sent(&mut self, history: &mut History) {
+        self.answering = history.oldest_answering(self.tp(), self.asked);
+    }
+
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         let ClientAnswer::Produced(crc, produced) = answer else { return NextAction::look_again(env) };
         let Some(at) = self.sent.iter().position(|sent| sent.crc == crc) else {
@@ -122,9 +129,9 @@ impl Workload for Producer {
         };
         let next = match produced {
             Ok(base) => {
-                self.sent[at].acknowledged_in = Some(self.asked);
+                self.sent[at].acknowledged_in = Some(self.answering);
                 if self.id.is_some() {
-                    history.acknowledge(env, 0, (self.tp, self.asked), base, crc);
+                    history.acknowledge(env, 0, (self.tp, self.answering), base, crc);
                     history.check_acknowledged(env);
                 }
                 self.served_us = env.now_us;
@@ -143,7 +150,7 @@ impl Workload for Producer {
             let epochs =
                 self.sent.iter().filter_map(|sent| sent.acknowledged_in).chain(self.last_acknowledged_in);
             let is_forgotten = self.id.is_some_and(|id| history.may_have_forgotten(self.tp, self.asked, id));
-            if is_forgotten || history.is_overruled(self.tp, epochs.fold(self.asked, Ord::min)) {
+            if is_forgotten || history.is_overruled(self.tp, epochs.fold(self.answering, Ord::min)) {
                 // The leader does not know the batches that were acknowledged to it.
                 self.begin_epoch(env);
             } else {

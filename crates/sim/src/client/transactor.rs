@@ -48,6 +48,8 @@ pub(crate) struct Transactor {
     is_zombies_turn: bool,
     /// The leader epoch of its last request.
     asked: LeaderEpoch,
+    /// The oldest epoch in which that request may be answered.
+    answering: LeaderEpoch,
     served_us: u64,
 }
 
@@ -171,6 +173,7 @@ impl Transactor {
             zombie: None,
             is_zombies_turn: false,
             asked: LeaderEpoch::NONE,
+            answering: LeaderEpoch::NONE,
             served_us: 0,
         }
     }
@@ -227,7 +230,7 @@ impl Transactor {
     /// Whether the leader that it has asked may not know its last batch.
     fn may_be_unknown(&self, history: &History) -> bool {
         let (tp, id) = (self.tp(), self.actor().producer().id);
-        history.is_overruled(tp, self.asked)
+        history.is_overruled(tp, self.answering)
             || history.may_have_lost_last_batch(tp, id)
             || history.may_have_forgotten(tp, self.asked, id)
     }
@@ -344,6 +347,10 @@ impl Workload for Transactor {
         if self.actor().is_writing() && env.random.one_in(2) {
             self.actor_mut().give_up();
         }
+    }
+
+    fn sent(&mut self, history: &mut History) {
+        self.answering = history.oldest_answering(self.tp(), self.asked);
     }
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {

@@ -58,7 +58,6 @@ impl Committed {
             is_transactional: false,
         };
         self.batches = Vec::from_iter((end > Offset(0)).then_some(unknown));
-        self.known_from = end;
         self.sequences.clear();
     }
 

@@ -7,8 +7,8 @@ use ottla_storage::producers::ProducerStates;
 use ottla_tier::{Ending, Manifest, MemoryStore, PartitionPath, at_once};
 
 use super::History;
-use super::forgotten::BUCKET;
 use super::uploaded::text;
+use crate::bucket::BUCKET;
 use crate::env::Env;
 use crate::message::Tp;
 

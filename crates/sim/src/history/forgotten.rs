@@ -6,11 +6,9 @@ use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::History;
+use crate::bucket::BUCKET;
 use crate::client::IN_FLIGHT_MAX;
 use crate::message::{Address, Tp};
-
-/// Stands for the last object in the bucket, which has producers like a replica.
-pub(super) const BUCKET: Address = 0;
 
 impl History {
     /// Called when a replica has lost what it knew of the batches below an offset.

@@ -129,7 +129,7 @@ pub(crate) struct History {
     views: SmallMap<(Address, Tp), ReplicaView>,
     /// The producer state according to each replica's log.
     producer_batches: SmallMap<(Address, Tp), ProducerBatches>,
-    /// The offset below which a replica may not know the batches of producers.
+    /// The offset below which a replica, or the last object in the bucket, may not know the batches of producers.
     forgotten: SmallMap<(Address, Tp), Offset>,
     leaders: BTreeMap<(Tp, LeaderEpoch), Address>,
     acknowledged: Vec<(Tp, LeaderEpoch, Offset, u32)>,
@@ -285,6 +285,10 @@ impl History {
             self.check_reopened(env, broker, tp, &now);
         }
         if before.is_none_or(|before| !before.shows_same(&now)) {
+            if start > Offset(0) && partition.observe(|log, _| log.segment_count()) == Some(0) {
+                // Nothing is left of a moved log. If a full disk has kept its recovery point, the next start takes that for a loss.
+                self.moving.remove(&(broker, tp));
+            }
             self.rotten.retain(|(of, within, base)| (*of, *within) != (broker, tp) || *base < end);
             self.look_closely(env, (broker, tp), partition, before, now);
         }
@@ -307,7 +311,7 @@ impl History {
             self.follow_producers(env, broker, tp, partition, (before, now));
         }
         let is_heard = !self.may_hold_lost(broker, tp);
-        let from = known.high_watermark.max(self.known_from(tp));
+        let from = known.high_watermark.max(self.known_from(tp).min(self.end_of(tp)));
         if before.is_some() && is_heard {
             self.check_watermark(env, broker, tp, known.high_watermark, high_watermark);
         }

@@ -90,6 +90,12 @@ impl History {
         self.unclean_elections.get(&tp).is_some_and(|unclean| epoch < unclean.epoch)
     }
 
+    /// The oldest epoch in which the leader of `asked` may answer a write that is sent now. A write names no epoch, and until that broker
+    /// learns of its election it may go on with an earlier leadership.
+    pub(crate) fn oldest_answering(&self, tp: Tp, asked: LeaderEpoch) -> LeaderEpoch {
+        if self.leaders.contains_key(&(tp, asked)) { asked } else { LeaderEpoch::NONE }
+    }
+
     /// Whether a replica may still have lost records, and take them for committed.
     pub(crate) fn may_hold_lost(&self, broker: Address, tp: Tp) -> bool {
         self.unclean_elections.get(&tp).is_some_and(|unclean| !unclean.matched.contains(&broker))
@@ -175,10 +181,11 @@ impl History {
         let log_start = self.tier(tp).map(|tier| tier.log_start).filter(|start| *start > Offset(0));
         let committed = self.committed.get_or_default(tp);
         let lost = committed.cut_to(start, &found);
-        if log_start.is_some_and(|log_start| committed.end() <= log_start) {
+        if let Some(log_start) = log_start.filter(|log_start| committed.end() <= *log_start) {
             // The leader has nothing of this history. What it has deleted, and so its producers, may be of another.
             env.trace.count("unclean losses down to the log start");
             committed.forget_below(found.first().map_or(start, |first| first.base));
+            committed.known_from = log_start.max(committed.end());
         }
         let (kept, needed) = (committed.end(), committed.transactional_end);
         committed.transactional_end = needed.min(kept);
