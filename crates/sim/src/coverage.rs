@@ -15,6 +15,7 @@ const NEEDED: &[&str] = &[
     "controllers",
     "copied batches",
     "crashes in moves",
+    "crashes on full disks",
     "cut off",
     "duplicates",
     "elections",

@@ -10,6 +10,7 @@ use ottla_protocol::generated::alter_partition_reassignments::{
 };
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{DeviceFault, Survival};
 use ottla_tier::MemoryStore;
 
@@ -187,6 +188,20 @@ impl World {
             broker.disk.crashes_at = Some(at as usize);
             self.env.trace.count("crashes in moves");
             self.crash(victim, true);
+        }
+    }
+
+    /// Often lets retention run on a disk that takes no writes, and then kills the broker. By chance, the three seldom meet.
+    fn crash_on_full_disk(&mut self, victim: Address, directory: &str) {
+        let removes = self.config.workloads.deletion || self.config.workloads.tiering;
+        let is_allowed = removes && self.brokers.values().all(|broker| broker.damaged.is_none());
+        let broker = self.brokers.get_mut(&victim).expect("brokers do not go");
+        let Some(life) = broker.process.as_ref().map(|process| process.life) else { return };
+        let is_full = matches!(broker.disk.files.available_bytes(Path::new(directory)), Ok(0));
+        if is_allowed && is_full && self.env.random.one_in(2) {
+            self.env.trace.count("crashes on full disks");
+            broker.timer(&mut self.env, &mut self.history, life, Timer::Checkpoint);
+            self.crash(victim, false);
         }
     }
 
@@ -514,6 +529,7 @@ impl World {
             TemporaryFault::Slow => self.env.net.delay_us_max = 0,
             TemporaryFault::Lossy => self.env.net.loss_odds = 0,
             TemporaryFault::Disk(broker, below) => {
+                self.crash_on_full_disk(broker, below);
                 self.brokers[&broker].disk.files.set_device_fault(Path::new(below), None);
             }
             TemporaryFault::Coordinator => self.quorum.restart(),
