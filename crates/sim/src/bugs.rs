@@ -35,41 +35,41 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::RecoveryCuts), 0),
             (Storage(storage::Bug::ProducersForgotten), 0),
             (Storage(storage::Bug::EarlierBatchesForgotten), 0),
-            (Storage(storage::Bug::SyncCoversCut), 0),
+            (Storage(storage::Bug::SyncCoversCut), 8),
             (Storage(storage::Bug::JournalLeavesGap), 0),
             (Storage(storage::Bug::ReplayIgnoresVoid), 0),
             (Storage(storage::Bug::JournalDroppedEarly), 0),
             (Storage(storage::Bug::AckBeforeJournalSync), 0),
-            (Cluster(cluster::Bug::TruncateToHighWatermark), 0),
+            (Cluster(cluster::Bug::TruncateToHighWatermark), 10),
             (Cluster(cluster::Bug::WatermarkOnLeaderChange), 0),
             (Cluster(cluster::Bug::JoinsBehind), 0),
             (Cluster(cluster::Bug::ReportBeforeMatch), 0),
-            (Cluster(cluster::Bug::CommittedIsrOnly), 0),
+            (Cluster(cluster::Bug::CommittedIsrOnly), 13),
             (Cluster(cluster::Bug::StaleIsrEpoch), 0),
-            (Cluster(cluster::Bug::WipedReplicaElected), 0),
-            (Cluster(cluster::Bug::ForgetfulReplicaEligible), 0),
+            (Cluster(cluster::Bug::WipedReplicaElected), 11),
+            (Cluster(cluster::Bug::ForgetfulReplicaEligible), 11),
             (Cluster(cluster::Bug::UncleanElection), 0),
             (Cluster(cluster::Bug::AcknowledgedEarly), 0),
-            (Cluster(cluster::Bug::AnsweredUncommitted), 0),
-            (Cluster(cluster::Bug::ChecksumsIgnored), 0),
-            (Cluster(cluster::Bug::DamageKept), 0),
-            (Cluster(cluster::Bug::CancelDropsEligible), 0),
+            (Cluster(cluster::Bug::AnsweredUncommitted), 3),
+            (Cluster(cluster::Bug::ChecksumsIgnored), 25),
+            (Cluster(cluster::Bug::DamageKept), 25),
+            (Cluster(cluster::Bug::CancelDropsEligible), 18),
         ],
     ),
     (
         |it| it.deletion,
-        &[(Storage(storage::Bug::DeletedProducersUnknown), 0), (Cluster(cluster::Bug::DeletedHereOnly), 0)],
+        &[(Storage(storage::Bug::DeletedProducersUnknown), 0), (Cluster(cluster::Bug::DeletedHereOnly), 42)],
     ),
-    (|it| it.classic_group, &[(Storage(storage::Bug::CleanerForgets), 0)]),
+    (|it| it.classic_group, &[(Storage(storage::Bug::CleanerForgets), 6)]),
     (
         |it| it.transactions,
         &[
             (Storage(storage::Bug::StableIgnoresOpen), 0),
             (Storage(storage::Bug::StablePassesMarker), 0),
             (Storage(storage::Bug::AbortForgotten), 0),
-            (Cluster(cluster::Bug::TransactionsUnsynced), 0),
+            (Cluster(cluster::Bug::TransactionsUnsynced), 19),
             (Cluster(cluster::Bug::GuardIgnoresMarker), 0),
-            (Cluster(cluster::Bug::MarkersBeforePrepare), 0),
+            (Cluster(cluster::Bug::MarkersBeforePrepare), 19),
             (Cluster(cluster::Bug::PrepareNotResumed), 0),
             (Cluster(cluster::Bug::FailedMarkerIgnored), 0),
             (Cluster(cluster::Bug::TimeoutNeverAborts), 0),
@@ -78,22 +78,22 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::OngoingForgotten), 0),
         ],
     ),
-    (|it| it.consumer_group, &[(Cluster(cluster::Bug::AssignedBeforeRevoked), 0)]),
+    (|it| it.consumer_group, &[(Cluster(cluster::Bug::AssignedBeforeRevoked), 4)]),
     (
         |it| it.share_group,
         &[
-            (Cluster(cluster::Bug::AcknowledgementsForgotten), 0),
-            (Cluster(cluster::Bug::ShareLeaderNotFenced), 0),
+            (Cluster(cluster::Bug::AcknowledgementsForgotten), 9),
+            (Cluster(cluster::Bug::ShareLeaderNotFenced), 9),
         ],
     ),
     (
         |it| it.copy,
         &[
-            (Storage(storage::Bug::CopiedProducersKept), 0),
-            (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 0),
+            (Storage(storage::Bug::CopiedProducersKept), 7),
+            (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 11),
         ],
     ),
-    (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 0)]),
+    (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 9)]),
     (
         |it| it.tiering,
         &[
@@ -101,11 +101,11 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::RemovedUnconfirmed), 0),
             (Cluster(cluster::Bug::FailedUploadCommitted), 0),
             (Cluster(cluster::Bug::UploadNotFenced), 0),
-            (Cluster(cluster::Bug::SweepTakesPending), 0),
+            (Cluster(cluster::Bug::SweepTakesPending), 81),
         ],
     ),
-    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 0)]),
-    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 0)]),
+    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 288)]),
+    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 5)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
 ];
 
@@ -154,7 +154,8 @@ pub fn catch_all(jobs: usize, mut say: impl FnMut(&str)) -> bool {
             Some((None, Report { seed, violations, .. })) => {
                 caught += 1;
                 let hint = if seed == known_seed { "" } else { " (new: put it in bugs.rs)" };
-                format!("seed={seed}{hint} passes without it and fails with it: {:.200}", violations[0])
+                let first_line = violations[0].lines().next().unwrap_or_default();
+                format!("seed={seed}{hint} passes without it and fails with it: {first_line:.200}")
             }
         };
         say(&format!("bug={} wall_s={:.1} {verdict}", bug.name(), started.elapsed().as_secs_f64()));
