@@ -18,7 +18,7 @@ TIERS ?= test test-clients test-upgrade test-deep test-crates test-packages test
 SEEDS ?= 2000
 
 .PHONY: help run test test-all test-clients test-upgrade test-deep test-crates test-packages test-deployment test-ecosystem test-fast \
-	test-programs test-simulation test-build programs last-release test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs \
+	test-programs test-simulation test-build programs static last-release test-kubernetes ecosystem check lints fix gen bench fuzz sim sim-bugs \
 	quick tour dist images faults soak cluster cluster-stop cluster-up cluster-down cluster-delete certificates setup tools clean
 
 help: ## list the commands
@@ -80,6 +80,9 @@ test-build: tools
 
 programs: $(if $(OTTLA_BIN),tools,test-build)
 
+static: tools
+	$(TIMED) "static programs" 30 scripts/static
+
 last-release: tools
 	$(TIMED) "last release" 10 scripts/released
 
@@ -92,8 +95,7 @@ test-simulation: tools
 test-fast: test
 ecosystem: test-ecosystem
 test-programs: SEEDS = 100
-test-programs: last-release test-simulation
-	$(TIMED) "static programs" 30 scripts/static
+test-programs: last-release static test-simulation
 
 sim: tools ## simulate 2,000 clusters with faults, 60 s each; SEED=n replays one, ARGS=--verbose prints its events
 	cargo run $(SIMULATION) -- $(if $(SEED),--seed $(SEED)) $(ARGS)
