@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -390,6 +390,14 @@ pub fn free_port() -> u16 {
     let begin = 10_000 + u16::try_from(std::process::id() % 500).expect("below 500") * 40;
     (0..10_000)
         .map(|_| 10_000 + (begin - 10_000 + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000)
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .find(|port| try_bind(*port).is_ok())
         .expect("a free port")
+}
+
+/// Binds without listening. A process that another test is starting may inherit the socket for a moment, and a listening one would keep
+/// the broker from its port.
+fn try_bind(port: u16) -> std::io::Result<()> {
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(SocketAddr::from(([127, 0, 0, 1], port)))
 }

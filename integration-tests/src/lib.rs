@@ -29,7 +29,7 @@ pub mod wire;
 pub use broker::{Broker, BrokerOptions};
 pub use cluster::{Cluster, Node};
 pub use healthy::HealthyClient;
-pub use wait::wait_until;
+pub use wait::{repeat_until, wait_until};
 
 /// Directory for the data of brokers and benchmarks. It is on the disk of the build: a temporary directory may be in
 /// memory, where durability cannot be tested.

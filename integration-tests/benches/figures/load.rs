@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use ottla_integration_tests::batch::Batch;
+use ottla_integration_tests::repeat_until;
 use ottla_integration_tests::wait::let_pass;
-use ottla_integration_tests::wait_until;
 use rdkafka::client::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -76,7 +76,7 @@ pub fn flood_with(
     };
     // The crate's flush looks only every 100 ms.
     let flush = || {
-        wait_until(PATIENCE, "all acknowledgements", || {
+        repeat_until(PATIENCE, "all acknowledgements", || {
             producer.poll(Duration::ZERO);
             (producer.in_flight_count() == 0).then_some(())
         });

@@ -6,7 +6,7 @@ use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::requests::{Topic, fetch_request, produce_request, records};
 use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, Cluster, wait_until};
+use ottla_integration_tests::{Broker, Cluster, repeat_until};
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
 };
@@ -93,7 +93,7 @@ fn quotas(length: Duration, batch: &[u8]) -> [f64; 2] {
 
 /// Repeats a request that returns its bytes and its throttle time. Returns the bytes per second from the first throttle on.
 fn rate_after_burst(length: Duration, mut request: impl FnMut() -> (usize, i32)) -> f64 {
-    wait_until(PATIENCE, "a throttle", || (request().1 > 0).then_some(()));
+    repeat_until(PATIENCE, "a throttle", || (request().1 > 0).then_some(()));
     let (began, mut bytes) = (Instant::now(), 0);
     while began.elapsed() < length {
         bytes += request().0;

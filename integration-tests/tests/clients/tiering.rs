@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::s3::{BUCKET, S3Server, SECRET};
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, Cluster, clients, wait_until, work_directory};
+use ottla_integration_tests::{Broker, Cluster, clients, repeat_until, wait_until, work_directory};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::Producer as _;
 use rdkafka::{Message as _, Offset, TopicPartitionList};
@@ -237,7 +237,7 @@ impl Reader {
         for partition in PARTITIONS {
             let (start, end) = self.consumer.fetch_watermarks(TOPIC, partition, WAIT_MAX).expect("offsets");
             assert_eq!(start, 0, "clients are told the start of the log, not the local one");
-            wait_until(WAIT_MAX, "the end of the log", || {
+            repeat_until(WAIT_MAX, "the end of the log", || {
                 self.poll();
                 let positions = self.consumer.position().expect("positions");
                 let position = positions.find_partition(TOPIC, partition)?.offset().to_raw()?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_client_sdk::partition_of_key;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Cluster, Node, clients, groups, wait_until};
+use ottla_integration_tests::{Cluster, Node, clients, groups, repeat_until, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -71,7 +71,7 @@ impl Reader {
     fn wait_for_progress(&mut self) {
         self.read();
         for (place, before) in self.next.clone() {
-            wait_until(WAIT_MAX, &format!("records in {place:?}"), || {
+            repeat_until(WAIT_MAX, &format!("records in {place:?}"), || {
                 self.read();
                 (self.next[&place] >= before + 50).then_some(())
             });

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::wait_until;
+use ottla_integration_tests::repeat_until;
 use ottla_test_support::TimedOut;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -34,7 +34,7 @@ impl Member {
     pub fn resume(bootstrap: &str, topic: &str, committed: BTreeMap<i32, i64>) -> Member {
         let member = Member::join_with(bootstrap, topic, ("group.protocol", "consumer"));
         let mut first = BTreeMap::new();
-        wait_until(WAIT, "a record of each partition", || {
+        repeat_until(WAIT, "a record of each partition", || {
             while let Some(Ok(message)) = member.consumer.poll(Duration::ZERO) {
                 first.entry(message.partition()).or_insert(message.offset());
             }

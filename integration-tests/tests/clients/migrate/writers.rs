@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_client_sdk::{Client, Record, Transaction, TransactionalProducer};
 use ottla_integration_tests::cli::ClusterAddress;
-use ottla_integration_tests::wait_until;
+use ottla_integration_tests::{repeat_until, wait_until};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tokio::runtime::{Builder, Runtime};
 
@@ -92,7 +92,7 @@ impl Drop for Writer {
 
 /// Waits until all that was sent is acknowledged. `flush` would poll for 100 ms at a time.
 pub fn await_sent(producer: &BaseProducer) {
-    wait_until(WAIT_MAX, "acknowledgements", || {
+    repeat_until(WAIT_MAX, "acknowledgements", || {
         producer.poll(Duration::ZERO);
         (producer.in_flight_count() == 0).then_some(())
     });

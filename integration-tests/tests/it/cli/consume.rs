@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout};
 use ottla_integration_tests::cli::{
     TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn,
 };
-use ottla_integration_tests::{Broker, wait_until};
+use ottla_integration_tests::{Broker, repeat_until};
 use ottla_test_support::InTime as _;
 
 /// A command that prints a topic of 10,000 records, and is blocked by a full pipe. These are more records than it
@@ -103,7 +103,7 @@ fn the_locks_of_records_that_wait_for_a_slow_reader_are_renewed() {
     let broker = Broker::start_default();
     said(&broker, &["config", "set", "group", "g", "share.auto.offset.reset=earliest"]);
     let (mut child, mut output) = stuck(&broker, &["--share", "g"]);
-    wait_until(TIMEOUT, "a renewal", || {
+    repeat_until(TIMEOUT, "a renewal", || {
         output.read_exact(&mut [0; 400]).expect("more to read");
         let is_renewal = |line: &str| line.starts_with("ottla_share_renewed_locks") && !line.ends_with(" 0");
         broker.metrics().lines().any(is_renewal).then_some(())

@@ -104,6 +104,8 @@ fn config(overrides: &[&str]) -> BrokerConfig {
 }
 
 fn shell() -> Shell {
+    // As the process does. With the usual soft limit of 1,024, the listener for brokers would take only 64 connections.
+    ottla_process::runner::raise_descriptor_limit();
     Shell::new(CONTROL.handle().clone())
 }
 
