@@ -124,11 +124,13 @@ impl History {
     }
 
     /// Resets the longest gap.
+    #[cfg_attr(not(feature = "containers"), expect(dead_code, reason = "for the faults of containers"))]
     pub fn forget_gaps(&self) {
         self.acknowledged.gaps.lock().expect("no panic while held").longest = Duration::ZERO;
     }
 
     /// The longest time that a partition went without an acknowledgement since [`History::forget_gaps`].
+    #[cfg_attr(not(feature = "containers"), expect(dead_code, reason = "for the faults of containers"))]
     pub fn longest_gap(&self) -> Duration {
         self.acknowledged.gaps.lock().expect("no panic while held").longest
     }

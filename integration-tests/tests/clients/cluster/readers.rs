@@ -109,6 +109,7 @@ impl Readers {
 
     /// In each group, replaces the oldest member with librdkafka, so that partitions are reassigned. The member with
     /// kafka-python stays, since a new one gives up if the first broker that it asks is paused.
+    #[cfg_attr(not(feature = "containers"), expect(dead_code, reason = "for the faults of containers"))]
     pub fn replace_one_member_each(&mut self) {
         let is_of_librdkafka = |member: &Member| member.settings.client != Client::KafkaPython;
         for WatchedGroup { group, .. } in &mut self.groups {

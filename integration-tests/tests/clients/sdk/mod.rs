@@ -5,13 +5,11 @@ mod members;
 mod mock;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use ottla_client_sdk::{
-    Acks, Assignor, Client, Compression, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Position,
-    Producer, Record, Spread, TopicPartition, partition_of_key,
+    Acks, Assignor, Client, Compression, ConsumerRecord, Error, ErrorCode, Position, Producer, Record,
+    Spread, TopicPartition, partition_of_key,
 };
 use ottla_integration_tests::sdk::{HEARTBEAT, SESSION, TIMEOUT, client, delivered, run, take};
 use ottla_integration_tests::{Broker, BrokerOptions, clients, wait_until};
