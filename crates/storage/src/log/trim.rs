@@ -381,11 +381,13 @@ impl Log {
         self.roll()?;
         self.cancel_snapshots_above(Offset(-1));
         self.snapshots.set_last(None);
-        let adopted = start_producers.filter(|_| self.takes_producers());
-        if let Some(producers) = adopted {
-            self.write_adopted(producers)?;
+        let (end, mut adopted) = (self.end_offset(), start_producers.filter(|_| self.takes_producers()));
+        match adopted.map_or(Ok(()), |producers| self.write_adopted(producers)) {
+            // These records may be all that can free the disk. The empty log adopts the producers once there is room.
+            Err(LogError::NoSpace) if self.snapshots.note_no_room(end, now_ms) => adopted = None,
+            written => written?,
         }
-        let adopted_at = adopted.map(|_| self.end_offset());
+        let adopted_at = adopted.map(|_| end);
         let removed = self.remove_snapshots(|at| Some(at) != adopted_at);
         removed.map_err(|error| LogError::io("cannot remove producer snapshots", error))?;
         // Before the segments are removed, or a snapshot would keep their producers.

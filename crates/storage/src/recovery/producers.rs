@@ -30,9 +30,13 @@ pub(crate) fn producers_before(
 /// or cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
 /// another one. After an error, such as `NoSpace`, only the segments before `offset` show their producers.
 pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
+    if matches!(ProducerStates::read_snapshot(log.files(), &log.dir, offset, now_ms), Ok(Some(_))) {
+        return Ok(());
+    }
     let mut offsets = snapshot_offsets(&list(log)?);
+    // A snapshot that is damaged or cannot be read is written anew.
+    offsets.retain(|&other| other != offset);
     let producers = match producers_at(log, &mut offsets, offset, offset, now_ms) {
-        Ok((_, found)) if found == Some(offset) => return Ok(()),
         // What is damaged says nothing about producers, and must not stay forever because of that.
         Err(LogError::Damaged(_)) => return Ok(()),
         found => found?.0,

@@ -214,6 +214,20 @@ fn a_disk_that_stays_full_gives_up_all_segments_once_no_client_repeats_their_bat
 }
 
 #[test]
+fn a_disk_that_stays_full_gives_up_doubtful_records_without_the_leaders_producers() {
+    let node = with_two_segments();
+    leave_no_room_for_snapshots(&node);
+    let outcomes = [0, 5, 9, 10].map(|minutes| {
+        let deleted = node.partition.with_open_log(|log| {
+            let leaders = log.producers().clone();
+            log.delete_all(Some(&leaders), NOW + minutes * 60_000).is_ok()
+        });
+        (deleted.unwrap(), node.bounds().0)
+    });
+    assert_eq!(outcomes, [(false, 0), (false, 0), (false, 0), (true, 4)]);
+}
+
+#[test]
 fn a_damaged_snapshot_is_written_anew_before_its_segments_are_removed() {
     let node = with_two_segments();
     node.files.rot("/data/t-0/00000000000000000002.snapshot".as_ref(), 20, 1).unwrap();
