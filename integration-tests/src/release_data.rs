@@ -31,6 +31,7 @@ fn options(place: &Path, level: i64) -> BrokerOptions {
         return options;
     }
     options
+        .set("ottla.registry.listener", "127.0.0.1:0")
         .set("remote.log.storage.system.enable", true)
         .set("ottla.remote.storage", format!("file://{}", place.join("bucket").display()))
         .set("remote.log.manager.task.interval.ms", 100)
@@ -54,7 +55,7 @@ pub fn write(level: i64, place: &Path) -> Broker {
     let broker = options(place, level).start();
     let run = |line: &str, input: &str| run_in(place, &broker, line, input);
     reference_data::write(broker.address());
-    run("user create alice", "secret\n");
+    run("user create alice --new-password-file /dev/stdin", "secret\n");
     run("acl add alice --allow read --topic orders", "");
     run("quota set alice --produce 3MiB", "");
     run("config set group workers share.auto.offset.reset=earliest share.isolation.level=read_committed", "");
