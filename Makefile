@@ -60,7 +60,7 @@ test-packages: dist ## tier: install and use the tarball, the .deb and the wheel
 	$(TIMED) "example for pytest" 1 scripts/examples pytest
 
 test-deployment: programs ## tier: power cuts, clusters of containers, Kubernetes, Testcontainers; needs root, Docker and micromamba
-	$(SETUP) librdkafka kcat openssl python jdk go nextest
+	$(SETUP) librdkafka kcat openssl python java go nextest
 	$(TIMED) "power cuts" 2 integration-tests/power-cuts.sh
 	$(TIMED) "containers" 15 scripts/container-tests containers:: --skip containers::soak
 	$(TIMED) "Kubernetes" 4 integration-tests/kubernetes/run
@@ -71,7 +71,7 @@ test-ecosystem: tools ## tier: Flink, Spark, Debezium, Sarama and kafkajs, while
 	$(TIMED) "ecosystem" 20 integration-tests/ecosystem/run $(ARGS)
 
 test-kubernetes: images ## install, update and grow the Helm chart's variants on a Kubernetes in containers; needs Docker and micromamba
-	$(SETUP) go
+	$(SETUP) go openssl
 	integration-tests/kubernetes/run $(ARGS)
 
 # Parts of the tiers. The programs that tests start are built with the tests: alone they would get other features, and be built twice.
@@ -159,7 +159,7 @@ images: tools ## build the images ottla-broker, ottla-coordinator and ottla (sta
 	OTTLA_ARCH=$(ARCH) scripts/images
 
 faults: tools ## test clusters of containers that are killed, paused, disconnected, wiped and filled up; needs Docker
-	$(SETUP) librdkafka kcat openssl python nextest
+	$(SETUP) librdkafka kcat openssl python java nextest
 	scripts/container-tests $(or $(ARGS),containers:: --skip containers::soak)
 
 soak: tools ## test a cluster of containers under load with random faults for MINUTES=n (60); SEED=n repeats a run
