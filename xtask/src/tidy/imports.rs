@@ -178,7 +178,13 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-integration-tests",
-        imports: &["ottla-client-sdk", "ottla-protocol", "ottla-test-support", "ottla-transport"],
+        imports: &[
+            "ottla-client-sdk",
+            "ottla-protocol",
+            "ottla-test-support",
+            "ottla-transport",
+            "testcontainers",
+        ],
         never: &[],
         words: &[],
     },
