@@ -8,7 +8,7 @@ use ottla_protocol::text::printable;
 use ottla_tier::{Store, StoreError};
 
 use crate::place::{Kind, Place};
-use crate::s3::BucketError;
+use crate::s3::{BucketError, ENDPOINT_HINT};
 
 const PROBE: &[u8] = b"Ottla tries whether it can use this place, and deletes this file again.\n";
 
@@ -89,7 +89,11 @@ impl Place {
                 Err(StoreError::Failed(why)) => return Err(why),
             }
             if !self.files(directory).await.map_err(|error| error.to_string())?.contains(&bare) {
-                return Err(format!("{self} does not list a file that was just written"));
+                let why = format!("{self} does not list a file that was just written");
+                return Err(match self.kind {
+                    Kind::Directory(_) => why,
+                    Kind::Bucket(_) => format!("{why}; {ENDPOINT_HINT}"),
+                });
             }
             Ok(())
         };
@@ -229,8 +233,19 @@ mod tests {
         let place = in_bucket(&server, "s3://b/p");
         server.fail("HTTP/1.1 404 X\r\n\r\n<Error><Code>NoSuchBucket</Code></Error>");
         assert_eq!(why(place.read("a", 1).await), "cannot read s3://b/p/a: there is no such bucket");
-        server.fail("HTTP/1.1 404 X\r\n\r\n");
+        for _ in 0..4 {
+            server.fail("HTTP/1.1 404 X\r\n\r\n");
+        }
         assert!(why(place.files("d").await).contains("404"));
+    }
+
+    #[tokio::test]
+    async fn the_probe_fails_at_an_endpoint_that_includes_the_bucket() {
+        let server = Server::start(None).await;
+        let variables = server.variables(&format!("AWS_ENDPOINT_URL={}/b", server.url));
+        let place = Place::new("s3://b/p", Purpose::Tiering, variables.into_iter()).unwrap();
+        let why = place.probe("c", "1").await.unwrap_err();
+        assert!(why.contains(ENDPOINT_HINT), "{why}");
     }
 
     #[tokio::test]

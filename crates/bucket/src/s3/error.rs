@@ -7,13 +7,39 @@ use object_store::client::HttpError;
 use ottla_protocol::text::printable;
 use ottla_transport::tls::explain;
 
+pub(crate) const ENDPOINT_HINT: &str =
+    "check that AWS_ENDPOINT_URL does not have the bucket's name in its host or path";
+const NO_CONNECTION: &str = "no connection to the server or its proxy";
+/// Parts of the codes with which S3, STS and their imitations ask for another try, whatever the status is. In lower case.
+const BUSY_CODES: [&str; 13] = [
+    "throttl",
+    "slowdown",
+    "toomanyrequests",
+    "requestlimitexceeded",
+    "ratelimitexceeded",
+    "bandwidthlimitexceeded",
+    "limitexceededexception",
+    "throughputexceeded",
+    "priorrequestnotcomplete",
+    "requesttimeout",
+    "idpcommunicationerror",
+    "internalerror",
+    "serviceunavailable",
+];
+
 /// No text contains a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum BucketError {
     #[error("there is no such bucket")]
     NoBucket,
+    /// The server says `NoSuchKey`, or its listing lacks the object.
     #[error("the server answers 404 Not Found")]
     NotFound,
+    /// Any other 404. It is an outage, and says nothing about the object.
+    #[error(
+        "the answer is 404 Not Found without S3's code NoSuchKey, as from a proxy that has no route to the bucket"
+    )]
+    Unrouted,
     #[error("the object has {0} bytes, which is too large")]
     TooLarge(u64),
     /// As in Glacier: it is listed, but has to be restored before it can be read.
@@ -33,6 +59,13 @@ pub enum BucketError {
     Failed(String),
 }
 
+impl BucketError {
+    /// Whether the server cannot have seen the request.
+    pub(super) fn is_unsent(&self) -> bool {
+        matches!(self, Self::Unanswered(why) if why.starts_with(NO_CONNECTION))
+    }
+}
+
 impl From<object_store::Error> for BucketError {
     /// Of a server's answer only code and message are told: the rest may repeat the request, with its token.
     fn from(error: object_store::Error) -> Self {
@@ -41,9 +74,18 @@ impl From<object_store::Error> for BucketError {
             return of_http(http);
         }
         let text = error.to_string();
+        // Only the text has the status of a listing, a deletion in bulk, or a request for credentials.
+        let response = text.split_once("status code: ").map_or("", |(_, response)| response);
+        let is_404 = matches!(error, NotFound { .. }) || response.starts_with("404");
         let Some(code) = element(&text, "Code") else {
+            let code_of_deletion = text.rsplit_once("(code: ").map(|(_, code)| code);
             return match error {
-                NotFound { .. } => Self::NotFound,
+                _ if is_404 => Self::Unrouted,
+                _ if response.starts_with("400") && is_busy(response)
+                    || code_of_deletion.is_some_and(is_busy) =>
+                {
+                    Self::Busy("the server asks to try again later".to_owned())
+                }
                 PermissionDenied { .. } | Unauthenticated { .. } => {
                     Self::Refused(printable(&text).into_owned())
                 }
@@ -54,9 +96,14 @@ impl From<object_store::Error> for BucketError {
         let answer = printable(&format!("{code}: {message}")).into_owned();
         match code {
             "NoSuchBucket" => Self::NoBucket,
-            _ if matches!(error, NotFound { .. }) => Self::NotFound,
+            "NoSuchKey" if matches!(error, NotFound { .. }) => Self::NotFound,
+            // The request has named no object.
+            "NoSuchKey" => Self::Failed(format!(
+                "the server takes the bucket's name for that of an object; {ENDPOINT_HINT}"
+            )),
+            _ if is_404 => Self::Unrouted,
             "InvalidObjectState" => Self::Archived,
-            "RequestTimeout" => Self::Busy(answer),
+            _ if is_busy(code) => Self::Busy(answer),
             "NotImplemented" => Self::Refused(format!(
                 "{answer}; a server without checksums needs AWS_REQUEST_CHECKSUM_CALCULATION=when_required, and one without conditional \
                  writes AWS_CONDITIONAL_PUT=disabled"
@@ -68,6 +115,11 @@ impl From<object_store::Error> for BucketError {
             _ => Self::Refused(answer),
         }
     }
+}
+
+fn is_busy(code: &str) -> bool {
+    let code = code.to_ascii_lowercase();
+    BUSY_CODES.iter().any(|part| code.contains(part))
 }
 
 /// What `http` has found out already is among the causes.
@@ -88,7 +140,7 @@ fn of_http(error: &HttpError) -> BucketError {
         )),
         (Some(request), _) if request.is_builder() || request.is_redirect() => BucketError::Failed(root),
         (Some(request), _) if request.is_connect() => {
-            BucketError::Unanswered(format!("no connection to the server or its proxy: {root}"))
+            BucketError::Unanswered(format!("{NO_CONNECTION}: {root}"))
         }
         _ => BucketError::Unanswered(root),
     }
@@ -102,6 +154,6 @@ fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn
     })
 }
 
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }

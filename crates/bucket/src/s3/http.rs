@@ -1,6 +1,7 @@
 //! Sends the requests of object_store, those for credentials included. Its own client has other rules for trust and for `NO_PROXY` than
 //! the rest of Ottla, needs the system's certificates even for `http:`, and does not tell the status of a response that has failed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::client::{
@@ -12,12 +13,17 @@ use ottla_transport::tls::{Secret, Store, https_config};
 use reqwest::{Certificate, Proxy};
 
 use super::BucketError;
+use super::credentials::Expiry;
 
 #[derive(Debug)]
 pub(super) struct Connector {
     /// The path of the trusted certificates; `None` for the system's.
     pub bundle: Option<String>,
     pub proxies: Proxies,
+    /// Whatever the options say, which never allow it for STS.
+    pub allows_http: bool,
+    /// Set if the requests are for credentials.
+    pub expiry: Option<Arc<Expiry>>,
 }
 
 impl HttpConnector for Connector {
@@ -35,7 +41,7 @@ impl Connector {
         let agent = options.get_config_value(&ClientConfigKey::UserAgent);
         let mut builder = reqwest::Client::builder()
             .user_agent(agent.as_deref().unwrap_or("ottla"))
-            .https_only(!is_on(ClientConfigKey::AllowHttp))
+            .https_only(!self.allows_http && !is_on(ClientConfigKey::AllowHttp))
             .http1_only()
             .proxy(self.proxy()?);
         if let Some(limit) = duration(options, ClientConfigKey::Timeout)? {
@@ -67,7 +73,11 @@ impl Connector {
                 }
             }
         };
-        Ok(Service { client: builder.build().map_err(|error| error.to_string())?, distrust })
+        Ok(Service {
+            client: builder.build().map_err(|error| error.to_string())?,
+            distrust,
+            expiry: self.expiry.clone(),
+        })
     }
 
     /// What is trusted instead of the system's certificates: the bundle, and `more` in PEM.
@@ -129,6 +139,7 @@ struct Service {
     client: reqwest::Client,
     /// Why no server can be trusted, which does not matter for `http:`.
     distrust: Option<String>,
+    expiry: Option<Arc<Expiry>>,
 }
 
 #[async_trait::async_trait]
@@ -138,12 +149,27 @@ impl HttpService for Service {
         if let Some(why) = self.distrust.as_ref().filter(|_| request.uri().scheme_str() == Some("https")) {
             return failed(BucketError::Failed(why.clone()));
         }
+        let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
         let response = HttpService::call(&self.client, request).await?;
         let status = response.status();
         match status.as_u16() {
             502 | 504 => failed(BucketError::Unanswered(format!("a gateway answers {status}"))),
             408 | 429 | 500 | 503 | 520.. => {
                 failed(BucketError::Busy(format!("the server answers {status}")))
+            }
+            200..300 if is_listing || self.expiry.is_some() => {
+                let (head, body) = response.into_parts();
+                let body = body.bytes().await?;
+                let text = String::from_utf8_lossy(&body);
+                if let Some(expiry) = &self.expiry {
+                    expiry.note(&text);
+                } else if !text.contains("ListBucket") && !text.contains("ListObjects") {
+                    // The library would read any page, such as a proxy's, as the listing of an empty directory.
+                    return failed(BucketError::Unanswered(
+                        "the answer is not the listing of a bucket".to_owned(),
+                    ));
+                }
+                Ok(HttpResponse::from_parts(head, body.into()))
             }
             _ => Ok(response),
         }

@@ -1,9 +1,12 @@
 //! Objects under a prefix of an S3 bucket. It knows nothing of what they are for.
 //!
-//! `variables` configure object_store, which spells and signs the requests. `http` sends them, and `retries` repeats them.
+//! `variables` configure object_store, which spells and signs the requests. `http` sends them, `retries` repeats them, and
+//! `pace` spaces the writes of one key. `credentials` outlast a failed refresh.
 
+mod credentials;
 mod error;
 mod http;
+mod pace;
 mod retries;
 #[cfg(test)]
 pub(crate) mod server;
@@ -24,6 +27,8 @@ use object_store::{
 };
 
 pub use self::error::BucketError;
+pub(crate) use self::error::ENDPOINT_HINT;
+use self::pace::PACE;
 use self::retries::{Limit, Retries};
 use self::variables::Variables;
 use crate::place::Purpose;
@@ -36,6 +41,8 @@ const SINGLE_DELETIONS_MAX: usize = 16;
 #[derive(Clone)]
 pub(crate) struct Bucket {
     store: Arc<AmazonS3>,
+    /// The endpoint and the bucket's name.
+    address: Arc<str>,
     prefix: Path,
     retries: Arc<Retries>,
     singly: Arc<Singly>,
@@ -65,14 +72,15 @@ impl Bucket {
     ) -> Result<Self, String> {
         let prefix = Path::parse(prefix.trim_matches('/')).map_err(|error| error.to_string())?;
         let variables = Variables::new(environment);
-        let builder = variables.builder()?.with_bucket_name(name);
+        let builder = variables.builder(name)?;
+        let address = format!("{}/{name}", variables.endpoint().unwrap_or_default()).into();
         let store = builder.clone().build().map_err(|error| error.to_string())?;
         let mut retries = Retries::new(variables.tries_max()?);
         retries.silence_max = variables.timeout()?.unwrap_or(retries.silence_max);
         retries.purpose = purpose;
         let builder = builder.with_credentials(store.credentials().clone()).with_disable_bulk_delete(true);
         let singly = Arc::new(Singly { builder, store: OnceLock::new() });
-        Ok(Self { store: Arc::new(store), prefix, retries: Arc::new(retries), singly })
+        Ok(Self { store: Arc::new(store), address, prefix, retries: Arc::new(retries), singly })
     }
 
     pub(crate) async fn list(&self, directory: &str) -> Result<Listing, BucketError> {
@@ -100,7 +108,7 @@ impl Bucket {
     pub(crate) async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, BucketError> {
         let path = &self.path(name);
         let read = self.retries.run(|limit| async move {
-            let object = limit.wait(0, self.store.get(path)).await?;
+            let object = self.ask_for(path, limit, self.store.get(path)).await?;
             if object.meta.size > bytes_max {
                 return Err(BucketError::TooLarge(object.meta.size));
             }
@@ -116,7 +124,7 @@ impl Bucket {
         }
         let (path, options) = (&self.path(name), &GetOptions::new().with_range(Some(range)));
         let read = self.retries.run(|limit| async move {
-            match limit.wait(0, self.store.get_opts(path, options.clone())).await {
+            match self.ask_for(path, limit, self.store.get_opts(path, options.clone())).await {
                 Err(BucketError::Refused(why)) if why.starts_with("InvalidRange") => Ok(Bytes::new()),
                 object => body(object?, limit).await,
             }
@@ -126,7 +134,12 @@ impl Bucket {
 
     pub(crate) async fn write(&self, name: &str, contents: Bytes) -> Result<(), BucketError> {
         let (path, contents) = (&self.path(name), &contents);
-        let put = |limit: Limit| limit.wait(contents.len(), self.store.put(path, contents.clone().into()));
+        let put = |limit: Limit| {
+            PACE.run(
+                self.key(path),
+                limit.wait(contents.len(), self.store.put(path, contents.clone().into())),
+            )
+        };
         self.retries.run_upload(contents.len(), put).await.map(drop)
     }
 
@@ -144,7 +157,7 @@ impl Bucket {
                 put => put.map(|_| true),
             }
         };
-        self.retries.run(|limit| limit.wait(0, create())).await
+        self.retries.run(|limit| PACE.run(self.key(path), limit.wait(0, create()))).await
     }
 
     /// Absent objects are no error.
@@ -155,12 +168,16 @@ impl Bucket {
                 self.delete_singly(store, paths).await?;
                 continue;
             }
-            match self.delete_with(&self.store, &paths).await {
+            match self.delete_in_bulk(&paths).await {
                 // Servers say in many ways that they do not know the request. If it is something else, the other way tells that, too.
                 Err(BucketError::Refused(_) | BucketError::Failed(_) | BucketError::NotFound) => {
                     let store = self.singly.builder.clone().build()?;
                     self.delete_singly(&store, paths).await?;
                     self.singly.store.get_or_init(|| store);
+                }
+                // That may be such a way, too, but is more likely an outage, which must not decide for good.
+                Err(BucketError::Unrouted) => {
+                    self.delete_singly(&self.singly.builder.clone().build()?, paths).await?
                 }
                 deleted => deleted?,
             }
@@ -169,8 +186,8 @@ impl Bucket {
     }
 
     async fn delete_singly(&self, store: &AmazonS3, paths: Vec<Path>) -> Result<(), BucketError> {
-        let delete = |path| async move {
-            match self.delete_with(store, &[path]).await {
+        let delete = |path: Path| async move {
+            match self.retries.run(|limit| self.ask_for(&path, limit, store.delete(&path))).await {
                 Err(BucketError::NotFound) => Ok(()),
                 deleted => deleted,
             }
@@ -178,12 +195,35 @@ impl Bucket {
         stream::iter(paths).map(delete).buffer_unordered(SINGLE_DELETIONS_MAX).try_collect().await
     }
 
-    async fn delete_with(&self, store: &AmazonS3, paths: &[Path]) -> Result<(), BucketError> {
+    async fn delete_in_bulk(&self, paths: &[Path]) -> Result<(), BucketError> {
         let delete = |limit: Limit| {
             let paths = Vec::from_iter(paths.iter().cloned().map(Ok));
-            limit.wait(0, store.delete_stream(stream::iter(paths).boxed()).try_collect::<Vec<_>>())
+            limit.wait(0, self.store.delete_stream(stream::iter(paths).boxed()).try_collect::<Vec<_>>())
         };
         self.retries.run(delete).await.map(drop)
+    }
+
+    /// One try of a request for an object. After a 404 without `NoSuchKey`, only a listing can show that the object is absent.
+    async fn ask_for<T>(
+        &self,
+        path: &Path,
+        limit: Limit,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, BucketError> {
+        match limit.wait(0, request).await {
+            Err(BucketError::Unrouted) => {}
+            outcome => return outcome,
+        }
+        let listing = self.store.list_paginated(Some(path.as_ref()), PaginatedListOptions::default());
+        let is_absent = limit.wait(0, listing).await.is_ok_and(|page| {
+            page.page_token.is_none_or(|token| token.is_empty())
+                && page.result.objects.iter().all(|object| object.location != *path)
+        });
+        Err(if is_absent { BucketError::NotFound } else { BucketError::Unrouted })
+    }
+
+    fn key(&self, path: &Path) -> String {
+        format!("{}/{path}", self.address)
     }
 
     fn path(&self, name: &str) -> Path {

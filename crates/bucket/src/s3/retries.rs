@@ -119,7 +119,7 @@ impl Retries {
         loop {
             tries += 1;
             match request(limit).await {
-                Err(BucketError::Unanswered(_) | BucketError::Busy(_))
+                Err(BucketError::Unanswered(_) | BucketError::Unrouted | BucketError::Busy(_))
                     if tries < self.tries_max.min(BROKER_TRIES_MAX)
                         && began.elapsed() < BROKER_TRYING_MAX => {}
                 outcome => return outcome,
@@ -139,7 +139,7 @@ impl Retries {
             let began = Instant::now();
             tries += 1;
             let error = match request(limit).await {
-                Err(error @ BucketError::Unanswered(_)) => error,
+                Err(error @ (BucketError::Unanswered(_) | BucketError::Unrouted)) => error,
                 Err(error @ BucketError::Busy(_)) => {
                     self.has_answered.store(true, Ordering::Relaxed);
                     error

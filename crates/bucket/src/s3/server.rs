@@ -24,6 +24,7 @@ type Fault = &'static str;
 pub(crate) struct Contents {
     pub objects: BTreeMap<String, Vec<u8>>,
     pub archived: BTreeSet<String>,
+    pub ignores_conditions: bool,
     faults: VecDeque<Fault>,
     /// Of all requests.
     heads: Vec<String>,
@@ -109,6 +110,7 @@ impl Contents {
         let range = head.lines().find_map(|line| line.strip_prefix("range: bytes=")?.split_once('-'));
         let mut more = String::new();
         let (status, body) = match (head.starts_with("PUT"), self.objects.get(&key)) {
+            _ if query.contains_key("prefix") && url.path() != "/b" => (404, error("NoSuchKey")),
             _ if query.contains_key("prefix") => {
                 (200, self.page(&query["prefix"], query.get("continuation-token")))
             }
@@ -123,7 +125,9 @@ impl Contents {
                 Some(_) => (204, Vec::new()),
                 None => (404, error("NoSuchKey")),
             },
-            (true, Some(_)) if head.contains("if-none-match") => (412, error("PreconditionFailed")),
+            (true, Some(_)) if head.contains("if-none-match") && !self.ignores_conditions => {
+                (412, error("PreconditionFailed"))
+            }
             (true, _) => {
                 self.objects.insert(key, body);
                 (200, Vec::new())

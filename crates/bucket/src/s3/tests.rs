@@ -9,32 +9,116 @@ impl Server {
     }
 }
 
+const BARE_404: &str = "HTTP/1.1 404 X\r\n\r\npage not found";
+
 #[tokio::test]
 async fn every_request_gets_through_faults_and_hangs() {
-    let server = Server::start(None).await;
-    let mut bucket = server.bucket("");
-    Arc::get_mut(&mut bucket.retries).unwrap().silence_max = Duration::from_millis(500);
-    bucket.write("d/first", Bytes::new()).await.unwrap();
-    let fail = |fault| server.fail(fault);
-    for (at, fault) in [
+    let faults = [
         "",
         "HTTP/1.1 200",
         "HTTP/1.1 503 X\r\n\r\n",
         "HTTP/1.1 502 X\r\n\r\n",
+        BARE_404,
+        "HTTP/1.1 404 X\r\n\r\n<Error><Code>NoRoute</Code></Error>",
         "HTTP/1.1 400 X\r\n\r\n<Error><Code>RequestTimeout</Code></Error>",
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        fail(fault);
-        bucket.write("d/object", Bytes::from(vec![at as u8; 9])).await.unwrap();
-        fail(fault);
-        assert_eq!(bucket.read("d/object", 9).await.unwrap(), vec![at as u8; 9]);
-        fail(fault);
-        assert!(!bucket.create("d/first").await.unwrap());
-        fail(fault);
-        assert_eq!(bucket.list("d").await.unwrap().objects.len(), 2);
+        "HTTP/1.1 400 X\r\n\r\n<Error><Code>ThrottlingException</Code></Error>",
+        "HTTP/1.1 400 X\r\n\r\n{\"__type\": \"TooManyRequestsException\"}",
+    ];
+    let runs = faults.map(|fault| async move {
+        let (server, bucket) = impatient_bucket().await;
+        let began = std::time::Instant::now();
+        server.fail(fault);
+        bucket.write("d/new", Bytes::from_static(b"new")).await.unwrap();
+        assert!(began.elapsed() >= Duration::from_secs(1), "a repeated write waits for its turn");
+        server.fail(fault);
+        assert_eq!(bucket.read("d/new", 9).await.unwrap(), "new");
+        server.fail(fault);
+        assert!(!bucket.create("d/object").await.unwrap());
+        server.fail(fault);
+        bucket.delete(&["d/new".to_owned()]).await.unwrap();
+        server.fail(fault);
+        assert_eq!(bucket.list("d").await.unwrap().objects.len(), 1);
+        assert!(bucket.singly.store.get().is_none(), "{fault}");
+    });
+    futures_util::future::join_all(runs).await;
+}
+
+/// It has `d/object`.
+async fn impatient_bucket() -> (Server, Bucket) {
+    let server = Server::start(None).await;
+    server.contents.lock().unwrap().objects.insert("p/d/object".to_owned(), vec![4; 9]);
+    let mut bucket = server.bucket("");
+    Arc::get_mut(&mut bucket.retries).unwrap().silence_max = Duration::from_millis(500);
+    (server, bucket)
+}
+
+#[tokio::test]
+async fn after_a_bare_404_only_a_listing_shows_that_an_object_is_absent() {
+    let server = Server::start(None).await;
+    let bucket = server.bucket("AWS_MAX_ATTEMPTS=1");
+    let fail = |faults: &[&'static str]| {
+        for fault in faults {
+            server.fail(fault);
+        }
+    };
+    let names = ["a".to_owned()];
+    for listing in [
+        BARE_404,
+        "HTTP/1.1 200 X\r\n\r\n<html><body>Back soon</body></html>",
+        "HTTP/1.1 200 X\r\n\r\n<ListBucketResult><NextContinuationToken>1</NextContinuationToken></ListBucketResult>",
+        "HTTP/1.1 200 X\r\n\r\n<ListBucketResult><Contents><Key>p/a</Key><Size>1</Size>\
+         <LastModified>2026-01-31T12:00:00Z</LastModified></Contents></ListBucketResult>",
+    ] {
+        fail(&[BARE_404, listing]);
+        assert!(matches!(bucket.read_range("a", 0..1).await, Err(BucketError::Unrouted)), "{listing}");
+        fail(&[BARE_404, BARE_404, listing]);
+        assert!(matches!(bucket.delete(&names).await, Err(BucketError::Unrouted)), "{listing}");
     }
+    fail(&[BARE_404]);
+    assert!(matches!(bucket.read("a", 1).await, Err(BucketError::NotFound)));
+    fail(&[BARE_404, BARE_404]);
+    bucket.delete(&names).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_web_identity_gets_credentials_from_a_throttled_sts_and_keeps_them_through_its_outage() {
+    let (server, sts) = (Server::start(None).await, Server::start(None).await);
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "dummy").unwrap();
+    let variables = format!(
+        "AWS_MAX_ATTEMPTS=2 AWS_ROLE_ARN=role AWS_WEB_IDENTITY_TOKEN_FILE={} AWS_ENDPOINT_URL_S3={} AWS_ENDPOINT_URL_STS={}",
+        token.path().display(),
+        server.url,
+        sts.url
+    );
+    let bucket = Bucket::new("b", "p", Purpose::Backups, environment(&variables)).unwrap();
+    let issued = format!(
+        "HTTP/1.1 200 X\r\n\r\n<R><AssumeRoleWithWebIdentityResult><Credentials><SessionToken>t</SessionToken>\
+         <SecretAccessKey>s</SecretAccessKey><AccessKeyId>issued</AccessKeyId><Expiration>{}</Expiration>\
+         </Credentials></AssumeRoleWithWebIdentityResult></R>",
+        jiff::Timestamp::now() + Duration::from_secs(200)
+    );
+    sts.fail("HTTP/1.1 400 X\r\n\r\n<Error><Code>Throttling</Code></Error>");
+    sts.fail(issued.leak());
+    bucket.list("d").await.unwrap();
+    assert!(sts.heads()[1].contains("WebIdentityToken=dummy"));
+    sts.fail("HTTP/1.1 403 X\r\n\r\n<Error><Code>AccessDenied</Code></Error>");
+    // The library refreshes by the real clock, after 100 ms.
+    let began = std::time::Instant::now();
+    while sts.heads().is_empty() {
+        assert!(began.elapsed() < Duration::from_secs(60), "no refresh was tried");
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(5)).await;
+        tokio::time::resume();
+        bucket.list("d").await.unwrap();
+    }
+    assert!(server.heads().iter().all(|head| head.contains("Credential=issued/")));
+}
+
+#[tokio::test]
+async fn half_an_object_is_read_again_and_a_refusal_is_final() {
+    let (server, bucket) = impatient_bucket().await;
+    let fail = |fault| server.fail(fault);
     for half in
         ["HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n...", "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\nend"]
     {
@@ -49,8 +133,8 @@ async fn every_request_gets_through_faults_and_hangs() {
 
 #[tokio::test]
 async fn uploads_have_checksums_unless_those_are_switched_off() {
-    let server = Server::start(None).await;
     for (more, has_checksums) in [("", true), ("AWS_REQUEST_CHECKSUM_CALCULATION=WHEN_REQUIRED", false)] {
+        let server = Server::start(None).await;
         let bucket = server.bucket(more);
         bucket.write("a", Bytes::from_static(b"abc")).await.unwrap();
         bucket.create("b").await.unwrap();

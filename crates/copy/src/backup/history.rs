@@ -127,6 +127,22 @@ impl History {
         Err(Error::Refused(format!("more than {TRIES_MAX} other backups to {} have just begun", self.place)))
     }
 
+    /// Tells if another run could take the number that `begin` has given, by trying that.
+    pub(super) async fn overlap_note(&self, number: u64) -> Result<Option<Note>, Error> {
+        let is_given_twice = match self.place.mark(&file(number, BEGUN)).await {
+            // A bucket may forbid overwriting in its own way.
+            Err(Error::Refused(_)) => false,
+            marked => marked?,
+        };
+        Ok(is_given_twice.then(|| {
+            Note::new(
+                self.place.to_string(),
+                "the server ignores If-None-Match, or AWS_CONDITIONAL_PUT is disabled, so two runs at once are unsafe there",
+                "start a backup to this place only when the previous one has ended",
+            )
+        }))
+    }
+
     pub(super) async fn complete(&self, manifest: Manifest) -> Result<(), Error> {
         let (number, contents) = (manifest.number, manifest.encode());
         if contents.len() as u64 > MANIFEST_BYTES_MAX {

@@ -144,12 +144,13 @@ impl<S: Source> Sink for BackupSink<'_, S> {
     }
 
     async fn prepare(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
-        let inspected = self.inspect(catalog).await?;
+        let (held, mut notes) = self.inspect(catalog).await?;
         if self.number.get().is_none() {
             self.number.set(Some(self.past.history.begin().await?));
+            notes.extend(self.past.history.overlap_note(self.number()).await?);
         }
         self.catalog.replace(catalog.clone());
-        Ok(inspected)
+        Ok((held, notes))
     }
 
     async fn write(

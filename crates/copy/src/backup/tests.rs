@@ -340,6 +340,15 @@ async fn another_cluster_is_refused_although_the_last_manifest_is_archived() {
 }
 
 #[tokio::test]
+async fn a_backup_warns_of_a_server_that_ignores_if_none_match() {
+    let server = Server::start(None).await;
+    server.contents.lock().unwrap().ignores_conditions = true;
+    let place = Place::with_variables("s3://b/p", server.variables("").into_iter()).unwrap();
+    let (_, problems) = Shelf { place, ..Shelf::new() }.back_up(&Cluster::with(&["t"])).await;
+    assert_has(&problems, "two runs at once are unsafe");
+}
+
+#[tokio::test]
 async fn archived_files_end_no_later_backup_and_are_not_called_damaged() {
     for archived in [".log", ""] {
         let (server, mut cluster) = (Server::start(None).await, Cluster::with(&["t"]));
