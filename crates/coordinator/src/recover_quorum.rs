@@ -95,6 +95,13 @@ pub fn run(settings: &StaticSettings, args: &RecoverQuorumArgs) -> anyhow::Resul
     say(&format!("node {own} is the only voter now: start it, then the others, which join it as new voters"))
 }
 
+/// Whether the quorum was recovered between the entries at these indexes, so that what the first had may be forgotten and not deleted.
+#[must_use]
+pub fn is_recovered_between(earlier_index: i64, later_index: i64) -> bool {
+    // The jump begins at the survivor's last entry, which may be below the earlier one.
+    later_index.saturating_sub(earlier_index) >= ENTRIES_AHEAD / 2
+}
+
 /// The state of a remaining node.
 pub(crate) struct Survivor {
     options: CoordinatorOptions,

@@ -259,6 +259,16 @@ impl Logs {
         somewhere.for_each(|(place, names)| self.delete_in(place, names));
     }
 
+    /// Like [`Logs::delete`], but keeps the directories as strays.
+    pub(crate) fn abandon(&self, keys: &[PartitionKey]) {
+        let _upkeep = lock(&self.upkeep);
+        for key in keys {
+            self.cancel_move(key);
+            lock(&self.places).closed_sizes.remove(key);
+        }
+        self.set_aside(keys.iter().map(name_of).collect());
+    }
+
     fn delete_in(&self, place: usize, names: &[TopicPartition]) {
         let place = &self.directories[place];
         let directory = &place.directory;
@@ -312,7 +322,11 @@ impl Logs {
                     tracing::warn!(%moved_to, "set aside a partition that the cluster does not have in this log directory; remove it if its data are not needed");
                 }
             }
-            Err(error) => tracing::error!(partitions = names.len(), %error, "could not set partitions aside"),
+            Err(error) => {
+                tracing::error!(partitions = names.len(), %error, "could not set partitions aside");
+                // As after a deletion that has failed.
+                place.is_unclean.store(true, Ordering::Relaxed);
+            }
         }
     }
 

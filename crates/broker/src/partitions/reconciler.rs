@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cluster::config::TopicConfig;
 use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
+use ottla_coordinator::recover_quorum::is_recovered_between;
 use ottla_partition::copied::CopyState;
 use ottla_partition::observers::ReplicationObserver as _;
 use ottla_partition::sessions::throttle::{Throttling, Traffic};
@@ -55,6 +57,8 @@ pub(crate) struct Reconciler {
     observer: Arc<LogObserver>,
     internal_topics: Vec<Arc<dyn InternalTopic>>,
     replication: Arc<Replication>,
+    /// That of the image which was applied last.
+    applied_index: AtomicI64,
 }
 
 impl Reconciler {
@@ -66,7 +70,7 @@ impl Reconciler {
         internal_topics: Vec<Arc<dyn InternalTopic>>,
         replication: Arc<Replication>,
     ) -> Self {
-        Self { config, topics, observer, internal_topics, replication }
+        Self { config, topics, observer, internal_topics, replication, applied_index: 0.into() }
     }
 
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
@@ -75,7 +79,7 @@ impl Reconciler {
             self.observer.syncs.enable_journals();
         }
         let removed: Vec<Uuid> = delta.topics_removed.keys().copied().collect();
-        self.delete(&removed);
+        self.delete(image, &removed);
         if !removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));
             let deleted = deleted.collect();
@@ -90,6 +94,7 @@ impl Reconciler {
         }
         self.replication.note_brokers(image, delta);
         self.observer.logs.delete_departed(image, BrokerId(self.config.node_id));
+        self.applied_index.store(image.index(), Ordering::Relaxed);
     }
 
     /// New and changed partitions by topic, and all partitions of topics whose configuration has changed.
@@ -162,7 +167,7 @@ impl Reconciler {
                 self.observer.logs.prefer(key, place);
             }
         }
-        self.delete_replicas(&gone);
+        self.delete_replicas(image, &gone);
     }
 
     /// Has the upkeep of tiered replicas look at these partitions of a topic that has changed.
@@ -187,7 +192,8 @@ impl Reconciler {
     }
 
     /// Deletes replicas that this broker should no longer have: other brokers have them, or their topic is deleted.
-    fn delete_replicas(&self, gone: &[Arc<Partition>]) {
+    /// A recovered quorum may only have forgotten them, so then they are set aside, as at a start.
+    fn delete_replicas(&self, image: &MetadataImage, gone: &[Arc<Partition>]) {
         for partition in gone {
             self.replication.give_up(partition.key().topic_id, partition.key().index);
             // This drops the log. Replies that are still being sent keep their segments open.
@@ -195,7 +201,11 @@ impl Reconciler {
         }
         if !gone.is_empty() {
             let keys: Vec<_> = gone.iter().map(|partition| partition.key().clone()).collect();
-            self.observer.logs.delete(&keys);
+            if is_recovered_between(self.applied_index.load(Ordering::Relaxed), image.index()) {
+                self.observer.logs.abandon(&keys);
+            } else {
+                self.observer.logs.delete(&keys);
+            }
         }
     }
 
@@ -270,7 +280,7 @@ impl Reconciler {
         }
     }
 
-    fn delete(&self, ids: &[Uuid]) {
+    fn delete(&self, image: &MetadataImage, ids: &[Uuid]) {
         let mut gone = Vec::new();
         for id in ids {
             let Some(topic) = self.topics.remove(*id) else { continue };
@@ -281,7 +291,7 @@ impl Reconciler {
             self.tell_tiering(Some(&topic), None, topic.partitions().map(|(index, _)| index));
             gone.extend(topic.partitions().map(|(_, partition)| partition.clone()));
         }
-        self.delete_replicas(&gone);
+        self.delete_replicas(image, &gone);
     }
 }
 
@@ -299,5 +309,83 @@ fn settings(config: &TopicConfig) -> TopicSettings {
         durability: config.durability,
         flush_messages: config.flush_messages.unwrap_or(i64::MAX),
         flush_ms: config.flush_ms.unwrap_or(i64::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_cluster::image::MetadataRecord;
+    use ottla_partition::append::Acks;
+    use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
+    use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
+    use ottla_storage::files::faulty::FaultyFiles;
+    use ottla_transport::client::Credentials;
+
+    use super::*;
+    use crate::config::StaticSettings;
+    use crate::disks::logs::fixtures::{self, DIRECTORY};
+    use crate::metrics::Metrics;
+
+    const TOPIC: Uuid = Uuid([7; 16]);
+
+    fn reconciler() -> Reconciler {
+        let config = Arc::new(BrokerConfig::from_settings(StaticSettings::default()).unwrap());
+        let observer = fixtures::observer(fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]));
+        let replication = Replication::new(
+            config.replication.clone(),
+            BrokerId(config.node_id),
+            config.inter_broker_listener.clone(),
+            Credentials::default(),
+            observer.clone(),
+            tokio::sync::watch::channel(Arc::default()).1,
+            Arc::new(Metrics::new()),
+        );
+        Reconciler::new(config, Arc::default(), observer, Vec::new(), replication)
+    }
+
+    /// With one partition on that broker, or without a topic.
+    fn image(index: i64, broker: Option<i32>) -> MetadataImage {
+        let mut image = MetadataImage::default();
+        if let Some(leader) = broker {
+            let topic = TopicRecord { name: "t".into(), topic_id: TOPIC, ..TopicRecord::default() };
+            let partition = PartitionRecord {
+                partition_id: 0,
+                topic_id: TOPIC,
+                replicas: vec![leader],
+                isr: vec![leader],
+                leader,
+                leader_epoch: 0,
+                partition_epoch: 0,
+                directories: vec![DIRECTORY.1],
+                ..PartitionRecord::default()
+            };
+            for record in [MetadataRecord::from(topic), partition.into()] {
+                image.apply(&record, &mut MetadataDelta::default()).unwrap();
+            }
+        }
+        image.set_index(index);
+        image
+    }
+
+    #[tokio::test]
+    async fn replicas_that_a_recovered_quorum_has_forgotten_are_set_aside_and_others_are_deleted() {
+        let mut builder = Builder::new(Compression::None);
+        builder.append(0, None, Some(b"value"), &[]).unwrap();
+        let batch = builder.finish().unwrap();
+        for (from, to, strays) in [(9, 10, 0), (9, 1_000_000_005, 1), (1_000_000_005, 1_000_000_006, 0)] {
+            for broker in [None, Some(2)] {
+                let (reconciler, before, after) = (reconciler(), image(from, Some(1)), image(to, broker));
+                reconciler.apply(&before, &MetadataDelta::everything(&before));
+                let partition = reconciler.topics.get(TOPIC).unwrap().partition(0).unwrap().clone();
+                partition.open_now(0).unwrap();
+                let header = BatchHeader::parse(&batch).unwrap();
+                assert!(partition.append_as_leader(&header, &batch[HEADER_BYTES..], Acks::All, 0).is_ok());
+                partition.flush_now();
+                reconciler.apply(&after, &MetadataDelta::between(&before, &after));
+                let logs = &reconciler.observer.logs;
+                assert_eq!(logs.directory_of(partition.key()), None);
+                assert_eq!(logs.online().next().unwrap().strays().partitions, strays, "{to}, {broker:?}");
+            }
+        }
     }
 }

@@ -62,6 +62,14 @@ impl LogDirectory {
         self.files.rename(dir, &deleted).map(|()| deleted)
     }
 
+    /// Sets such a directory aside as a stray partition. Not synced either.
+    pub fn set_aside_future(&self, partition: &TopicPartition, dir: &Path) -> io::Result<PathBuf> {
+        let stray = self.unused_path(partition, TopicPartition::stray_dir_name)?;
+        self.files.rename(dir, &stray)?;
+        self.note_if_stray(&stray);
+        Ok(stray)
+    }
+
     /// The marks in a partition's directory; none if it cannot be listed, and then its log cannot be opened either.
     #[must_use]
     pub fn move_marks(&self, partition: &TopicPartition) -> MoveMarks {

@@ -88,15 +88,31 @@ impl Logs {
                     .and_then(|named| image.topic_by_id(&named.topic_id))
                     .filter(|topic| topic.partition(index).is_some_and(|it| it.replicas.contains(&me)))
                     .map(|topic| PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index });
-                if !self.absent.is_empty() && key.as_ref().is_some_and(|key| self.directory_of(key).is_none())
-                {
-                    keep_future(&future);
-                    continue;
+                match key.map(|key| (self.directory_of(&key), key)) {
+                    Some((None, _)) if !self.absent.is_empty() => keep_future(&future),
+                    Some((None, key)) if self.may_have_records(&future) => {
+                        self.set_aside_future(&key, target, &future)
+                    }
+                    Some((Some(present), key)) if present != target => self.add_move(&key, target, future),
+                    _ => self.discard_future(target, &future),
                 }
-                match key.filter(|key| self.directory_of(key).is_some_and(|present| present != target)) {
-                    Some(key) => self.add_move(&key, target, future),
-                    None => self.discard_future(target, &future),
-                }
+            }
+        }
+    }
+
+    fn may_have_records(&self, future: &Path) -> bool {
+        let Ok(entries) = self.descriptors.files().list(future) else { return true };
+        entries.iter().any(|entry| entry.name.ends_with(".log") && entry.size_bytes > 0)
+    }
+
+    /// For a copy whose log is in none of the directories: it may be all that remains.
+    fn set_aside_future(&self, key: &PartitionKey, target: usize, future: &Path) {
+        match self.directories[target].directory.set_aside_future(&name_of(key), future) {
+            Ok(stray) => {
+                tracing::warn!(moved_to = %stray.display(), "set aside the partial copy of a log that is gone; remove it if its data are not needed");
+            }
+            Err(error) => {
+                tracing::error!(path = %future.display(), %error, "cannot set aside the partial copy of a log")
             }
         }
     }

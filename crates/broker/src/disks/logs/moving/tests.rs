@@ -402,3 +402,16 @@ fn the_copy_stays_if_its_source_fails() {
         assert!(!run.logs.has_moves() && run.files.exists(copy.dir()).unwrap());
     }
 }
+
+#[test]
+fn a_start_without_the_source_sets_the_copy_aside_if_it_has_records() {
+    for (records, strays) in [(3, 1), (0, 0)] {
+        let mut run = Run::new();
+        run.write(records);
+        let copy = run.copy_to(1, 0);
+        let files = run.files.crash_image(run.files.operation_count(), Survival::All, 0);
+        let logs = start(&files, "/b", run.told);
+        assert_eq!(logs.directories[0].directory.strays().partitions, strays);
+        assert!(!logs.has_moves() && !files.exists(copy.dir()).unwrap());
+    }
+}
