@@ -166,7 +166,7 @@ impl Registry {
 }
 
 /// Karapace has stored one schema with its keys in several orders.
-fn is_same_text(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_text(one: &str, other: &str) -> bool {
     let value = |text| serde_json::from_str::<Value>(text).ok();
     one == other || value(one).is_some_and(|one| Some(one) == value(other))
 }

@@ -12,6 +12,7 @@ pub(crate) mod http;
 mod peers;
 mod rights;
 mod topic;
+mod uploading;
 mod writing;
 
 use std::sync::{Arc, Mutex};

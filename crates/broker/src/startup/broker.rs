@@ -206,6 +206,7 @@ impl Broker {
 
         let mut tasks = maintenance::start(&state.partitions, &stop);
         tasks.extend(tiering::start(&state.partitions, &state.controller, &stop));
+        state.registry.start_uploading();
         tasks.push(maintenance::every(
             config.groups.retention_check_interval,
             &state.groups,

@@ -24,6 +24,7 @@ use ottla_cluster::tiering::TierSettings;
 use ottla_partition::PartitionKey;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_tier::{PartitionPath, TopicDescription, TopicPath};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -84,6 +85,8 @@ pub(crate) fn start(
 /// The bucket of this broker.
 pub(crate) struct Remote {
     pub store: CountedStore,
+    /// `notify_one` has the caretaker write `schemas.json` again, although the registry has not changed.
+    pub rewrite_schemas: Notify,
     cluster_id: String,
     me: BrokerId,
     last_probe: LastProbe,
@@ -94,6 +97,7 @@ impl Remote {
     pub(crate) fn new(config: &BrokerConfig, cluster_id: &str, metrics: &Arc<Metrics>) -> Option<Arc<Self>> {
         Some(Arc::new(Self {
             store: CountedStore::new(config.tiering.place()?.clone(), metrics.clone()),
+            rewrite_schemas: Notify::new(),
             cluster_id: cluster_id.to_owned(),
             me: BrokerId(config.node_id),
             last_probe: LastProbe::default(),
@@ -105,7 +109,7 @@ impl Remote {
     }
 
     /// Whether this is the one broker that looks after whole topics. Two that both think so for a moment only repeat each other's work.
-    fn is_caretaker(&self, image: &MetadataImage) -> bool {
+    pub(crate) fn is_caretaker(&self, image: &MetadataImage) -> bool {
         let able = image.brokers().filter(|broker| broker.features.contains_key(REMOTE_STORAGE_FEATURE));
         able.map(|broker| broker.id).filter(|id| image.serving_epoch(*id).is_some()).min() == Some(self.me)
     }
