@@ -71,6 +71,7 @@ impl CopyArgs {
             groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
             skips_acls: self.no_acls,
             skips_quotas: self.no_quotas,
+            skips_damage: false,
         };
         let rate = self.rate.and_then(|Throttle(rate)| NonZeroU64::new(rate?.unsigned_abs()));
         Ok(Options {
@@ -122,7 +123,9 @@ fn failed(error: Error) -> Result<ExitCode> {
         Error::Source(_) | Error::Target(_) => return Err(error.into()),
         Error::Store { source, .. } => (UNREACHABLE, format!("{error}: {source}")),
         Error::NotFound(_) | Error::Replaced(_) => (NOT_FOUND, error.to_string()),
-        Error::Refused(_) | Error::TakenOver(_) | Error::Archived(_) => (REFUSED, error.to_string()),
+        Error::Refused(_) | Error::Corrupt(_) | Error::TakenOver(_) | Error::Archived(_) => {
+            (REFUSED, error.to_string())
+        }
         Error::Differs(_) => (UNHEALTHY, error.to_string()),
         Error::Unreachable(_) => (UNREACHABLE, error.to_string()),
         Error::Damaged(files) | Error::DamagedTiers(files) => {

@@ -1,5 +1,7 @@
 //! The two ends of a copy. Each is a cluster or a backup, and retries what may pass by itself.
 
+use std::ops::Range;
+
 use tokio::sync::mpsc;
 
 use crate::error::Error;
@@ -26,6 +28,11 @@ pub(crate) trait Source {
     /// Some batches that end after `from` and begin below `until`, aborted ones and markers included. `from < until`, `until` is at most
     /// the log's end, and `next > from`.
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error>;
+
+    /// Whether `read` has returned nothing for some of these offsets because a running cluster could not read them.
+    fn has_skipped(&self, _: Partition<'_>, _: Range<i64>) -> bool {
+        false
+    }
 }
 
 /// What a sink has of one topic.

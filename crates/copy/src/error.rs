@@ -1,5 +1,7 @@
 //! Why a copy ends early. Nothing is lost then: the next run goes on where this one was.
 
+use ottla_client_sdk::ErrorCode;
+
 /// The texts name what is wrong, and say what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -42,7 +44,22 @@ pub enum Error {
     /// The same of tiered topics.
     #[error("the tiered storage is damaged:\n{}", .0.join("\n"))]
     DamagedTiers(Vec<String>),
+    /// A cluster returns a damaged batch.
+    #[error("{0}")]
+    Corrupt(String),
     /// A file of a tiered topic cannot be read now.
     #[error("{0}")]
     Unreachable(String),
+}
+
+impl Error {
+    /// Whether the cluster that is read answers, but cannot give some records.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        matches!(self, Error::Corrupt(_)) || matches!(self, Error::Source(error) if is_storage_error(error))
+    }
+}
+
+pub(crate) fn is_storage_error(error: &ottla_client_sdk::Error) -> bool {
+    matches!(error.code(), Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage))
 }

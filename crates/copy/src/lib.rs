@@ -24,21 +24,24 @@ mod model;
 mod options;
 mod report;
 mod restoring;
+mod salvage;
 mod tiered;
 mod transactions;
 
 pub use ottla_bucket::BucketError;
 use ottla_client_sdk::Client;
+pub use ottla_registry::TOPIC as SCHEMAS_TOPIC;
 
 #[doc(hidden)]
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
+use crate::cluster::schemas::{Handling, StoredSchemas};
 use crate::cluster::{ClusterSink, ClusterSource};
-use crate::ends::Source;
+use crate::ends::{Sink, Source};
 pub use crate::error::Error;
 pub use crate::options::{Mode, Options, Pattern, Restore, Selection};
-pub use crate::report::{Note, Observer, Progress, Stage, Summary, TopicSummary};
+pub use crate::report::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
 use crate::tiered::TieredSource;
 pub use crate::tiered::tiered_topics;
 
@@ -74,7 +77,10 @@ pub async fn backup(
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
     let source = ClusterSource::new(source, &options.selection);
-    engine::run(&source, &BackupSink::open(place, &source).await?, Mode::Once, options, observer).await
+    let sink = BackupSink::open(place, &source).await?;
+    let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;
+    let missing = sink.missing.take();
+    Ok(Summary { has_damage: summary.has_damage || !missing.is_empty(), missing, ..summary })
 }
 
 /// Copies a backup to an Ottla, after all of it that is needed was found whole. At a place without backups, the tiered topics are copied.
@@ -91,14 +97,15 @@ pub async fn restore(
     let selection = &options.selection;
     if let Some(shelf) = tiered::find(place).await? {
         let source = TieredSource::open(shelf, restore, selection, observer).await?;
-        return restore_from(&source, target, restore, options, observer).await;
+        return restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await;
     }
     let source = BackupSource::open(place, restore, selection, observer).await?;
-    restore_from(&source, target, restore, options, observer).await
+    restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await
 }
 
 async fn restore_from(
     source: &impl Source,
+    schemas: Option<&StoredSchemas>,
     target: &Client,
     restore: &Restore,
     options: &Options,
@@ -110,5 +117,16 @@ async fn restore_from(
     {
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
-    engine::run(source, &ClusterSink::new(target), Mode::Once, options, observer).await
+    let (sink, mut notes) = (ClusterSink::new(target), Vec::new());
+    if let Some(schemas) = schemas {
+        // Their ids are taken before the long part begins, but not by a restore that is refused.
+        if matches!(schemas.handling, Handling::Merged(_)) {
+            sink.inspect(&source.catalog().await?).await?;
+        }
+        notes = schemas.restore(target, options.is_dry_run).await?;
+        notes.iter().for_each(|note| observer.note(note));
+    }
+    let mut summary = engine::run(source, &sink, Mode::Once, options, observer).await?;
+    summary.notes.extend(notes);
+    Ok(summary)
 }

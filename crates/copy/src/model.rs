@@ -7,7 +7,7 @@ use ottla_client_sdk::{Acl, Quota};
 use ottla_protocol::records::BatchHeader;
 use serde::{Deserialize, Serialize};
 
-use crate::report::Note;
+use crate::report::{Missing, Note};
 
 pub(crate) const TIERING: &str = "remote.storage.enable";
 
@@ -22,6 +22,9 @@ pub(crate) struct Catalog {
     pub quotas: Vec<Quota>,
     /// What could not be read.
     pub notes: Vec<Note>,
+    /// As in the summary.
+    pub missing: Vec<Missing>,
+    pub has_damage: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +71,10 @@ impl Partition<'_> {
     /// Its value among those of all partitions of its topic.
     pub(crate) fn of<T>(self, values: &ByPartition<T>) -> &T {
         &values[&self.topic.name][self.index as usize]
+    }
+
+    pub(crate) fn of_mut<T>(self, values: &mut ByPartition<T>) -> &mut T {
+        &mut values.get_mut(&self.topic.name).expect("each topic has values")[self.index as usize]
     }
 }
 

@@ -15,6 +15,8 @@ pub struct Selection {
     pub groups: Option<Pattern>,
     pub skips_acls: bool,
     pub skips_quotas: bool,
+    /// Whether a backup or a restore leaves out what cannot be read, instead of failing.
+    pub skips_damage: bool,
 }
 
 impl Selection {
@@ -62,4 +64,6 @@ pub struct Restore {
     pub renames: Vec<(String, String)>,
     /// Set on all restored topics, instead of what the backup has.
     pub settings: Vec<(String, String)>,
+    /// The schemas in tiered storage come with any selection of topics, unless this is set.
+    pub skips_schemas: bool,
 }

@@ -1,5 +1,6 @@
 //! What a copy tells its user.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,17 @@ impl Note {
     ) -> Self {
         Self { subject: subject.into(), problem: problem.into(), advice: advice.into() }
     }
+}
+
+/// Records that a copy lacks because of damage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Missing {
+    pub topic: String,
+    pub partition: i32,
+    pub offsets: Range<i64>,
+    /// If only the records of this producer are meant.
+    pub producer_id: Option<i64>,
+    pub reason: String,
 }
 
 /// What is being done.
@@ -81,4 +93,7 @@ pub struct Summary {
     pub acls: usize,
     pub quotas: usize,
     pub notes: Vec<Note>,
+    pub missing: Vec<Missing>,
+    /// Whether damage was passed over. A note tells of that which has no known offsets.
+    pub has_damage: bool,
 }

@@ -2,16 +2,19 @@
 //! topics and their cuts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_protocol::records::{BatchHeader, Batches};
+use ottla_tier::Aborted;
 
 use crate::backup::{now_ms, setting_ms, time};
 use crate::cut::Planner;
 use crate::error::Error;
 use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic};
 use crate::options::Restore;
-use crate::report::{Note, Observer, Progress, Stage};
+use crate::report::{Missing, Note, Observer, Progress, Stage};
+use crate::salvage::Salvage;
 
 /// Of the partitions that a note names.
 const NAMED_MAX: usize = 10;
@@ -59,6 +62,7 @@ pub(crate) struct Survey<'a> {
     kind: &'static str,
     cuts: ByPartition<Cut>,
     planner: Option<Planner>,
+    salvages: ByPartition<Salvage>,
     /// Of each topic, the time of its oldest batch.
     oldest: BTreeMap<String, i64>,
     /// Of each partition with records, the first batch of them.
@@ -71,11 +75,13 @@ impl<'a> Survey<'a> {
     pub(crate) fn new(cuts: ByPartition<Cut>, restore: &'a Restore, kind: &'static str) -> Self {
         let planner = restore.until_ms.map(|until_ms| Planner::until(&cuts, until_ms));
         let (oldest, firsts) = (BTreeMap::new(), BTreeMap::new());
-        Self { restore, kind, cuts, planner, oldest, firsts, has_transactions: false }
+        let fresh = |cuts: &[Cut]| cuts.iter().map(|_| Salvage::default()).collect();
+        let salvages = cuts.iter().map(|(name, cuts)| (name.clone(), fresh(cuts))).collect();
+        Self { restore, kind, cuts, planner, salvages, oldest, firsts, has_transactions: false }
     }
 
-    /// Takes whole batches, those of a partition in order.
-    pub(crate) fn feed(&mut self, partition: Partition<'_>, batches: &[u8]) {
+    /// Takes whole batches, those of a partition in order, and the aborted transactions among them if those are known.
+    pub(crate) fn feed(&mut self, partition: Partition<'_>, batches: &[u8], aborted: Option<&[Aborted]>) {
         let (name, cut) = (&partition.topic.name, partition.of(&self.cuts));
         if let Some(planner) = &mut self.planner {
             planner.feed(name, partition.index, batches);
@@ -84,6 +90,8 @@ impl<'a> Survey<'a> {
             let headers = Batches::new(batches).flatten().map(|batch| batch.header().clone());
             headers.filter(|header| header.next_offset().0 > cut.start)
         };
+        let salvage = partition.of_mut(&mut self.salvages);
+        kept().filter(|header| cut.has(header)).for_each(|header| salvage.feed(header, aborted));
         self.has_transactions =
             self.has_transactions || kept().any(|header| header.attributes.is_transactional());
         let has_records = |header: &BatchHeader| header.records_count > 0 && !header.attributes.is_control();
@@ -98,20 +106,51 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Adds the topics of `owner` to the catalog as they are restored, with their notes. Returns the cuts by the stored names.
+    /// Takes offsets that cannot be read, in the place of their batches.
+    pub(crate) fn lose(&mut self, partition: Partition<'_>, range: Range<i64>, reason: &str) {
+        let (cut, salvage) = (partition.of(&self.cuts), partition.of_mut(&mut self.salvages));
+        let (from, dropped_before) = (range.start.max(cut.start), salvage.dropped.len());
+        salvage.lose(from..range.end, reason, cut);
+        if let Some(planner) = &mut self.planner {
+            for (_, marker) in salvage.markers.range(from..) {
+                planner.feed(&partition.topic.name, partition.index, marker);
+            }
+            for (producer_id, _) in &salvage.dropped[dropped_before..] {
+                planner.forget(&partition.topic.name, partition.index, producer_id.0);
+            }
+        }
+    }
+
+    /// Retention has removed all that was fed of the partition, and what follows up to `start`.
+    pub(crate) fn trim(&mut self, partition: Partition<'_>, start: i64) {
+        partition.of_mut(&mut self.cuts).start = start;
+        *partition.of_mut(&mut self.salvages) = Salvage::default();
+        if let Some(planner) = &mut self.planner {
+            planner.trim(&partition.topic.name, partition.index, start);
+        }
+    }
+
+    /// Adds the topics of `owner` to the catalog as they are restored, with their notes. Returns the cuts by the stored names, and the
+    /// salvages by the new ones.
     pub(crate) fn finish<'t>(
         self,
         topics: impl Iterator<Item = &'t Topic>,
         names: &BTreeMap<String, String>,
         owner: &str,
         catalog: &mut Catalog,
-    ) -> Result<ByPartition<Cut>, Error> {
-        let Self { restore, kind, cuts, planner, oldest, firsts, .. } = self;
+    ) -> Result<(ByPartition<Cut>, ByPartition<Salvage>), Error> {
+        let Self { restore, kind, cuts, planner, salvages, oldest, firsts, .. } = self;
         let cuts = planner.map_or(Ok(cuts), Planner::finish)?;
         // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
         let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
         for old in topics {
-            let origin = format!("{} from {owner}{until}", old.origin);
+            let of = |it: Partition<'_>| missing(&names[&old.name], it.index, it.of(&salvages), it.of(&cuts));
+            let missing: Vec<Missing> = old.each_partition().flat_map(of).collect();
+            // Nor must one that lacks records pass for finished once the damage is repaired.
+            let count: i64 = missing.iter().map(|it| it.offsets.end - it.offsets.start).sum();
+            let without = if count > 0 { format!(" without {count} damaged offsets") } else { String::new() };
+            catalog.missing.extend(missing);
+            let origin = format!("{} from {owner}{until}{without}", old.origin);
             let mut topic = Topic { name: names[&old.name].clone(), origin, ..old.clone() };
             for (key, value) in &restore.settings {
                 topic.settings.insert(key.clone(), Setting { value: value.clone(), is_own: true });
@@ -125,7 +164,7 @@ impl<'a> Survey<'a> {
             catalog.topics.push(topic);
         }
         catalog.topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(cuts)
+        Ok((cuts, salvages.into_iter().map(|(old, salvages)| (names[&old].clone(), salvages)).collect()))
     }
 }
 
@@ -161,6 +200,21 @@ impl<'a> Verifying<'a> {
             self.told = Instant::now();
         }
     }
+}
+
+/// What a partition lacks up to its cut.
+fn missing(topic: &str, partition: i32, salvage: &Salvage, cut: &Cut) -> Vec<Missing> {
+    let in_doubt = "their transaction may have lost its marker, so it counts as aborted";
+    let lost = salvage.lost.iter().map(|(range, reason)| (range, None, reason.as_str()));
+    let hidden = salvage.hidden.iter().map(|(id, range)| (range, Some(id.0), in_doubt));
+    let all = lost.chain(hidden).map(|(range, producer_id, reason)| Missing {
+        topic: topic.to_owned(),
+        partition,
+        offsets: range.start.max(cut.start)..range.end.min(cut.tail_end()),
+        producer_id,
+        reason: reason.to_owned(),
+    });
+    all.filter(|it| !it.offsets.is_empty()).collect()
 }
 
 /// Names the partitions that have records, and none up to their cuts.

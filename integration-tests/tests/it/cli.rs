@@ -5,6 +5,7 @@ mod consume;
 mod group_types;
 mod habits;
 mod quotas;
+mod restore;
 mod schemas;
 mod tiers;
 mod transactions;

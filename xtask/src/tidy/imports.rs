@@ -154,7 +154,14 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-copy",
-        imports: &["ottla-bucket", "ottla-client-sdk", "ottla-protocol", "ottla-tier", "ottla-transport"],
+        imports: &[
+            "ottla-bucket",
+            "ottla-client-sdk",
+            "ottla-protocol",
+            "ottla-registry",
+            "ottla-tier",
+            "ottla-transport",
+        ],
         never: &[],
         words: &[],
     },

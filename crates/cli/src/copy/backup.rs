@@ -11,13 +11,23 @@ use serde::Serialize;
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, WaitArgs, connect, failed, until_stopped};
-use crate::output::{Column, Highlight, OutputWriter};
+use crate::output::{Column, Highlight, OutputWriter, remark};
 use crate::session::interrupted;
 use crate::settings::Settings;
 
 /// The options that only a new backup has.
-const OF_COPY: [&str; 9] =
-    ["topic", "exclude_topic", "group", "no_groups", "no_acls", "no_quotas", "rate", "dry_run", "wait"];
+const OF_COPY: [&str; 10] = [
+    "topic",
+    "exclude_topic",
+    "group",
+    "no_groups",
+    "no_acls",
+    "no_quotas",
+    "rate",
+    "dry_run",
+    "wait",
+    "skip_damaged",
+];
 
 /// Arguments of `backup`.
 #[derive(Debug, Args)]
@@ -38,6 +48,9 @@ pub struct BackupArgs {
     /// Verifies the backup with this number
     #[arg(long, value_name = "NUMBER", requires = "verify", conflicts_with = "list", conflicts_with_all = OF_COPY)]
     backup: Option<u64>,
+    /// Goes on past records that the cluster cannot read, names their offsets, and exits with 1
+    #[arg(long)]
+    skip_damaged: bool,
     #[command(flatten)]
     copy: CopyArgs,
     #[command(flatten)]
@@ -91,7 +104,8 @@ pub async fn run(args: BackupArgs, settings: &Settings, out: &mut OutputWriter) 
     if args.verify {
         return verify(&place, args.backup, out).await;
     }
-    let options = args.copy.options(args.wait.wait, false)?;
+    let mut options = args.copy.options(args.wait.wait, false)?;
+    options.selection.skips_damage = args.skip_damaged;
     let source = connect(settings).await?;
     let names = Names::of_cluster(&source, &args.copy).await?;
     let reporter = Reporter::with_notes(out, &matching::check(&args.copy, &names, Ending::Backup)?);
@@ -99,9 +113,15 @@ pub async fn run(args: BackupArgs, settings: &Settings, out: &mut OutputWriter) 
     reporter.clear();
     match done {
         Some(Ok(summary)) => {
-            reporter.summarize(&summary, options.is_dry_run, &format!("the backup in {place} is complete"))
+            let state = if summary.has_damage { "finished" } else { "complete" };
+            reporter.summarize(&summary, options.is_dry_run, &format!("the backup in {place} is {state}"))
         }
-        Some(Err(error)) => failed(error),
+        Some(Err(error)) => {
+            if error.is_unreadable() && !args.skip_damaged {
+                remark("--skip-damaged backs up what can be read, and names the missing offsets");
+            }
+            failed(error)
+        }
         None if options.is_dry_run => Ok(interrupted("nothing was changed")),
         None => Ok(interrupted(
             "this backup is not complete, and earlier ones are unchanged: the same command goes on where this one was",

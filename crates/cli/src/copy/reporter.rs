@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_admin::units::{bytes_text, duration_text};
-use ottla_copy::{Note, Observer, Progress, Stage, Summary, TopicSummary};
+use ottla_copy::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
 use serde_json::{Value, json};
 
+use crate::failure::UNHEALTHY;
 use crate::output::{Column, OutputWriter, remark};
 
 const JSON_INTERVAL: Duration = Duration::from_secs(2);
@@ -61,6 +62,7 @@ impl<'a> Reporter<'a> {
     /// When standard output cannot be written.
     pub fn summarize(&self, summary: &Summary, is_dry_run: bool, outcome: &str) -> Result<ExitCode> {
         summary.notes.iter().for_each(|note| self.note(note));
+        summary.missing.iter().for_each(|missing| self.missing(missing));
         let row = |topic: &TopicSummary| {
             let result = match (topic.was_finished, is_dry_run) {
                 (true, _) => "finished earlier",
@@ -89,6 +91,7 @@ impl<'a> Reporter<'a> {
         let totals = json!({
             "kind": "summary", "topics": topics, "partitions": partitions, "offsets": offsets, "bytes": bytes,
             "groups": groups, "acls": acls, "quotas": quotas, "notes": notes, "is_dry_run": is_dry_run,
+            "has_damage": summary.has_damage,
         });
         let sentence = format!(
             "topics {topics}, partitions {partitions}, offsets {offsets} ({}), groups {groups}, access control entries {acls}, \
@@ -97,13 +100,26 @@ impl<'a> Reporter<'a> {
         );
         out.done(&totals, &sentence)?;
         let outcome = if is_dry_run { "nothing was changed; leave --dry-run out to do it" } else { outcome };
+        let outcome = if summary.has_damage { &format!("damage is skipped; {outcome}") } else { outcome };
         out.line(&match notes {
             0 => outcome.to_owned(),
             1 => format!("{outcome}; read the note above"),
             _ => format!("{outcome}; read the {notes} notes above"),
         })?;
         out.flush()?;
-        Ok(ExitCode::SUCCESS)
+        Ok(if summary.has_damage { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
+    }
+
+    fn missing(&self, Missing { topic, partition, offsets, producer_id, reason }: &Missing) {
+        let (first, last) = (offsets.start, offsets.end - 1);
+        if self.out.borrow().is_json() {
+            return self.json(&json!({
+                "kind": "missing", "topic": topic, "partition": partition, "first_offset": first, "last_offset": last,
+                "producer_id": producer_id, "reason": reason,
+            }));
+        }
+        let whose = producer_id.map(|id| format!("the records of producer {id} at ")).unwrap_or_default();
+        remark(&format!("missing: {topic}-{partition}: {whose}offsets {first} to {last}: {reason}"));
     }
 
     fn json(&self, row: &Value) {

@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::times;
-use ottla_copy::{Condition, Listed, Note, Place, Restore, Summary};
+use ottla_copy::{Condition, Error, Listed, Note, Place, Restore, SCHEMAS_TOPIC, Summary};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, connect, failed, until_stopped};
 use crate::arguments;
 use crate::failure::NotFound;
-use crate::output::OutputWriter;
+use crate::output::{OutputWriter, remark};
 use crate::patterns::Patterns;
 use crate::session::interrupted;
 use crate::settings::Settings;
@@ -24,7 +24,7 @@ use crate::settings::Settings;
   ottla restore s3://backups/ottla --topic orders --rename orders=orders-before --until 2026-01-31T12:00:00Z
   ottla restore s3://tiers/ottla    # where ottla.remote.storage was: brings back the tiered topics
 
-Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged.")]
+Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged, unless --skip-damaged is given.")]
 pub struct RestoreArgs {
     /// A directory, file:///DIR or s3://BUCKET/PREFIX, with backups or with tiered topics
     place: String,
@@ -44,6 +44,9 @@ pub struct RestoreArgs {
     /// Compares only the ends of the logs, not all that an interrupted run has copied
     #[arg(long)]
     quick: bool,
+    /// Goes on past damaged or missing files, names the missing offsets, and exits with 1
+    #[arg(long)]
+    skip_damaged: bool,
     #[command(flatten)]
     copy: CopyArgs,
 }
@@ -59,9 +62,17 @@ fn rename(text: &str) -> Result<(String, String), String> {
 /// Wrong arguments or settings; errors that the cluster returns.
 pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter) -> Result<ExitCode> {
     let place = Place::parse(&args.place)?;
-    let options = args.copy.options(None, args.quick)?;
-    let restore =
-        Restore { backup: args.backup, until_ms: args.until, renames: args.rename, settings: args.config };
+    let mut options = args.copy.options(None, args.quick)?;
+    options.selection.skips_damage = args.skip_damaged;
+    let skips_schemas =
+        Patterns::of_option("--exclude-topic", &args.copy.exclude_topic)?.matches(SCHEMAS_TOPIC);
+    let restore = Restore {
+        backup: args.backup,
+        until_ms: args.until,
+        renames: args.rename,
+        settings: args.config,
+        skips_schemas,
+    };
     let mut notes = Vec::new();
     if options.selection.topics.is_some() || options.selection.groups.is_some() {
         notes = match ottla_copy::tiered_topics(&place).await {
@@ -86,6 +97,11 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
                 note_unaltered(&mut summary);
             }
             reporter.summarize(&summary, options.is_dry_run, "the topics are open to clients")
+        }
+        Some(Err(error @ (Error::Damaged(_) | Error::DamagedTiers(_)))) if !args.skip_damaged => {
+            let code = failed(error);
+            remark("--skip-damaged restores what can be read, and names the missing offsets");
+            code
         }
         Some(Err(error)) => failed(error),
         None if options.is_dry_run => Ok(interrupted("nothing was changed")),

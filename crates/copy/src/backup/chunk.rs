@@ -50,12 +50,28 @@ pub(super) fn directory(partition: Partition<'_>) -> String {
 }
 
 impl Chunk {
+    /// Stands for offsets that the cluster could not read. It has no file, so that restores of all versions take it for damage, and the
+    /// next backup tries these offsets again.
+    pub(super) fn skipped(from: i64, next: i64, backup: u64) -> Self {
+        Self { from, next, backup, after: 0, bytes: 0, checksum: u64::MAX }
+    }
+
+    pub(super) fn is_skipped(self) -> bool {
+        self == Self::skipped(self.from, self.next, self.backup)
+    }
+
     /// Its batches, or a line that names the file and its damage.
     pub(super) async fn load(
         self,
         place: &Place,
         partition: Partition<'_>,
     ) -> Result<Result<Bytes, String>, Error> {
+        if self.is_skipped() {
+            let (first, last) = (self.from, self.next - 1);
+            return Ok(Err(format!(
+                "the cluster could not read offsets {first} to {last} of {partition} for this backup"
+            )));
+        }
         let name = format!("{}/{self}", directory(partition));
         let read = place.read(&name, self.bytes).await?.and_then(|batches| self.check(batches));
         Ok(read.map_err(|flaw| format!("{name} {flaw}")))

@@ -217,6 +217,8 @@ impl Past {
             return Ok(match theirs.map(|batch| (batch.header().base_offset, batch.header().crc)) {
                 Some(theirs) if theirs == (ours.base_offset, ours.crc) => Seam::Same,
                 _ if run.log_start >= until => Seam::Gone,
+                // The chain may be the last copy of these records.
+                None if source.has_skipped(partition, from..until) => Seam::Same,
                 _ => Seam::Other,
             });
         }

@@ -17,7 +17,7 @@ use super::{PARALLEL_MAX, now_ms};
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
-use crate::report::Note;
+use crate::report::{Missing, Note};
 
 /// One run of a backup. It looks at the source only to decide which of the chunks at the place still belong to it.
 pub(crate) struct BackupSink<'a, S> {
@@ -31,6 +31,8 @@ pub(crate) struct BackupSink<'a, S> {
     logs: RefCell<BTreeMap<String, Log>>,
     positions: RefCell<Vec<Position>>,
     notes: RefCell<Vec<Note>>,
+    /// What the finished backup lacks.
+    pub missing: RefCell<Vec<Missing>>,
 }
 
 /// What is stored of a partition.
@@ -55,6 +57,7 @@ impl<'a, S: Source> BackupSink<'a, S> {
             logs: RefCell::default(),
             positions: RefCell::default(),
             notes: RefCell::default(),
+            missing: RefCell::default(),
         })
     }
 
@@ -84,6 +87,24 @@ impl<'a, S: Source> BackupSink<'a, S> {
             log.chunks.push(chunk);
             log.end = next;
         });
+        Ok(())
+    }
+
+    /// Marks offsets without batches as missing, if the source has skipped them. `pending` are the batches before them.
+    async fn pass(
+        &self,
+        partition: Partition<'_>,
+        pending: &mut Vec<u8>,
+        from: i64,
+        next: i64,
+    ) -> Result<(), Error> {
+        if from < next && self.source.has_skipped(partition, from..next) {
+            self.store(partition, mem::take(pending), from).await?;
+            self.with_log(partition, |log| {
+                log.chunks.push(Chunk::skipped(from, next, self.number()));
+                log.end = next;
+            });
+        }
         Ok(())
     }
 
@@ -170,6 +191,7 @@ impl<S: Source> Sink for BackupSink<'_, S> {
             self.with_log(partition, |log| log.start = log.start.max(run.log_start));
             let mut position = 0;
             for batch in Batches::new(&run.batches).flatten() {
+                self.pass(partition, &mut pending, next, batch.header().base_offset.0).await?;
                 let size = batch.header().size_bytes();
                 pending.extend_from_slice(&run.batches[position..position + size]);
                 position += size;
@@ -181,6 +203,7 @@ impl<S: Source> Sink for BackupSink<'_, S> {
                 }
             }
             assert_eq!(position, run.batches.len(), "a run has whole batches");
+            self.pass(partition, &mut pending, next, run.next).await?;
             next = next.max(run.next);
         }
         self.store(partition, pending, next).await
@@ -244,6 +267,17 @@ impl<S: Source> Sink for BackupSink<'_, S> {
             cluster_id: catalog.cluster_id,
             notes: catalog.notes,
         };
+        for (partition, log) in manifest.topics.iter().flat_map(StoredTopic::each_log) {
+            self.missing.borrow_mut().extend(log.chunks.iter().filter(|it| it.is_skipped()).map(|chunk| {
+                Missing {
+                    topic: partition.topic.name.clone(),
+                    partition: partition.index,
+                    offsets: chunk.from.max(log.cut.start)..chunk.next,
+                    producer_id: None,
+                    reason: "the cluster cannot read them; the leader's log has the cause".to_owned(),
+                }
+            }));
+        }
         self.past.history.complete(manifest).await
     }
 }

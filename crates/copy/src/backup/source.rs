@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use ottla_registry::Registry;
 
 use super::PARALLEL_MAX;
 use super::chunk::{self, Chunk};
@@ -12,19 +13,23 @@ use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
+use crate::cluster::schemas::{self, Handling, StoredSchemas};
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, by_partition};
 use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
 use crate::restoring::{Survey, new_names};
-use crate::transactions;
+use crate::salvage::Salvage;
+use crate::{SCHEMAS_TOPIC, transactions};
 
 /// The selected topics of one backup, under the names that they get.
 pub(crate) struct BackupSource {
     place: Place,
     catalog: Catalog,
     cuts: ByPartition<Cut>,
+    salvages: ByPartition<Salvage>,
+    pub schemas: Option<StoredSchemas>,
     positions: Vec<Position>,
     /// With their names in the backup.
     stored: BTreeMap<String, StoredTopic>,
@@ -45,7 +50,15 @@ impl BackupSource {
             (None, Some(until_ms)) => history.choose(first_after(&history, until_ms).await?)?,
             (asked, _) => history.choose(asked)?,
         };
-        let mut manifest = history.manifest(number).await?;
+        let mut manifest = history.manifest(number).await.map_err(|error| match error {
+            Error::Damaged(mut lines) if selection.skips_damage => {
+                lines
+                    .push("nothing can be restored without the manifest: choose another --backup".to_owned());
+                Error::Damaged(lines)
+            }
+            error => error,
+        })?;
+        let registry = read_registry(place, &manifest).await?;
         let count = manifest.topics.len();
         manifest.topics.retain(|stored| selection.has_topic(&stored.topic.name));
         if manifest.topics.is_empty() && selection.topics.is_some() {
@@ -64,12 +77,20 @@ impl BackupSource {
         let cuts =
             manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
         let mut survey = Survey::new(cuts, restore, "backup");
-        read_all(place, &manifest.topics, observer, |partition, batches| survey.feed(partition, batches))
-            .await?;
+        read_all(place, &manifest.topics, observer, selection.skips_damage, |partition, chunk, loaded| {
+            match loaded {
+                Ok(batches) => survey.feed(partition, batches, None),
+                Err(flaw) => survey.lose(partition, chunk.from..chunk.next, flaw),
+            }
+        })
+        .await?;
+        let is_copied = names.get(SCHEMAS_TOPIC).is_some_and(|name| name == SCHEMAS_TOPIC);
+        let handling = if is_copied { Handling::Copied } else { Handling::LeftOut };
         if survey.has_transactions {
             catalog.notes.extend(transactions::notes(Mode::Once));
         }
-        let cuts = survey.finish(old_topics(), &names, &format!("backup {number}"), &mut catalog)?;
+        let (cuts, salvages) =
+            survey.finish(old_topics(), &names, &format!("backup {number}"), &mut catalog)?;
         if let Some(until_ms) = restore.until_ms {
             catalog.notes.extend(time_notes(&manifest, &catalog.topics, until_ms));
         }
@@ -81,6 +102,8 @@ impl BackupSource {
         Ok(Self {
             place: place.clone(),
             catalog,
+            salvages,
+            schemas: registry.map(|registry| StoredSchemas { registry, handling }),
             positions: positions.collect(),
             cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect(),
             stored: manifest
@@ -128,6 +151,19 @@ impl Source for BackupSource {
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
         let log_start = partition.of(&self.cuts).start.min(until);
         let from = from.max(log_start);
+        let intact = async |until| self.read_intact(partition, from, until, log_start).await;
+        partition.of(&self.salvages).read(from..until, log_start, intact).await
+    }
+}
+
+impl BackupSource {
+    async fn read_intact(
+        &self,
+        partition: Partition<'_>,
+        from: i64,
+        until: i64,
+        log_start: i64,
+    ) -> Result<Run, Error> {
         let Some(chunk) = chunk::find(self.chunks(partition), from).filter(|_| from < until) else {
             return Ok(Run { batches: Bytes::new(), next: until, log_start });
         };
@@ -150,6 +186,21 @@ impl Source for BackupSource {
         }
         Ok(run)
     }
+}
+
+/// The backup's schemas, as far as they can be read: damage in a topic that is not selected stops no restore.
+async fn read_registry(place: &Place, manifest: &Manifest) -> Result<Option<Registry>, Error> {
+    let stored = manifest.topics.iter().find(|stored| stored.topic.name == SCHEMAS_TOPIC);
+    let Some((partition, log)) = stored.and_then(|stored| stored.each_log().next()) else { return Ok(None) };
+    let mut registry = Registry::default();
+    for chunk in &log.chunks {
+        match chunk.load(place, partition).await {
+            Ok(Ok(batches)) => schemas::apply(&mut registry, &batches),
+            Ok(Err(_)) | Err(Error::Archived(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Some(registry))
 }
 
 /// The first finished backup that was begun at this time or later, or an unreadable one that may be that.
@@ -187,6 +238,7 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
             .filter_map(StoredQuota::read)
             .collect(),
         notes: manifest.notes.clone(),
+        ..Catalog::default()
     };
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {

@@ -39,6 +39,8 @@ struct Cluster {
     positions: Vec<Position>,
     /// Reading fails from this offset on.
     breaks_at: Cell<Option<i64>>,
+    /// Offsets that are skipped as damaged.
+    unreadable: Vec<i64>,
 }
 
 impl Cluster {
@@ -81,6 +83,10 @@ impl Cluster {
 }
 
 impl Source for Cluster {
+    fn has_skipped(&self, _: Partition<'_>, offsets: std::ops::Range<i64>) -> bool {
+        self.unreadable.iter().any(|offset| offsets.contains(offset))
+    }
+
     async fn catalog(&self) -> Result<Catalog, Error> {
         Ok(self.catalog.clone())
     }
@@ -115,8 +121,13 @@ impl Source for Cluster {
         let log = partition.of(&self.logs);
         let log_start = until.min(log.start as i64);
         let from = from.max(log_start);
-        let batches = if from < until { log.batches[from as usize].clone() } else { Bytes::new() };
-        Ok(Run { batches, next: until.min(from + 1), log_start })
+        let batches = if from < until && !self.unreadable.contains(&from) {
+            log.batches[from as usize].clone()
+        } else {
+            Bytes::new()
+        };
+        let next = BatchHeader::parse(&batches).map_or(from + 1, |header| header.next_offset().0);
+        Ok(Run { batches, next: until.min(next), log_start })
     }
 }
 
@@ -594,4 +605,31 @@ async fn files_are_private_stay_in_the_place_and_may_have_strangers_beside_them(
     cluster.append("t", 0, &["d"]);
     assert_eq!(shelf.back_up(&cluster).await, (1, String::new()));
     assert_eq!(shelf.conditions().await, ["complete", "complete"]);
+}
+
+#[tokio::test]
+async fn skipped_offsets_abort_what_is_open_and_are_tried_again() {
+    use crate::engine::tests::logs::{Entry, MemoryLog};
+    let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t"]));
+    shelf.back_up(&cluster).await;
+    let mut log = MemoryLog { end: 3, ..MemoryLog::default() };
+    for entry in [Entry::Data(7, 0), Entry::Commit(7, 0), Entry::Plain(1)] {
+        log.push(entry, 9);
+    }
+    cluster.log("t", 0).batches.extend((3..8).map(|at| log.batches.get(&at).cloned().unwrap_or_default()));
+    // The first backup has offset 2, and this one keeps it.
+    cluster.unreadable = vec![2, 5];
+    shelf.run(&cluster, false).await.unwrap();
+    assert!(matches!(shelf.open(Restore::default(), None).await, Err(Error::Damaged(_))));
+    let selection = Selection { skips_damage: true, ..Selection::default() };
+    let source =
+        BackupSource::open(&shelf.place, &Restore::default(), &selection, &Heard::default()).await.unwrap();
+    let missing = source.catalog().await.unwrap().missing.into_iter().map(|it| (it.offsets, it.producer_id));
+    assert_eq!(Vec::from_iter(missing), [(5..6, None), (3..5, Some(7))]);
+    let restored = contents(&source).await;
+    let marker = Batches::new(&restored["t"][0]).flatten().nth(4).unwrap();
+    let mut records = marker.records(ottla_protocol::records::DecompressLimit::STORED).unwrap();
+    assert_eq!(records.next_record().unwrap().unwrap().key.unwrap(), [0; 4]);
+    cluster.unreadable.clear();
+    assert_eq!(shelf.back_up(&cluster).await.0, 3);
 }

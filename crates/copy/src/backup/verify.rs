@@ -104,16 +104,17 @@ pub async fn verify(place: &Place, backup: Option<u64>, observer: &dyn Observer)
         observer.note(&note);
     }
     let manifest = history.manifest(number).await?;
-    read_all(place, &manifest.topics, observer, |_, _| {}).await?;
+    read_all(place, &manifest.topics, observer, false, |_, _, _| {}).await?;
     Ok(Listed::complete(&manifest))
 }
 
-/// Shows `visit` the batches of each chunk that is whole, in order, and fails at the end if others are not.
+/// Shows `visit` the batches or the damage of each chunk, in order. Fails at the end if there was damage, unless it `skips_damage`.
 pub(super) async fn read_all(
     place: &Place,
     topics: &[StoredTopic],
     observer: &dyn Observer,
-    mut visit: impl FnMut(Partition<'_>, &[u8]),
+    skips_damage: bool,
+    mut visit: impl FnMut(Partition<'_>, Chunk, Result<&[u8], &String>),
 ) -> Result<(), Error> {
     let chunks = || {
         let logs = topics.iter().flat_map(StoredTopic::each_log);
@@ -126,11 +127,10 @@ pub(super) async fn read_all(
         .map(|(partition, chunk)| async move { (partition, chunk, chunk.load(place, partition).await) });
     let mut loads = loads.buffered(PARALLEL_MAX);
     while let Some((partition, chunk, loaded)) = loads.next().await {
-        match loaded? {
-            Ok(batches) => visit(partition, &batches),
-            Err(line) => damage.push(line),
-        }
+        let loaded = loaded?;
+        visit(partition, chunk, loaded.as_deref());
+        damage.extend(loaded.err());
         verifying.count(size(chunk));
     }
-    if damage.is_empty() { Ok(()) } else { Err(Error::Damaged(damage)) }
+    if skips_damage || damage.is_empty() { Ok(()) } else { Err(Error::Damaged(damage)) }
 }

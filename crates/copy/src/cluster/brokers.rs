@@ -3,17 +3,21 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::time::Duration;
 
 use ottla_client_sdk::internals::{self, Attempts, DedicatedConnection, TimeLimits};
 use ottla_client_sdk::{
     Client, Error as ClientError, ErrorCode, Isolation, Position, Str, TopicPartition, Uuid,
 };
+use tokio::time::Instant;
 
-use crate::error::Error;
+use crate::error::{Error, is_storage_error};
 use crate::model::Bounds;
 
 /// Connections that are kept for the next request, of all brokers together.
 const IDLE_MAX: usize = 64;
+/// How long storage errors have to last before they are skipped. Another replica may take over meanwhile.
+const DAMAGE_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
@@ -79,6 +83,9 @@ pub(super) struct Brokers {
     pub client: Client,
     pub limits: TimeLimits,
     side: Side,
+    pub skips_damage: bool,
+    /// If so: the partitions that do not even tell their offsets. They count as empty.
+    pub unopened: RefCell<BTreeSet<TopicPartition>>,
     /// By broker id; the last one was used last.
     idle: RefCell<VecDeque<(i32, DedicatedConnection)>>,
 }
@@ -86,7 +93,21 @@ pub(super) struct Brokers {
 impl Brokers {
     pub(super) fn new(client: &Client, side: Side) -> Self {
         let limits = internals::time_limits(client);
-        Self { client: client.clone(), limits, side, idle: RefCell::default() }
+        Self {
+            client: client.clone(),
+            limits,
+            side,
+            skips_damage: false,
+            unopened: RefCell::default(),
+            idle: RefCell::default(),
+        }
+    }
+
+    /// Whether the error is damage that is to be skipped. `since` keeps when such errors have begun.
+    pub(super) fn skips(&self, error: &ClientError, since: &mut Option<Instant>) -> bool {
+        self.skips_damage
+            && is_storage_error(error)
+            && since.get_or_insert_with(Instant::now).elapsed() >= DAMAGE_WAIT.min(self.limits.call_max / 2)
     }
 
     pub(super) fn failed(&self, error: ClientError) -> Error {
@@ -192,12 +213,18 @@ impl Brokers {
         let mut attempts = Attempts::new("looking up offsets", self.limits.call_max);
         let mut offsets = vec![0; logs.len()];
         let mut left: BTreeMap<TopicPartition, usize> = logs.iter().map(Log::place).zip(0..).collect();
+        left.retain(|place, _| !self.unopened.borrow().contains(place));
+        let mut failing_since = None;
         loop {
             let wanted: Vec<_> = left.keys().map(|place| (place.clone(), position)).collect();
             let mut last: Option<ClientError> = None;
             for (place, answer) in internals::find_offsets_once(&self.client, &wanted, isolation).await {
                 match answer {
                     Ok(found) => left.remove(&place).into_iter().for_each(|at| offsets[at] = found.offset),
+                    Err(error) if self.skips(&error, &mut failing_since) => {
+                        left.remove(&place);
+                        self.unopened.borrow_mut().insert(place);
+                    }
                     Err(error) => last = last.filter(|last| !last.is_retriable()).or(Some(error)),
                 }
             }

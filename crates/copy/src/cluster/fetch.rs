@@ -12,7 +12,7 @@ use ottla_protocol::generated::fetch::{
 use ottla_protocol::records::{BatchError, Batches};
 
 use super::brokers::{Brokers, Log};
-use crate::error::Error;
+use crate::error::{Error, is_storage_error};
 use crate::model::Run;
 
 /// A larger batch is returned all the same, if it is the first.
@@ -37,8 +37,7 @@ pub(super) async fn read(
 ) -> Result<Run, Error> {
     let new_attempts = || Attempts::new(format!("reading {log}"), brokers.limits.call_max);
     let (mut attempts, mut throttles) = (new_attempts(), 0);
-    let version_max = if log.topic.id.is_zero() { BY_NAME_VERSION_MAX } else { VERSION_MAX };
-    let mut reader = Reader { brokers, log, version_max };
+    let (mut reader, mut failing_since) = (Reader::new(brokers, log, WAIT_MS), None);
     loop {
         let lacks = |why: &str| {
             let message = format!("the leader returns nothing at offset {from}: {why}");
@@ -50,7 +49,12 @@ pub(super) async fn read(
                 None if data.high_watermark < until => {
                     lacks(&format!("its log ends at {}, but has ended at {until}", data.high_watermark))
                 }
-                None if ends_with_batch || data.records.size_bytes() > 0 => lacks("check the broker's log"),
+                None if data.records.size_bytes() > 0 => {
+                    let message =
+                        format!("the leader returns no whole batch at offset {from}: check the broker's log");
+                    log.error(ErrorCode::KafkaStorageError, Some(message))
+                }
+                None if ends_with_batch => lacks("check the broker's log"),
                 // If there is nothing from here on, there is nothing at the last offset either.
                 None => match reader.fetch(data.high_watermark - 1).await {
                     Ok(last) if last.records.size_bytes() == 0 && last.high_watermark >= until => {
@@ -75,6 +79,9 @@ pub(super) async fn read(
             }
             Err(error) => error,
         };
+        if brokers.skips(&error, &mut failing_since) {
+            return Err(brokers.failed(error));
+        }
         if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) && throttles < THROTTLES_MAX {
             // The connection pauses by itself.
             (attempts, throttles) = (new_attempts(), throttles + 1);
@@ -84,13 +91,49 @@ pub(super) async fn read(
     }
 }
 
+/// Whether `read` gets anywhere from this offset. It does not wait for damage to pass.
+pub(super) async fn is_readable(
+    brokers: &Brokers,
+    log: Log<'_>,
+    offset: i64,
+    is_tiered: bool,
+) -> Result<bool, Error> {
+    let mut attempts = Attempts::new(format!("reading {log}"), brokers.limits.call_max);
+    let (mut reader, mut has_failed) = (Reader::new(brokers, log, 0), false);
+    loop {
+        let error = match reader.fetch(offset).await {
+            Ok(data) if data.records.size_bytes() > 0 => {
+                return Ok(matches!(take(&data, offset, offset + 1), Ok(Some(_))));
+            }
+            Ok(_) if is_tiered => log.error(ErrorCode::OffsetNotAvailable, None),
+            Ok(_) => return Ok(true),
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => return Ok(true),
+            // The first failure may be that of later records, which the broker has read ahead.
+            Err(error) if is_storage_error(&error) => {
+                if std::mem::replace(&mut has_failed, true) {
+                    return Ok(false);
+                }
+                continue;
+            }
+            Err(error) => error,
+        };
+        brokers.pause(&mut attempts, error, &[log.topic]).await?;
+    }
+}
+
 struct Reader<'a> {
     brokers: &'a Brokers,
     log: Log<'a>,
     version_max: i16,
+    wait_ms: i32,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(brokers: &'a Brokers, log: Log<'a>, wait_ms: i32) -> Self {
+        let version_max = if log.topic.id.is_zero() { BY_NAME_VERSION_MAX } else { VERSION_MAX };
+        Self { brokers, log, version_max, wait_ms }
+    }
+
     /// One request. An answer that lacks records for a reason that it tells is a retriable error.
     async fn fetch(&mut self, fetch_offset: i64) -> Result<PartitionData, ClientError> {
         let log = self.log;
@@ -110,7 +153,7 @@ impl Reader<'_> {
             ..FetchTopic::default()
         };
         let request = FetchRequest {
-            max_wait_ms: WAIT_MS,
+            max_wait_ms: self.wait_ms,
             min_bytes: 0,
             max_bytes: FETCH_BYTES,
             topics: vec![topic],
@@ -162,15 +205,15 @@ fn take(data: &PartitionData, from: i64, until: i64) -> Result<Option<Run>, Batc
 }
 
 fn unreadable(log: Log<'_>, from: i64, error: &BatchError) -> Error {
-    Error::Refused(match error {
-        BatchError::Magic(magic @ (0 | 1)) => format!(
+    match error {
+        BatchError::Magic(magic @ (0 | 1)) => Error::Refused(format!(
             "{log} has records in message format {magic} (of Kafka before 0.11) at offset {from}, which Ottla cannot store: delete them \
              with kafka-delete-records.sh, or leave the topic out and copy it with MirrorMaker"
-        ),
-        error => format!(
+        )),
+        error => Error::Corrupt(format!(
             "{log} is damaged at offset {from}: {error}: let another replica lead it, delete the records up to there, or leave the topic out"
-        ),
-    })
+        )),
+    }
 }
 
 #[cfg(test)]

@@ -10,8 +10,10 @@ mod fetch;
 mod fixtures;
 mod held;
 mod positions;
+pub(crate) mod schemas;
 mod settings;
 mod sink;
+mod skipping;
 mod source;
 
 pub(crate) use catalog::may_have_transactions;

@@ -11,6 +11,7 @@ use ottla_protocol::generated::describe_configs::{
 };
 
 use super::catalog::REQUESTS_MAX;
+use crate::SCHEMAS_TOPIC;
 use crate::error::Error;
 use crate::model::{Setting, TIERING, Topic};
 use crate::report::Note;
@@ -42,8 +43,6 @@ const LOCAL_RETENTION: &str = "local.retention.";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// The default of the local retention.
 const LIKE_RETENTION: i64 = -2;
-/// The state of a schema registry.
-const SCHEMAS_TOPIC: &str = "_schemas";
 const MIN_INSYNC: &str = "min.insync.replicas";
 /// Kafka before 4.0 has one limit in place of these two (KIP-937).
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";

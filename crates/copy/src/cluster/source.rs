@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client_sdk::internals::Attempts;
@@ -9,6 +10,7 @@ use ottla_client_sdk::{Client, ErrorCode, Uuid};
 
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::positions::PositionReader;
+use super::skipping::end_of_damage;
 use super::{catalog, fetch};
 use crate::ends::Source;
 use crate::error::Error;
@@ -21,18 +23,36 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 /// An estimate is not worth a longer wait.
 const SIZES_WAIT_MAX: Duration = Duration::from_secs(10);
 
+type Skipped = Vec<Range<i64>>;
+
 pub(crate) struct ClusterSource<'a> {
     brokers: Brokers,
     selection: &'a Selection,
     positions: PositionReader,
     /// What `bounds` has returned last, by origin.
     last_bounds: RefCell<BTreeMap<String, Vec<Bounds>>>,
+    /// What could not be read, by origin and partition.
+    skipped: RefCell<BTreeMap<(String, i32), Skipped>>,
 }
 
 impl<'a> ClusterSource<'a> {
     pub(crate) fn new(client: &Client, selection: &'a Selection) -> Self {
-        let brokers = Brokers::new(client, Side::Source);
-        Self { brokers, selection, positions: PositionReader::default(), last_bounds: RefCell::default() }
+        let mut brokers = Brokers::new(client, Side::Source);
+        brokers.skips_damage = selection.skips_damage;
+        Self {
+            brokers,
+            selection,
+            positions: PositionReader::default(),
+            last_bounds: RefCell::default(),
+            skipped: RefCell::default(),
+        }
+    }
+
+    /// The end of a skipped range that overlaps these offsets.
+    fn skipped_end(&self, partition: Partition<'_>, offsets: Range<i64>) -> Option<i64> {
+        let skipped = self.skipped.borrow();
+        let ranges = skipped.get(&(partition.topic.origin.clone(), partition.index))?;
+        ranges.iter().find(|it| it.start < offsets.end && offsets.start < it.end).map(|it| it.end)
     }
 
     fn has_shrunk(&self, topic: &Topic, bounds: &[Bounds]) -> bool {
@@ -43,7 +63,20 @@ impl<'a> ClusterSource<'a> {
 
 impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
-        catalog::read(&self.brokers.client, self.selection).await
+        let mut catalog = catalog::read(&self.brokers.client, self.selection).await?;
+        if self.selection.skips_damage {
+            // This finds the partitions that the catalog, and so the backup, has to name.
+            self.bounds(&catalog.topics).await?;
+        }
+        for place in self.brokers.unopened.borrow().iter() {
+            catalog.has_damage = true;
+            catalog.notes.push(Note::new(
+                format!("partition {}-{}", place.topic, place.partition),
+                "all its offsets are missing in this backup, since its leader could not open the log",
+                "repair it with `ottla-broker mend` and back up again; earlier backups keep what they have of it",
+            ));
+        }
+        Ok(catalog)
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
@@ -95,7 +128,29 @@ impl Source for ClusterSource<'_> {
 
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
         let is_tiered = partition.topic.is_tiered();
-        fetch::read(&self.brokers, known(partition.topic).log(partition.index), from, until, is_tiered).await
+        let log = known(partition.topic).log(partition.index);
+        let nothing = |next: i64| Run { next: next.min(until), ..Run::default() };
+        if let Some(end) = self.skipped_end(partition, from..from + 1) {
+            return Ok(nothing(end));
+        }
+        let read = async || fetch::read(&self.brokers, log, from, until, is_tiered).await;
+        match read().await {
+            Err(error) if self.selection.skips_damage && error.is_unreadable() => {}
+            read => return read,
+        }
+        let is_readable = async |offset| fetch::is_readable(&self.brokers, log, offset, is_tiered).await;
+        let end = end_of_damage(from, until, &is_readable).await?;
+        // It was an outage that is over, or retention has passed the offset.
+        if is_readable(from).await? {
+            return read().await;
+        }
+        let key = (partition.topic.origin.clone(), partition.index);
+        self.skipped.borrow_mut().entry(key).or_default().push(from..end);
+        Ok(nothing(end))
+    }
+
+    fn has_skipped(&self, partition: Partition<'_>, offsets: Range<i64>) -> bool {
+        self.skipped_end(partition, offsets).is_some()
     }
 }
 

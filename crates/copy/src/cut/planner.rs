@@ -133,11 +133,18 @@ impl Planner {
     }
 
     /// The log starts here by now. The copy must not keep batches that the planner may not have seen.
-    pub(super) fn trim(&mut self, topic: &str, index: i32, start: i64) {
+    pub(crate) fn trim(&mut self, topic: &str, index: i32, start: i64) {
         if let Some(number) = self.number_of(topic, index) {
             let log = &mut self.logs[number];
             log.start = log.start.max(start);
             log.cut.start = log.start.min(log.cut.end);
+        }
+    }
+
+    /// The producer's open transaction is left out of the copy of this partition.
+    pub(crate) fn forget(&mut self, topic: &str, index: i32, producer_id: i64) {
+        if let Some(number) = self.number_of(topic, index) {
+            self.open.remove(&(producer_id, number));
         }
     }
 

@@ -118,6 +118,7 @@ impl Ledger {
         }
         let is_same = |old: &Catalog| {
             (&old.topics, &old.acls, &old.quotas) == (&catalog.topics, &catalog.acls, &catalog.quotas)
+                && (!catalog.has_damage || old.notes == catalog.notes)
         };
         if self.catalog.as_ref().is_some_and(is_same) {
             return Ok(Vec::new());
@@ -189,7 +190,7 @@ impl Ledger {
                 }
                 let until = cut.map_or(log.end, |cut| cut.end.min(log.end));
                 let start = log.start.max(partition.of(&bounds).start);
-                if start < until {
+                if start < until && !link.source.has_skipped(partition, until - 1..until) {
                     seams.push(Stretch { partition, log: &unmeasured, from: until - 1, until });
                 }
                 if !K::IS_CONTINUED && log.stable.max(start) < log.end {
@@ -370,7 +371,9 @@ impl Ledger {
             was_finished: self.finished.contains(name),
         });
         let (acls, quotas) = self.catalog.as_ref().map_or((0, 0), |all| (all.acls.len(), all.quotas.len()));
-        Summary { topics: topics.collect(), groups, acls, quotas, notes }
+        let missing = self.catalog.as_ref().map(|all| all.missing.clone()).unwrap_or_default();
+        let has_damage = !missing.is_empty() || self.catalog.as_ref().is_some_and(|all| all.has_damage);
+        Summary { topics: topics.collect(), groups, acls, quotas, notes, missing, has_damage }
     }
 }
 

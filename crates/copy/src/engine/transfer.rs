@@ -4,7 +4,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
@@ -16,6 +15,7 @@ use super::{Link, PARTITIONS_AT_ONCE};
 use crate::ends::{Sink, Source};
 use crate::error::Error;
 use crate::model::{Cut, Partition, Run};
+use crate::salvage::retain;
 
 /// Takes one partition of the sink further.
 pub(super) struct Job<'a> {
@@ -129,14 +129,18 @@ async fn feed<S: Source, K: Sink>(
             if at < until { link.source.read(job.partition, at, until).await? } else { Run::default() };
         run.next = run.next.clamp(at, until);
         run.log_start = run.log_start.max(job.start).max(sent.start);
-        if K::IS_CONTINUED && run.log_start < job.log.inherited_end.get() && has_gap(&run, at) {
+        if K::IS_CONTINUED
+            && run.log_start < job.log.inherited_end.get()
+            && has_gap(&run, at)
+            && !link.source.has_skipped(job.partition, at..run.next)
+        {
             return Ok(Sent { has_met_gap: true, ..sent });
         }
         loop {
             let mut piece = split_off(&mut run, link.rate.piece_bytes());
             link.rate.pay(piece.batches.len()).await;
             if let Some(cut) = job.only {
-                piece.batches = only_of(cut, &piece.batches);
+                piece.batches = retain(&piece.batches, |header| cut.has(header));
             }
             let work = job.log.work(at, piece.next);
             link.meter.copied(work, piece.batches.len());
@@ -192,16 +196,4 @@ fn split_off(run: &mut Run, bytes_max: usize) -> Run {
         }
     }
     Run { batches: run.batches.split_to(bytes), next, log_start: run.log_start.min(next) }
-}
-
-fn only_of(cut: &Cut, batches: &[u8]) -> Bytes {
-    let (mut kept, mut position) = (BytesMut::new(), 0);
-    for batch in Batches::new(batches).flatten() {
-        let size = batch.header().size_bytes();
-        if cut.has(batch.header()) {
-            kept.extend_from_slice(&batches[position..position + size]);
-        }
-        position += size;
-    }
-    kept.freeze()
 }

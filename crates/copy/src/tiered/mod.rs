@@ -1,14 +1,15 @@
-//! The bucket of tiered storage as the source of a restore. `shelf` finds the topics, `log` has one partition, and `source` reads them.
+//! The bucket of tiered storage as the source of a restore. `shelf` finds the topics, `log` has one partition, `checking` finds damage, and `source` reads them.
 //!
 //! No metadata says which manifest was committed, so the newest one counts. Whatever that has was stable on a leader.
 
+mod checking;
 mod log;
 mod shelf;
 mod source;
 #[cfg(test)]
 mod tests;
 
-use ottla_tier::Store;
+use ottla_tier::{Store, TierError};
 
 use self::shelf::Shelf;
 pub(crate) use self::source::TieredSource;
@@ -23,7 +24,12 @@ const PARALLEL_MAX: usize = 8;
 /// # Errors
 /// [`Error::NotFound`] if there is neither; [`Error::Refused`] for several clusters; those of the place.
 pub async fn tiered_topics(place: &Place) -> Result<Option<Vec<String>>, Error> {
-    Ok(find(place).await?.map(|shelf| shelf.names()))
+    let Some(shelf) = find(place).await? else { return Ok(None) };
+    let mut names = shelf.names();
+    if !matches!(shelf.schemas().await, Err(TierError::Missing(_))) {
+        names.push(crate::SCHEMAS_TOPIC.to_owned());
+    }
+    Ok(Some(names))
 }
 
 /// `None` if the place has backups. A longer path names the tiered topics beside them.

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::printable;
-use ottla_tier::{Store, StoreError, TierError, TopicDescription, TopicPath};
+use ottla_tier::{Schemas, Store, StoreError, TierError, TopicDescription, TopicPath};
 
 use super::PARALLEL_MAX;
+use crate::cluster::schemas::StoredSchemas;
 use crate::error::Error;
 
 /// Only root may look into it, and many a mounted directory has one.
@@ -20,6 +21,8 @@ const PARTITIONS_MAX: i32 = 1 << 20;
 pub(crate) struct Shelf<S> {
     pub(super) store: Within<S>,
     place: String,
+    /// Empty if it is part of the place.
+    cluster_id: String,
     /// Several of one name are different topics or generations.
     pub(super) topics: BTreeMap<String, Vec<(TopicPath, TopicDescription)>>,
     /// Descriptions that are missing or damaged.
@@ -29,10 +32,12 @@ pub(crate) struct Shelf<S> {
 impl<S: Store> Shelf<S> {
     pub(super) async fn find(store: S, place: &str) -> Result<Self, Error> {
         let (above, paths) = topic_paths(&store, place).await?;
+        let cluster_id = paths.first().map(|path| path.cluster_id.clone()).unwrap_or_default();
         let store = Within { store, above };
         let read = stream::iter(paths).map(async |path| (TopicDescription::read(&store, &path).await, path));
         let read: Vec<_> = read.buffered(PARALLEL_MAX).collect().await;
-        let mut shelf = Self { store, place: place.to_owned(), topics: BTreeMap::new(), unnamed: Vec::new() };
+        let mut shelf =
+            Self { store, place: place.to_owned(), cluster_id, topics: BTreeMap::new(), unnamed: Vec::new() };
         for (description, path) in read {
             match description {
                 Ok(it) if (1..=PARTITIONS_MAX).contains(&it.partitions) => {
@@ -51,6 +56,12 @@ impl<S: Store> Shelf<S> {
 
     pub(super) fn names(&self) -> Vec<String> {
         self.topics.keys().cloned().collect()
+    }
+
+    /// They are not found from the directory of one topic.
+    pub(super) async fn schemas(&self) -> Result<StoredSchemas, TierError> {
+        StoredSchemas::of_bucket(Schemas::read(&self.store, &self.cluster_id).await?)
+            .map_err(|why| TierError::Damaged { name: Schemas::name(&self.cluster_id), why })
     }
 
     /// The indexes of the partitions that have files.

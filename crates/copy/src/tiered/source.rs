@@ -11,9 +11,12 @@ use ottla_protocol::text::printable;
 use ottla_tier::{Footer, ObjectEntry, Store, TierError, TopicDescription, TopicPath};
 
 use super::PARALLEL_MAX;
+use super::checking::read_all;
 use super::log::Log;
 use super::shelf::Shelf;
+use crate::SCHEMAS_TOPIC;
 use crate::backup::time;
+use crate::cluster::schemas::{self, Handling, StoredSchemas};
 use crate::ends::Source;
 use crate::engine::PARTITIONS_AT_ONCE;
 use crate::error::Error;
@@ -22,11 +25,10 @@ use crate::model::{
 };
 use crate::options::{Restore, Selection};
 use crate::report::{Note, Observer};
-use crate::restoring::{Survey, Verifying, new_names};
+use crate::restoring::{Survey, new_names};
+use crate::salvage::Salvage;
 
 const RUN_BYTES_MAX: usize = 4 << 20;
-/// Objects that are read whole at a time.
-const VERIFIED_AT_ONCE: usize = 4;
 const OWNER: &str = "tiered storage";
 
 /// The selected topics of one cluster, under the names that they get.
@@ -34,16 +36,18 @@ pub(crate) struct TieredSource<S> {
     shelf: Shelf<S>,
     catalog: Catalog,
     cuts: ByPartition<Cut>,
+    salvages: ByPartition<Salvage>,
+    pub schemas: Option<StoredSchemas>,
     stored: BTreeMap<String, Stored>,
     /// Of objects that were read in part, the oldest first.
     begun: RefCell<VecDeque<(ObjectEntry, Footer)>>,
 }
 
 /// A topic as the bucket has it.
-struct Stored {
-    path: TopicPath,
-    topic: Topic,
-    logs: Vec<Log>,
+pub(super) struct Stored {
+    pub path: TopicPath,
+    pub topic: Topic,
+    pub logs: Vec<Log>,
 }
 
 impl<S: Store> TieredSource<S> {
@@ -63,7 +67,9 @@ impl<S: Store> TieredSource<S> {
         for error in &shelf.unnamed {
             let flaw = shelf.flaw(error.clone())?;
             // A missing one is also what a late upload to a deleted topic leaves.
-            if selection.topics.is_none() && matches!(error, TierError::Damaged { .. }) {
+            let is_damage = selection.topics.is_none() && matches!(error, TierError::Damaged { .. });
+            catalog.has_damage |= is_damage;
+            if is_damage && !selection.skips_damage {
                 damage.push(format!("{flaw}; --topic restores the other topics"));
             } else {
                 let advice = "unless the topic was deleted, bring that file back and restore again";
@@ -79,29 +85,47 @@ impl<S: Store> TieredSource<S> {
             let [(path, description)] = &candidates[..] else {
                 return Err(ambiguity(&shelf, name, candidates).await?);
             };
-            stored.push(Stored::read(&shelf, path, description, &mut damage).await?);
+            stored.push(Stored::read(&shelf, path, description, selection.skips_damage, &mut damage).await?);
         }
-        if stored.is_empty() && damage.is_empty() {
+        let mut schemas = read_schemas(&shelf, restore, &mut catalog.notes, &mut damage).await?;
+        let wants_schemas = schemas.is_some() && selection.has_topic(SCHEMAS_TOPIC);
+        if stored.is_empty() && damage.is_empty() && !wants_schemas {
             let unnamed =
                 catalog.notes.first().map(|note| format!("; of one, {}", note.problem)).unwrap_or_default();
             return Err(Error::NotFound(format!("there is no such topic in {OWNER}{unnamed}")));
         }
         let topics = || stored.iter().map(|stored| &stored.topic);
         let names = new_names(topics(), &restore.renames, OWNER)?;
+        if let Some(schemas) = schemas.as_mut().filter(|_| names.values().any(|name| name == SCHEMAS_TOPIC)) {
+            schemas.handling = Handling::Copied;
+        }
         let cuts_of = |stored: &Stored| stored.logs.iter().map(|log| log.cut.clone()).collect();
         let cuts = stored.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect();
         let mut survey = Survey::new(cuts, restore, "bucket");
         read_all(&shelf, &stored, observer, &mut survey, &mut damage).await?;
-        if !damage.is_empty() {
+        catalog.has_damage |= !damage.is_empty();
+        if !damage.is_empty() && !selection.skips_damage {
             return Err(Error::DamagedTiers(damage));
+        }
+        for (partition, log) in stored.iter().flat_map(|it| it.topic.each_partition().zip(&it.logs)) {
+            for error in &log.flaws {
+                catalog.has_damage = true;
+                catalog.notes.push(Note::new(
+                    format!("partition {}-{}", names[&partition.topic.name], partition.index),
+                    format!("{}; the objects that are left have offsets from {} and below {}", shelf.flaw(error.clone())?, log.cut.start, log.cut.end),
+                    "without a manifest, check both ends: deleted records may be back, and objects that are lost there cannot be named",
+                ));
+            }
         }
         catalog.notes.extend(limits(survey.has_transactions));
         catalog.notes.extend(stored.iter().flat_map(|stored| stored.notes(&names[&stored.topic.name])));
-        let cuts = survey.finish(topics(), &names, OWNER, &mut catalog)?;
+        let (cuts, salvages) = survey.finish(topics(), &names, OWNER, &mut catalog)?;
         catalog.notes.extend(default_retention_note(&catalog.topics));
         Ok(Self {
             shelf,
             catalog,
+            salvages,
+            schemas,
             cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect(),
             stored: stored.into_iter().map(|stored| (names[&stored.topic.name].clone(), stored)).collect(),
             begun: RefCell::default(),
@@ -118,6 +142,7 @@ impl<S: Store> TieredSource<S> {
         partition: Partition<'_>,
         entry: &ObjectEntry,
         from: i64,
+        until: i64,
     ) -> Result<(Bytes, i64), TierError> {
         let (store, path) =
             (&self.shelf.store, self.stored[&partition.topic.name].path.partition(partition.index));
@@ -127,7 +152,11 @@ impl<S: Store> TieredSource<S> {
             Some((_, footer)) => footer,
             None => Footer::read(store, &path, entry).await?,
         };
-        let Some(run) = footer.read_run(store, &path, entry, Offset(from), RUN_BYTES_MAX).await? else {
+        // The blocks from `until` on may be damaged.
+        let wanted = footer.blocks().iter().filter(|block| block.end.0 > from && block.start.0 < until);
+        let bytes: usize = wanted.map(|block| (block.positions.end - block.positions.start) as usize).sum();
+        let Some(run) = footer.read_run(store, &path, entry, Offset(from), bytes.min(RUN_BYTES_MAX)).await?
+        else {
             return Ok((Bytes::new(), entry.end.0));
         };
         if run.next < entry.end {
@@ -171,13 +200,34 @@ impl<S: Store> Source for TieredSource<S> {
     }
 
     async fn read(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
-        let (log, log_start) = (self.log(partition), partition.of(&self.cuts).start.min(until));
+        let start = partition.of(&self.cuts).start.max(self.log(partition).expired_end.get());
+        let log_start = start.min(until);
         let from = from.max(log_start);
+        let intact = async |until| self.read_intact(partition, from, until, log_start).await;
+        partition.of(&self.salvages).read(from..until, log_start, intact).await
+    }
+}
+
+impl<S: Store> TieredSource<S> {
+    async fn read_intact(
+        &self,
+        partition: Partition<'_>,
+        from: i64,
+        until: i64,
+        log_start: i64,
+    ) -> Result<Run, Error> {
+        let (log, path) =
+            (self.log(partition), self.stored[&partition.topic.name].path.partition(partition.index));
         let object = log.objects.get(log.objects.partition_point(|entry| entry.end.0 <= from));
+        let object = object.filter(|entry| from.max(entry.start.0) < until);
         let marker = usize::try_from(from - log.cut.end).ok().and_then(|index| log.markers.get(index));
         let (mut batches, next) = match (object, marker) {
-            (Some(entry), _) => match self.read_object(partition, entry, from).await {
+            (Some(entry), _) => match self.read_object(partition, entry, from, until).await {
                 Ok(read) => read,
+                Err(TierError::Missing(_)) if log.has_expired(&self.shelf.store, &path, entry).await? => {
+                    let next = entry.end.0.min(until);
+                    return Ok(Run { batches: Bytes::new(), next, log_start: next });
+                }
                 Err(error) => return Err(Error::DamagedTiers(vec![self.shelf.flaw(error)?])),
             },
             (None, Some(marker)) => (marker.clone(), from + 1),
@@ -198,6 +248,7 @@ impl Stored {
         shelf: &Shelf<impl Store>,
         path: &TopicPath,
         description: &TopicDescription,
+        skips_damage: bool,
         damage: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let indexes = shelf.partitions(path).await?;
@@ -205,7 +256,7 @@ impl Stored {
         let partitions = indexes.iter().map(|index| index + 1).fold(description.partitions, i32::max);
         let mut logs: Vec<Log> = (0..partitions).map(|_| Log::default()).collect();
         let reads = stream::iter(indexes)
-            .map(async |index| (index, Log::read(&shelf.store, &path.partition(index)).await));
+            .map(async |index| (index, Log::read(&shelf.store, &path.partition(index), skips_damage).await));
         let mut reads = std::pin::pin!(reads.buffered(PARALLEL_MAX));
         while let Some((index, read)) = reads.next().await {
             match read {
@@ -248,49 +299,40 @@ impl Stored {
                 "nothing to do: consumers pass over such gaps",
             )
         });
-        absent.into_iter().chain(hole).collect()
+        let unlisted = logs().find(|(_, log)| log.has_unlisted).map(|(index, _)| {
+            note(
+                format!(
+                    "partition {index} has objects of a first upload, but no manifest, so they are left out"
+                ),
+                "to take them, restore with --skip-damaged",
+            )
+        });
+        absent.into_iter().chain(hole).chain(unlisted).collect()
     }
 }
 
-/// Checks all objects, and shows their batches and the markers to the survey.
-async fn read_all(
+async fn read_schemas(
     shelf: &Shelf<impl Store>,
-    topics: &[Stored],
-    observer: &dyn Observer,
-    survey: &mut Survey<'_>,
+    restore: &Restore,
+    notes: &mut Vec<Note>,
     damage: &mut Vec<String>,
-) -> Result<(), Error> {
-    let logs =
-        || topics.iter().flat_map(|it| it.topic.each_partition().zip(&it.logs).map(|log| (&it.path, log)));
-    let objects = || {
-        logs().flat_map(|(path, (partition, log))| {
-            log.objects.iter().map(move |entry| (path, partition, entry))
-        })
-    };
-    let size = |entry: &ObjectEntry| (entry.bytes, entry.end.0.abs_diff(entry.start.0));
-    let mut verifying = Verifying::begin(observer, objects().map(|(_, _, entry)| size(entry)));
-    let loads = stream::iter(objects()).map(|(path, partition, entry)| async move {
-        let (store, path) = (&shelf.store, path.partition(partition.index));
-        let load = async {
-            Footer::read(store, &path, entry)
-                .await?
-                .read_run(store, &path, entry, entry.start, usize::MAX)
-                .await
-        };
-        (partition, entry, load.await)
-    });
-    let mut loads = loads.buffered(VERIFIED_AT_ONCE);
-    while let Some((partition, entry, loaded)) = loads.next().await {
-        match loaded {
-            Ok(run) => survey.feed(partition, &run.map(|run| run.batches).unwrap_or_default()),
-            Err(error) => {
-                damage.push(format!("topic {}: {}", printable(&partition.topic.name), shelf.flaw(error)?))
-            }
+) -> Result<Option<StoredSchemas>, Error> {
+    let problem = match shelf.schemas().await {
+        Ok(schemas) if restore.skips_schemas => {
+            return Ok(Some(StoredSchemas { handling: Handling::LeftOut, ..schemas }));
         }
-        verifying.count(size(entry));
-    }
-    logs().for_each(|(_, (partition, log))| survey.feed(partition, &log.markers.concat()));
-    Ok(())
+        Ok(schemas) => return Ok(Some(schemas)),
+        Err(_) if restore.skips_schemas => return Ok(None),
+        Err(TierError::Missing(_)) => "this place has none".to_owned(),
+        Err(error) => {
+            let flaw = shelf.flaw(error)?;
+            damage.push(flaw.clone());
+            flaw
+        }
+    };
+    let advice = "if the records have schema ids, restore --topic _schemas from the cluster's directory or from a backup, before anything registers a schema";
+    notes.push(Note::new(schemas::SUBJECT, problem, advice));
+    Ok(None)
 }
 
 /// The refusal to choose between topics of one name.
@@ -301,7 +343,7 @@ async fn ambiguity(
 ) -> Result<Error, Error> {
     let mut each = Vec::new();
     for (path, description) in candidates {
-        let stored = Stored::read(shelf, path, description, &mut Vec::new()).await?;
+        let stored = Stored::read(shelf, path, description, false, &mut Vec::new()).await?;
         let newest_ms = stored.logs.iter().flat_map(|log| &log.objects).map(|entry| entry.newest_ms).max();
         let records =
             newest_ms.map_or_else(|| "no records".to_owned(), |ms| format!("records up to {}", time(ms)));

@@ -3,8 +3,8 @@ use std::cell::RefCell;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Uuid};
 use ottla_protocol::records::{Batch, DecompressLimit};
 use ottla_tier::{
-    Added, Crossing, Ending, Manifest, MemoryStore, ObjectBuilder, PartitionPath, Stamp, TopicDescription,
-    TopicPath,
+    Aborted, Added, Crossing, Ending, Manifest, MemoryStore, ObjectBuilder, PartitionPath, Stamp,
+    TopicDescription, TopicPath,
 };
 
 use super::*;
@@ -32,6 +32,21 @@ fn log(entries: &[Entry]) -> MemoryLog {
     log
 }
 
+fn aborted(log: &MemoryLog) -> Vec<Aborted> {
+    let (mut open, mut all) = (std::collections::BTreeMap::new(), Vec::new());
+    for batch in log.batches.values().map(|batch| Batch::parse(batch).unwrap()) {
+        let (producer_id, last_offset) = (batch.header().producer_id, batch.header().base_offset);
+        let first_offset = *open.entry(producer_id).or_insert(last_offset);
+        if batch.header().attributes.is_control() {
+            open.remove(&producer_id);
+            let mut records = batch.records(DecompressLimit::STORED).unwrap();
+            let is_abort = records.next_record().unwrap().unwrap().key.unwrap() == [0; 4];
+            all.extend(is_abort.then_some(Aborted { producer_id, first_offset, last_offset }));
+        }
+    }
+    all
+}
+
 /// Uploads what the bucket lacks of the log, in objects of up to four offsets. `crossing` has producers, and whether they abort.
 async fn upload(store: &impl Store, path: &PartitionPath, log: &MemoryLog, crossing: &[(i64, bool)]) {
     let manifest = Manifest::newest(store, path).await.unwrap().unwrap_or_default();
@@ -49,7 +64,7 @@ async fn upload(store: &impl Store, path: &PartitionPath, log: &MemoryLog, cross
     while at < log.end {
         let run = log.read(at, log.end, 2);
         let mut builder = ObjectBuilder::new(Offset(at));
-        builder.push(&run.batches, &[]).unwrap();
+        builder.push(&run.batches, &aborted(log)).unwrap();
         at = run.next;
         let built = builder.finish(stamp, Offset(at), (at == log.end).then_some(&ending), 0);
         store.write(&path.object(&built.entry), built.contents).await.unwrap();
@@ -242,4 +257,120 @@ async fn only_a_longer_path_chooses_between_clusters_and_between_topics_of_one_n
 
     store.mark("backups/00000001.begun").await.unwrap();
     assert_eq!(tiered_topics(&Place::parse(&text).unwrap()).await.unwrap(), None);
+}
+
+fn files(store: &MemoryStore, ending: &str) -> Vec<String> {
+    store.names().into_iter().filter(|name| name.ends_with(ending)).collect()
+}
+
+/// The first partition, and its missing ranges. The restore is interrupted once after so many steps.
+async fn salvaged(store: &MemoryStore, until_ms: Option<i64>, steps: usize) -> (MemoryLog, String) {
+    let (stored, mut options) = (RefCell::<Stored>::default(), options());
+    options.selection.skips_damage = true;
+    let restore = Restore { until_ms, ..Restore::default() };
+    let run = async |steps| {
+        let sink = MemorySink::new(&stored);
+        sink.steps_left.set(steps);
+        restore_to(&sink, Shelf::find(store.clone(), "place").await?, &restore, &options).await
+    };
+    assert!(matches!(run(Some(steps)).await, Ok(_) | Err(Error::Target(_))));
+    let summary = run(None).await.unwrap();
+    assert!(summary.has_damage);
+    let missing: Vec<_> = summary.missing.iter().map(|it| &it.offsets).collect();
+    (stored.take().logs["orders"][0].clone(), format!("{missing:?}"))
+}
+
+#[tokio::test]
+async fn transactions_keep_their_outcomes_whichever_object_is_lost() {
+    let store = MemoryStore::new();
+    let path = topic(&store, "c", 1, 1, "orders").await.partition(0);
+    let whole = log(&[
+        Data(7, 0),
+        Data(8, 0),
+        Data(9, 0),
+        Plain(1),
+        Abort(7, 0),
+        Commit(8, 0),
+        Data(7, 0),
+        Commit(7, 0),
+        Abort(9, 0),
+        Plain(1),
+    ]);
+    upload(&store, &path, &whole, &[]).await;
+    let committed = |log: &MemoryLog| {
+        let aborted = aborted(log);
+        let headers = log.batches.values().map(|batch| crate::engine::tests::logs::header(batch));
+        let visible = headers.filter(|it| {
+            let hides = |one: &Aborted| {
+                one.producer_id == it.producer_id
+                    && (one.first_offset..one.last_offset).contains(&it.base_offset)
+            };
+            !it.attributes.is_control() && !aborted.iter().any(hides)
+        });
+        visible.map(|it| it.base_offset.0).collect::<Vec<_>>()
+    };
+    for (name, lost) in files(&store, ".object").iter().zip([0..4, 4..8, 8..10, 10..13, 13..16]) {
+        let file = store.remove(name).unwrap();
+        let expected = Vec::from_iter([2, 6, 10, 14].into_iter().filter(|at| !lost.contains(at)));
+        for steps in 0..20 {
+            let (copy, missing) = salvaged(&store, (steps % 3 == 0).then_some(1000), steps).await;
+            assert_eq!((committed(&copy), missing), (expected.clone(), format!("[{lost:?}]")));
+        }
+        assert!(committed(&salvaged(&store, Some(45), 0).await.0).iter().all(|at| expected.contains(at)));
+        store.put(name, file);
+    }
+}
+
+#[tokio::test]
+async fn objects_stand_in_for_a_manifest_and_a_damaged_block_spares_the_others() {
+    let store = MemoryStore::new();
+    let path = topic(&store, "c", 1, 1, "orders").await.partition(0);
+    let mut whole = log(&[Plain(ottla_tier::BLOCK_BYTES); 6]);
+    upload(&store, &path, &whole, &[]).await;
+    store.remove(&files(&store, ".manifest")[0]).unwrap();
+    assert!(salvaged(&store, None, 0).await == (whole.clone(), "[]".to_owned()));
+    let objects = files(&store, ".object");
+    let mut flipped = store.remove(&objects[0]).unwrap().to_vec();
+    flipped[ottla_tier::BLOCK_BYTES + 1000] ^= 1;
+    store.put(&objects[0], flipped.into());
+    store.remove(&objects[1]).unwrap();
+    whole.batches.retain(|offset, _| !(2..8).contains(offset));
+    assert!(salvaged(&store, None, 0).await == (whole, "[2..4, 4..8]".to_owned()));
+}
+
+#[tokio::test]
+async fn objects_stand_in_for_a_page() {
+    let store = MemoryStore::new();
+    let path = topic(&store, "c", 1, 1, "orders").await.partition(0);
+    let whole = log(&vec![Plain(1); 600]);
+    upload(&store, &path, &whole, &[]).await;
+    store.remove(&files(&store, ".page")[0]).unwrap();
+    assert!(salvaged(&store, None, 0).await == (whole, "[]".to_owned()));
+}
+
+#[tokio::test]
+async fn retention_during_a_restore_is_no_damage() {
+    struct Meanwhile<F>(F);
+    impl<F: Fn()> crate::Observer for Meanwhile<F> {
+        fn progress(&self, _: &crate::Progress) {
+            self.0();
+        }
+        fn note(&self, _: &crate::Note) {}
+    }
+    let store = MemoryStore::new();
+    let path = topic(&store, "c", 1, 1, "orders").await.partition(0);
+    let start_at = |start| {
+        let mut log = log(&[Plain(1); 8]);
+        log.trim(start);
+        ottla_tier::at_once(upload(&store, &path, &log, &[]));
+        log
+    };
+    start_at(0);
+    let (shelf, options) = (Shelf::find(store.clone(), "place").await.unwrap(), options());
+    let checking = Meanwhile(|| drop(start_at(4)));
+    let source = TieredSource::open(shelf, &Restore::default(), &options.selection, &checking).await.unwrap();
+    let (left, stored) = (start_at(12), RefCell::<Stored>::default());
+    let sink: MemorySink<'_> = MemorySink::new(&stored);
+    let summary = crate::engine::run(&source, &sink, Mode::Once, &options, &Heard::default()).await.unwrap();
+    assert_eq!((&stored.take().logs["orders"][0], summary.has_damage), (&left, false));
 }
