@@ -89,6 +89,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::StaleBrokerEpoch
         | PartitionError::Corrupt(_)
         | PartitionError::OutOfOrderSequence(_)
+        | PartitionError::ReusedSequence(_)
         | PartitionError::Internal
         | PartitionError::Closed
         | PartitionError::CopyFenced(_)

@@ -430,6 +430,7 @@ impl From<ProducerError> for PartitionError {
     fn from(error: ProducerError) -> Self {
         match error {
             ProducerError::OutOfOrderSequence { .. } => Self::OutOfOrderSequence(error.to_string()),
+            ProducerError::ReusedSequence { .. } => Self::ReusedSequence(error.to_string()),
             ProducerError::InvalidProducerEpoch { .. } => Self::InvalidProducerEpoch(error.to_string()),
             ProducerError::InvalidTxnState { .. } => Self::InvalidTxnState(error.to_string()),
         }

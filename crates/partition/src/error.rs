@@ -82,6 +82,9 @@ pub enum PartitionError {
     /// A gap in an idempotent producer's sequence numbers.
     #[error("{0}")]
     OutOfOrderSequence(String),
+    /// A transactional batch with a sequence number of an earlier transaction.
+    #[error("{0}")]
+    ReusedSequence(String),
     /// An idempotent producer that a newer incarnation has replaced.
     #[error("{0}")]
     InvalidProducerEpoch(String),
@@ -145,6 +148,8 @@ impl PartitionError {
             Self::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
             Self::Corrupt(_) => ErrorCode::CorruptMessage,
             Self::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
+            // Producers abort after this one, and go on in a new epoch (KIP-360).
+            Self::ReusedSequence(_) => ErrorCode::UnknownProducerId,
             Self::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
             Self::InvalidTxnState(_) => ErrorCode::InvalidTxnState,
             // As in Kafka: all producers retry after this one.

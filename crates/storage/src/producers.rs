@@ -99,6 +99,17 @@ pub enum ProducerError {
         /// The sequence that should have followed.
         expected: i32,
     },
+    /// A transactional batch has the sequence of one whose transaction has ended (UNKNOWN_PRODUCER_ID). librdkafka sends such a one
+    /// if it has aborted after a lost response. Acknowledged as a duplicate, it would be missing from a committed transaction.
+    #[error(
+        "producer {producer_id} has used sequence {sequence} in an earlier transaction: abort this one, and repeat it"
+    )]
+    ReusedSequence {
+        /// The producer.
+        producer_id: ProducerId,
+        /// First sequence of its batch.
+        sequence: i32,
+    },
     /// A batch outside of the transaction that its producer has open here (INVALID_TXN_STATE).
     #[error("producer {producer_id} wrote outside of its open transaction")]
     InvalidTxnState {
@@ -257,7 +268,8 @@ pub struct ProducerView {
 }
 
 impl ProducerStates {
-    /// Checks a client's batch before it is written: it is new, a duplicate of one of the last five, or refused.
+    /// Checks a client's batch before it is written: it is new, a duplicate of one of the last five, or refused. A transactional
+    /// batch is a duplicate only of one in the open transaction.
     ///
     /// From a producer that is not known here (never seen, expired, or all its data deleted) any sequence is accepted, as in Kafka:
     /// otherwise a producer whose records were merely deleted could never continue. A new epoch begins at sequence 0. Without a
@@ -270,6 +282,9 @@ impl ProducerStates {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, epoch, current });
         }
         if header.base_sequence != NO_SEQUENCE {
+            if entry.is_reused_by(header) {
+                return Err(ProducerError::ReusedSequence { producer_id, sequence: header.base_sequence });
+            }
             if let Some(duplicate) = entry.duplicate_of(header) {
                 return Ok(SequenceCheck::Duplicate(duplicate));
             }
@@ -573,6 +588,19 @@ impl ProducerEntry {
         self.transaction_first_offset == NO_OFFSET
             && self.batches().last().is_some_and(|last| last.last_offset < gaps_below.0)
             && now_ms.saturating_sub(last_ms) > ACTIVE_MS
+    }
+
+    /// Whether a transactional batch begins at the same sequence as one outside of the open transaction. Their lengths may differ.
+    fn is_reused_by(&self, header: &BatchHeader) -> bool {
+        let open_from = self.transaction_first_offset;
+        let has_ended = |batch: &&KeptBatch| open_from == NO_OFFSET || batch.last_offset < open_from;
+        header.attributes.is_transactional()
+            && header.producer_epoch == self.epoch
+            && self
+                .batches()
+                .iter()
+                .filter(has_ended)
+                .any(|batch| batch.first_sequence() == header.base_sequence)
     }
 
     fn duplicate_of(&self, header: &BatchHeader) -> Option<Duplicate> {

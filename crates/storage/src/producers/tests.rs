@@ -162,6 +162,23 @@ fn a_transaction_is_open_until_its_marker() {
 }
 
 #[test]
+fn a_transactional_batch_is_a_duplicate_only_in_its_transaction() {
+    let of = |sequence, count| transactional(batch(0, sequence, count));
+    let log = [of(0, 1), of(1, 1), marker(0), of(2, 1)];
+    for (length, next) in [(3, "fresh"), (4, "written at 3 to 3, 5003")] {
+        let replayed = written(&log[..length]);
+        for states in [ProducerStates::decode(&replayed.encode(), NOW).unwrap(), replayed] {
+            for (sequence, count) in [(0, 1), (1, 1), (1, 3)] {
+                let reused = ProducerError::ReusedSequence { producer_id: ProducerId(7), sequence };
+                assert_eq!(states.check(&of(sequence, count)), Err(reused));
+            }
+            assert_eq!(said(&states, &of(2, 1)), next);
+            assert_eq!(said(&states, &transactional(batch(1, 0, 1))), "fresh");
+        }
+    }
+}
+
+#[test]
 fn a_marker_of_a_higher_epoch_begins_the_sequences_anew() {
     let mut states = written(&[transactional(batch(0, 0, 5))]);
     states.replay(&at(5, marker(1)), NOW);

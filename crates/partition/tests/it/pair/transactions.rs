@@ -124,7 +124,7 @@ fn only_a_guard_of_its_producer_lets_a_batch_open_a_transaction() {
     assert_eq!(producers[0].transaction_first_offset, Some(Offset(0)));
     node.mark(one, true, V1).unwrap();
     assert_eq!(node.partition.open_transactions(NOW), None);
-    assert!(node.send_with(one, 1, None).unwrap().duplicate_of.is_some());
+    assert_eq!(code(node.send_with(one, 1, None)), Some(ErrorCode::UnknownProducerId));
     assert_eq!(code(node.send_with(one, 2, None)), Some(ErrorCode::InvalidTxnState));
     node.send(one, 2).unwrap();
 }
@@ -364,4 +364,25 @@ fn on_a_replicated_topic_only_transactions_wait_for_the_disks() {
     one.partition.flush_now();
     two.hear(&one);
     assert_eq!((two.high_watermark(), two.stable()), (4, 4));
+}
+
+#[test]
+fn no_leader_takes_a_batch_for_one_of_an_aborted_transaction() {
+    for (version, next, refusal) in
+        [(V1, 0, ErrorCode::UnknownProducerId), (V2, 1, ErrorCode::InvalidProducerEpoch)]
+    {
+        let ((leader, follower), one) = (pair(), producer(1, 0));
+        let guard = leader.guard(one, version);
+        leader.send_with(one, 0, guard).unwrap();
+        assert!(leader.send(one, 0).unwrap().duplicate_of.is_some());
+        leader.mark(producer(1, next), false, version).unwrap();
+        leader.partition.flush_now();
+        leader.catch_up(&follower);
+        for node in [leader.crashed(), leader, follower] {
+            node.lead(1, 1, &[node.id], 1);
+            assert_eq!(code(node.send_with(one, 0, guard)), Some(refusal));
+            let repeated = node.send(producer(1, 1), 0).unwrap();
+            assert_eq!((repeated.base_offset, repeated.duplicate_of), (Offset(2), None));
+        }
+    }
 }
