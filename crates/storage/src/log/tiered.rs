@@ -7,11 +7,12 @@ use std::ops::Range;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 
+use super::trim::file_ms;
 use super::{Log, LogError, RemovedSegment, ScanRange, Unstable, is_passing};
 use crate::checkpoint::write_atomically;
 use crate::files::remove_if_there;
 use crate::producers::{EndMarker, ProducerStates, snapshot_file_name};
-use crate::segment::segment_path;
+use crate::segment::{Segment, segment_path};
 
 /// A segment with records, or its last part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,11 +113,25 @@ impl Log {
         };
         let bytes = limit(config.local_retention_bytes, config.retention_bytes);
         let ms = limit(config.local_retention_ms, config.retention_ms);
-        Ok(self.segments.excess_count(bytes, high_watermark).max(self.expired_count(
-            ms,
-            now_ms,
-            high_watermark,
-        )?))
+        let expired =
+            self.expired_count(ms, now_ms, high_watermark, |it| self.locally_aged_from_ms(it, now_ms))?;
+        Ok(self.segments.excess_count(bytes, high_watermark).max(expired))
+    }
+
+    /// A segment with a timestamp in the future is as old as its last write: it would keep itself and all later ones on the disk.
+    fn locally_aged_from_ms(&self, segment: &Segment, now_ms: i64) -> Result<i64, LogError> {
+        match self.aged_from_ms(segment)? {
+            newest_ms if newest_ms <= now_ms => Ok(newest_ms),
+            _ => file_ms(segment).map_err(|error| self.segment_error(segment, segment.base_offset, error)),
+        }
+    }
+
+    /// Whether the active segment has been written to for `segment.ms`, but begins in the future. Appends count its age from there.
+    fn is_roll_overdue(&self, now_ms: i64) -> bool {
+        let is_old = |begun_ms| now_ms.saturating_sub(begun_ms) > self.config.segment_ms;
+        // Damage must not stop retention. An upload reports it.
+        let first_ms = || self.segments.back()?.read_first_timestamp().ok()?;
+        self.segments.begun_ms().is_some_and(is_old) && first_ms().is_some_and(|first_ms| first_ms > now_ms)
     }
 
     /// How many segments [`Log::apply_local_retention`] would remove, apart from those below the start.
@@ -145,7 +160,7 @@ impl Log {
     ) -> Result<Vec<RemovedSegment>, LogError> {
         let mut removed = self.remove_below_start(now_ms)?;
         let due = self.due_count(now_ms, high_watermark)?;
-        if due > 0 && due == self.segments.len() {
+        if (due > 0 && due == self.segments.len()) || self.is_roll_overdue(now_ms) {
             self.roll_if_room()?;
         }
         removed.extend(self.remove_first(due.min(self.segments.removable(uploaded).count()), now_ms)?);

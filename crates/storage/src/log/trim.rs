@@ -58,7 +58,9 @@ impl Log {
         if self.config.delete_enabled && !self.is_being_filled() {
             let excess = self.segments.excess_count(self.config.retention_bytes, high_watermark);
             removed.extend(self.remove_oldest(excess, now_ms)?);
-            let expired = self.expired_count(self.config.retention_ms, now_ms, high_watermark)?;
+            let expired = self.expired_count(self.config.retention_ms, now_ms, high_watermark, |it| {
+                self.aged_from_ms(it)
+            })?;
             removed.extend(self.remove_oldest(expired, now_ms)?);
         }
         Ok(removed)
@@ -98,12 +100,13 @@ impl Log {
         retention_ms: i64,
         now_ms: i64,
         high_watermark: Offset,
+        aged_from_ms: impl Fn(&Segment) -> Result<i64, LogError>,
     ) -> Result<usize, LogError> {
         if retention_ms < 0 {
             return Ok(0);
         }
         for (index, segment) in self.segments.removable(high_watermark).enumerate() {
-            if now_ms.saturating_sub(self.aged_from_ms(segment)?) <= retention_ms {
+            if now_ms.saturating_sub(aged_from_ms(segment)?) <= retention_ms {
                 return Ok(index);
             }
         }
@@ -421,6 +424,6 @@ pub(super) fn newest_ms(segment: &Segment) -> Result<i64, SegmentError> {
     first.map_or_else(|| file_ms(segment), Ok)
 }
 
-fn file_ms(segment: &Segment) -> Result<i64, SegmentError> {
+pub(super) fn file_ms(segment: &Segment) -> Result<i64, SegmentError> {
     Ok(segment.log.get()?.modified_ms()?)
 }

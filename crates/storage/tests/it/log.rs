@@ -284,6 +284,37 @@ fn retention_by_time_and_size_stops_at_the_high_watermark() {
     assert_eq!(log.size_bytes() + removed.iter().map(|s| s.size_bytes).sum::<u64>(), size);
 }
 
+#[test]
+fn a_timestamp_in_the_future_holds_up_total_retention_but_not_the_local_one() {
+    let files = FaultyFiles::new();
+    let config =
+        LogConfig { segment_bytes: 400, retention_ms: 1000, local_retention_ms: 100, ..LogConfig::default() };
+    let mut log = open(&files, config);
+    (0..4).for_each(|_| append_at(&mut log, 1 << 50));
+    for (base_offset, modified_ms) in [(0, 100), (2, 400)] {
+        files.set_modified_ms(&dir().join(format!("{base_offset:020}.log")), modified_ms).unwrap();
+    }
+    assert_eq!(log.apply_retention(9000, Offset(4)).unwrap(), []);
+    assert_eq!(log.segments_behind(Offset(0)).unwrap()[0].newest_ms, 1 << 50);
+    for (now_ms, uploaded, start, count) in [(200, 2, 0, 2), (201, 2, 2, 1), (501, 2, 2, 2), (501, 4, 4, 1)] {
+        log.apply_local_retention(now_ms, Offset(4), Offset(uploaded)).unwrap();
+        assert_eq!((log.start_offset().0, log.segment_count()), (start, count), "at {now_ms}");
+    }
+}
+
+#[test]
+fn a_tiered_segment_that_begins_in_the_future_is_closed_by_the_clock() {
+    for (timestamp, now_ms, count) in [(1 << 50, 100, 1), (1 << 50, 101, 2), (0, 101, 1)] {
+        let mut log = open(&FaultyFiles::new(), LogConfig { segment_ms: 100, ..LogConfig::default() });
+        let mut builder = Builder::new(Compression::None).leader_epoch(LeaderEpoch(1));
+        builder.append(timestamp, None, Some(b"v"), &[]).unwrap();
+        let bytes = builder.finish().unwrap();
+        log.append(&BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..], 0).unwrap();
+        log.apply_local_retention(now_ms, Offset(1), Offset(0)).unwrap();
+        assert_eq!(log.segment_count(), count, "{timestamp} at {now_ms}");
+    }
+}
+
 /// Records without timestamps are as old as their file.
 #[test]
 fn segments_without_timestamps_expire_by_their_files_age() {
