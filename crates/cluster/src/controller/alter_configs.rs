@@ -12,12 +12,11 @@ use ottla_protocol::generated::records::ConfigRecord;
 use ottla_protocol::settings::protections;
 use ottla_protocol::wire::Str;
 
-use super::delete_topics::protection_text;
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 use crate::config::{
-    ConfigMap, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key, concerns_listeners,
-    group_key, is_protected, listener_key, topic_key,
+    ConfigMap, DELETION_PROTECTION, EMPTY_CONFIG, Key, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
+    concerns_listeners, group_key, is_protected, listener_key, topic_key,
 };
 use crate::features::OTTLA_FEATURE;
 use crate::image::{HAD_USERS, MetadataRecord, Resource};
@@ -57,7 +56,8 @@ impl Controller<'_> {
     }
 
     /// Replaces all values of each resource: those that are not named are unset. The settings of listeners, with their TLS and logins,
-    /// stay, since a client that sends back the result of DescribeConfigs does not have their secrets.
+    /// stay, since a client that sends back the result of DescribeConfigs does not have their secrets. So does a topic's
+    /// deletion protection.
     pub fn alter_configs(
         &mut self,
         request: &alter_configs::AlterConfigsRequest,
@@ -131,7 +131,11 @@ impl Controller<'_> {
         let before = self.image.config(&resource);
         let mut after = before.clone();
         if replace {
-            after.retain(|name, _| name == HAD_USERS || concerns_listeners(name));
+            after.retain(|name, _| {
+                name == HAD_USERS
+                    || concerns_listeners(name)
+                    || (name == DELETION_PROTECTION && is_protected(before))
+            });
         }
         let mut seen = BTreeSet::new();
         for change in changes {
@@ -152,10 +156,13 @@ impl Controller<'_> {
         if let Resource::Topic(topic) = &resource {
             after = TopicConfig::storable(after, self.image.feature(OTTLA_FEATURE))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
-            self.check_protection(topic, before, &after)?;
+            self.check_topic_policy(topic, before, &after)?;
             let image = self.image.topic_by_name(topic).expect("only a topic that exists is alterable");
             self.check_settings_quota(topic, image.owner.as_deref(), more)?;
             switch = self.switch_tier(image, &after)?;
+        }
+        if let Resource::Broker(_) | Resource::Brokers = &resource {
+            self.check_default_policy(&resource, before, &after)?;
         }
         if let Resource::Group(_) = &resource {
             self.topic_layers(&after)
@@ -163,16 +170,6 @@ impl Controller<'_> {
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
         }
         Ok(difference(&resource, before, &after).into_iter().chain(switch).collect())
-    }
-
-    /// A protected topic keeps its records from retention, if it has done so: a week is the default, which would purge it at once.
-    fn check_protection(&self, topic: &str, before: &ConfigMap, after: &ConfigMap) -> Result<(), Refusal> {
-        let deletes = |set| TopicConfig::resolve(&self.topic_layers(set)).cleanup_policy.delete;
-        if is_protected(before) && is_protected(after) && !deletes(before) && deletes(after) {
-            let text = protection_text(topic, "cleanup.policy cannot gain delete");
-            return Err((ErrorCode::PolicyViolation, text));
-        }
-        Ok(())
     }
 
     /// Whether a value is one that DescribeConfigs has returned for listeners, where secrets are null, or for all brokers. Tools that

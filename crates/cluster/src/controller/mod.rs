@@ -24,6 +24,7 @@ mod list_partition_reassignments;
 mod log_directories;
 mod partition_change;
 mod placement;
+mod protected_policy;
 mod quota;
 mod reassignment;
 mod register_broker;

@@ -276,7 +276,7 @@ pub(super) const TOPIC: &[Key] = &[
         Some("false"),
         Topic,
         Any,
-        Honoured("Whether the topic is kept from being deleted or purged: DeleteTopics and DeleteRecords are refused, and so is adding delete to cleanup.policy. Retention and compaction go on."),
+        Honoured("Whether the topic is kept from being deleted or purged: DeleteTopics and DeleteRecords are refused, and cleanup.policy can neither gain delete nor lose compact. Retention and compaction go on."),
     )
     .since(SCHEMAS_LEVEL),
     Key::new(

@@ -56,3 +56,56 @@ fn while_a_node_may_not_know_a_key_it_is_refused_and_its_default_not_stored() {
         Topic("b") {{"segment.ms": "5"}}"#
     ));
 }
+
+fn check_policy_refused(s: &mut Script, count: usize) {
+    let text = std::mem::take(&mut s.text);
+    let refusal = "POLICY_VIOLATION: The topic a is protected: cleanup.policy cannot";
+    assert_eq!(text.matches(refusal).count(), count, "{text}");
+}
+
+#[test]
+fn only_naming_the_protection_lifts_it() {
+    let mut s = at_level(SCHEMAS_LEVEL);
+    s.create(vec![with(topic("a", 1, 1), DELETION_PROTECTION, Some("true"))], false);
+    s.replace("a", &[("segment.ms", "5")]);
+    s.check("a NONE\na NONE");
+    assert!(s.image().is_protected("a"));
+    s.replace("a", &[(DELETION_PROTECTION, "false")]);
+    assert!(!s.image().is_protected("a"));
+}
+
+#[test]
+fn the_compaction_of_a_protected_topic_does_not_end() {
+    for policy in ["compact", "compact,delete"] {
+        let mut s = at_level(SCHEMAS_LEVEL);
+        let compacted = with(topic("a", 1, 1), "cleanup.policy", Some(policy));
+        s.create(vec![with(compacted, DELETION_PROTECTION, Some("true"))], false);
+        for (operation, value) in [(0, Some("delete")), (0, Some("")), (1, None), (3, Some("compact"))] {
+            s.alter(2, "a", &[("cleanup.policy", operation, value)]);
+        }
+        s.replace("a", &[]);
+        check_policy_refused(&mut s, 5);
+        s.replace("a", &[("cleanup.policy", "compact")]);
+        s.check("a NONE");
+        s.alter(2, "a", &[("cleanup.policy", 2, Some("delete"))]);
+        check_policy_refused(&mut s, 1);
+    }
+}
+
+#[test]
+fn a_default_does_not_end_the_compaction_of_a_protected_topic() {
+    for compacting in ["", "1"] {
+        let mut s = at_level(SCHEMAS_LEVEL);
+        s.alter(4, compacting, &[("log.cleanup.policy", 0, Some("compact"))]);
+        s.create(vec![with(topic("a", 1, 1), DELETION_PROTECTION, Some("true"))], false);
+        s.alter(4, compacting, &[("log.cleanup.policy", 1, None)]);
+        s.alter(4, "1", &[("log.cleanup.policy", 0, Some("compact,delete"))]);
+        s.alter(2, "a", &[("cleanup.policy", 0, Some("delete"))]);
+        check_policy_refused(&mut s, 3);
+        s.alter(2, "a", &[("cleanup.policy", 0, Some("compact"))]);
+        s.alter(2, "a", &[("cleanup.policy", 1, None)]);
+        check_policy_refused(&mut s, 1);
+        s.alter(4, compacting, &[("log.cleanup.policy", 1, None)]);
+        s.check(&format!("4 '{compacting}' NONE"));
+    }
+}
