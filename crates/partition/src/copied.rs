@@ -86,16 +86,19 @@ pub(crate) struct CopyStatus {
     state: CopyState,
     /// The epoch in which this replica led when it got the mark.
     opened_in_epoch: Option<LeaderEpoch>,
+    /// The last epoch that this replica knew before it was closed; `None` if it was closed from its start. Closing begins an epoch.
+    closed_after_epoch: Option<LeaderEpoch>,
 }
 
 impl CopyStatus {
-    /// Returns whether `state` is new. `led` is the epoch in which this replica leads.
-    fn set(&mut self, state: CopyState, led: Option<LeaderEpoch>) -> bool {
+    /// Returns whether `state` is new. `led` is the epoch in which this replica leads, `followed` that in which it follows.
+    fn set(&mut self, state: CopyState, led: Option<LeaderEpoch>, followed: Option<LeaderEpoch>) -> bool {
         if self.state == state {
             return false;
         }
         let has_mark = matches!(state, CopyState::Opened { mark } if mark > Offset(0));
-        *self = Self { state, opened_in_epoch: led.filter(|_| has_mark) };
+        let closed_after_epoch = if self.is_closed() { self.closed_after_epoch } else { led.or(followed) };
+        *self = Self { state, opened_in_epoch: led.filter(|_| has_mark), closed_after_epoch };
         true
     }
 
@@ -142,13 +145,28 @@ impl Partition {
     pub fn set_copy(&self, copy: CopyState) {
         let mut inner = self.lock();
         let led = inner.replica.leadership().map(|led| led.epoch);
-        if !inner.copy.set(copy, led) {
+        let followed = inner.replica.following().map(|following| following.epoch);
+        if !inner.copy.set(copy, led, followed) {
             return;
         }
         let config = inner.log_config();
         if let Some(log) = inner.slot.log() {
             log.set_config(config);
         }
+    }
+
+    /// Whether the partition is known to have records from before it was closed. Only a replica that has seen the closing knows.
+    ///
+    /// # Errors
+    /// `NotLeader`, `CopyFenced`, `Storage`, a failed log.
+    pub fn has_own_records(&self, copy_epoch: i32, now_ms: i64) -> Result<bool, PartitionError> {
+        let inner = &mut self.lock();
+        inner.copy.check_epoch(copy_epoch)?;
+        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let Some(last_open) = inner.copy.closed_after_epoch else { return Ok(false) };
+        let uploaded = inner.tier().and_then(|tier| tier.uploaded.as_ref().map(|it| it.end_epoch));
+        let local = self.log(inner, now_ms)?.first_batch_epoch()?;
+        Ok(uploaded.into_iter().chain(local).any(|epoch| epoch <= last_open))
     }
 
     /// Appends the batches that the log lacks, as with acks=all. They are all that the other log has from offset `from` on. The result

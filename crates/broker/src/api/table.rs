@@ -10,7 +10,6 @@ use ottla_cluster::quotas::QuotaKind;
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_configs::AlterConfigsRequest;
-use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::create_acls::CreateAclsRequest;
 use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
@@ -208,7 +207,7 @@ const TABLE: &[Api] = &[
     // As with Produce, its time is that of a checksum and a write.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
     row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve),
-    row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AlterCopiesRequest>()),
+    row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.later(topics::alter_copies::handle)),
     row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle)),
 ];
 

@@ -1,4 +1,4 @@
-//! The ends of partitions, whichever broker leads them, for the lag of share groups.
+//! The ends of partitions, whichever broker leads them, for the lag of share groups and for claims of protected topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

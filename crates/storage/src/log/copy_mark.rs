@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batch;
 
-use super::{Log, LogConfig};
+use super::{Log, LogConfig, LogError};
 use crate::planted::{Bug, planted};
 
 /// In a compacted log, a gap among copied batches allows further ones for this many times the offsets of its append, up to
@@ -44,6 +44,16 @@ impl Log {
     #[must_use]
     pub fn is_below_mark(&self) -> bool {
         self.end_offset() < self.config.copy.mark()
+    }
+
+    /// The leader epoch of the first batch on this disk, which tells whether it is older than a copy.
+    ///
+    /// # Errors
+    /// `Damaged`, `Io`.
+    pub fn first_batch_epoch(&self) -> Result<Option<LeaderEpoch>, LogError> {
+        let start = self.start_offset();
+        let first = self.locate(start, self.end_offset())?;
+        Ok(first.and_then(|(_, batch)| self.epochs().epoch_at(batch.base_offset.max(start))))
     }
 
     /// From the log's start to its mark; empty unless it holds copied batches, or is about to.

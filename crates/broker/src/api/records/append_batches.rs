@@ -27,6 +27,7 @@ use crate::api::records::delete_records::wait_for_replicas;
 use crate::api::records::produce::NOT_IN_TIME;
 use crate::api::request::{RawRequest, decode};
 use crate::api::state::State;
+use crate::api::topics::alter_copies::own_records_text;
 use crate::clock::now_ms;
 use crate::disks::slow::{ReadTurn, blocking, write_turn};
 
@@ -110,6 +111,10 @@ fn append(
 ) -> Result<PendingCopy, Refusal> {
     let records: &[u8] = if let Records::Bytes(bytes) = &request.records { bytes } else { &[] };
     let batches = CopiedBatches::verify(records)?;
+    // A request that only asks is how a copy finds such records, and then releases the topic.
+    if !records.is_empty() || request.log_start_offset > 0 {
+        check_protection(&state.image(), &partition, request)?;
+    }
     let (copy_epoch, started) = (request.copy_epoch, Instant::now());
     let appended = partition.append_copied(copy_epoch, Offset(request.from_offset), &batches, now_ms())?;
     let took = started.elapsed();
@@ -122,6 +127,18 @@ fn append(
     new.for_each(|header| state.metrics.count_appended(header.size_bytes(), header.records_count));
     let deadline = started + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Ok(PendingCopy { partition, appended, copy_epoch, log_start: Offset(request.log_start_offset), deadline })
+}
+
+fn check_protection(
+    image: &MetadataImage,
+    partition: &Partition,
+    request: &AppendBatchesRequest,
+) -> Result<(), Refusal> {
+    let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    if image.is_protected(&topic.name) && partition.has_own_records(request.copy_epoch, now_ms())? {
+        return Err(Refusal(ErrorCode::PolicyViolation, Some(own_records_text(&topic.name))));
+    }
+    Ok(())
 }
 
 impl PendingCopy {

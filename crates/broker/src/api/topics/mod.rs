@@ -1,5 +1,6 @@
 //! Topics, their replicas and settings.
 
+pub(crate) mod alter_copies;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_topics;

@@ -1,0 +1,59 @@
+//! AlterCopies, an API of Ottla's own. The controller decides, but does not know which protected topics have records.
+
+use std::collections::BTreeMap;
+
+use ottla_cluster::controller::{CopyAction, protection_text};
+use ottla_coordinator::ErrorResponse as _;
+use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
+use ottla_protocol::wire::Str;
+
+use crate::api::request::Context;
+use crate::api::state::State;
+
+pub(crate) async fn handle(context: Context, request: AlterCopiesRequest) -> AlterCopiesResponse {
+    if request.action == CopyAction::Claim as i8
+        && let Err((code, text)) = check_claims(&context.state, &request).await
+    {
+        return request.error_response(code, Some(text.into()));
+    }
+    context.controller().decide(&request).await
+}
+
+/// Why a copy may not change a protected topic.
+pub(crate) fn own_records_text(topic: &str) -> String {
+    protection_text(topic, "it has records of its own, so nothing can be copied into it")
+}
+
+/// A protected topic is closed only while it is empty. If records come in between, their leader refuses AppendBatches.
+async fn check_claims(state: &State, request: &AlterCopiesRequest) -> Result<(), (ErrorCode, String)> {
+    let image = state.image();
+    let mut topics = BTreeMap::new();
+    for wanted in &request.topics {
+        if let Some(topic) = image.topic_by_id(&wanted.topic_id)
+            && image.is_protected(&topic.name)
+            && topic.copy.as_ref().is_none_or(|copy| !copy.closed && !copy.is_opened())
+        {
+            topics.insert(Str::from(&*topic.name), topic);
+        }
+    }
+    let mut leaders = BTreeMap::new();
+    for (name, topic) in topics {
+        leaders.extend(topic.partitions().map(|(index, it)| ((name.clone(), index), it.leader)));
+    }
+    let ends = state.high_watermarks.of(leaders.keys().cloned().collect()).await;
+    if let Some(((name, _), _)) = ends.iter().find(|(_, end)| **end > 0) {
+        return Err((ErrorCode::PolicyViolation, own_records_text(name)));
+    }
+    for (partition @ (name, index), leader) in &leaders {
+        // Brokers need not have the right to describe topics. Then the check is left to the leader.
+        let may_be_denied = state.config.authorizer.is_some() && leader.0 >= 0;
+        if !ends.contains_key(partition) && !may_be_denied {
+            let text = format!(
+                "The topic {name} is protected, and no leader confirms that its partition {index} is empty."
+            );
+            return Err((ErrorCode::LeaderNotAvailable, text));
+        }
+    }
+    Ok(())
+}
