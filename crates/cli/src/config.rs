@@ -1,6 +1,7 @@
 //! `ottla config`: shows and changes settings.
 
 mod change;
+mod losses;
 
 use std::process::ExitCode;
 
@@ -14,6 +15,7 @@ use crate::failure::NotFound;
 use crate::output::{Column, remark};
 use crate::session::Session;
 use change::alter;
+pub use losses::confirm_losses;
 
 /// Arguments of `config`.
 #[derive(Debug, Args)]
@@ -50,6 +52,9 @@ pub enum ConfigCommand {
         /// The settings; durations and sizes may have a unit, as in 7d or 1GiB
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::config)]
         settings: Vec<(String, String)>,
+        /// Does not ask before a change that deletes records
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Resets settings of a topic, a broker or a group to their defaults
     Unset {
@@ -59,6 +64,9 @@ pub enum ConfigCommand {
         /// The keys
         #[arg(required = true)]
         keys: Vec<String>,
+        /// Does not ask before a change that deletes records
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -124,14 +132,14 @@ struct Row<'a> {
 pub async fn run(command: ConfigCommand, session: &mut Session) -> Result<ExitCode> {
     match command {
         ConfigCommand::Describe { of, keys, all } => describe(&of, &keys, all, session).await?,
-        ConfigCommand::Set { of, settings } => {
+        ConfigCommand::Set { of, settings, yes } => {
             let changes = settings.into_iter().map(|(key, value)| (key, Some(value)));
-            alter(&of.resource(session).await?, changes.collect(), session).await?;
+            alter(&of.resource(session).await?, changes.collect(), yes, session).await?;
         }
-        ConfigCommand::Unset { of, keys } => {
+        ConfigCommand::Unset { of, keys, yes } => {
             let resource = of.resource(session).await?;
             check_unset(&resource, &keys, &session.admin()).await?;
-            alter(&resource, keys.into_iter().map(|key| (key, None)).collect(), session).await?;
+            alter(&resource, keys.into_iter().map(|key| (key, None)).collect(), yes, session).await?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 pub use self::replicas::brokers;
 use crate::arguments::{self, Partitions};
-use crate::config::check_unset;
+use crate::config::{check_unset, confirm_losses};
 use crate::failure::Failures;
 use crate::output::{Column, Highlight, remark};
 use crate::patterns::{self, Patterns};
@@ -143,6 +143,9 @@ pub struct AlterArgs {
     /// Only checks whether the topic could be altered
     #[arg(short = 'N', long)]
     dry_run: bool,
+    /// Does not ask before a change that deletes records
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Arguments of `topic delete`.
@@ -488,7 +491,7 @@ async fn describe(
 }
 
 async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
-    let AlterArgs { topic, mut partitions, add_partitions, to, config, unset, dry_run } = args;
+    let AlterArgs { topic, mut partitions, add_partitions, to, config, unset, dry_run, yes } = args;
     if let Some(more) = add_partitions {
         partitions =
             Some(session.admin().describe_topic(&topic).await?.partitions_count().saturating_add(more));
@@ -502,6 +505,7 @@ async fn alter(args: AlterArgs, session: &mut Session) -> Result<()> {
     let set = config.iter().map(|(key, value)| ConfigChange::Set(key.clone(), value.clone()));
     let changes: Vec<ConfigChange> = set.chain(unset.iter().cloned().map(ConfigChange::Reset)).collect();
     if !changes.is_empty() {
+        confirm_losses(&admin, &resource, &changes, yes || dry_run).await?;
         match dry_run {
             true => admin.validate_configs(&resource, &changes).await?,
             false => admin.alter_configs(&resource, &changes).await?,

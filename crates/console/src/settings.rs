@@ -12,6 +12,8 @@ use crate::table::{Key, Table};
 use crate::visit::Visit;
 
 pub(crate) const UNITS_HINT: &str = "Durations and sizes may have a unit: 7d, 12h, 512MiB.";
+const LOSS_HINT: &str =
+    "Lower retention, another cleanup policy, or switching remote storage off can delete records at once.";
 
 /// Whose settings they are.
 #[derive(Clone, Copy)]
@@ -114,7 +116,7 @@ fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Mark
         @if !is_of_broker { datalist id="keys" { @for entry in entries { option value=(entry.key) {} } } }
         p.muted.small {
             @if let Some(text) = chosen.and_then(|entry| entry.documentation.as_ref()) { (text) br; }
-            (UNITS_HINT)
+            (UNITS_HINT) br; (LOSS_HINT)
         }
     };
     page::card("Change a setting", visit.post(path, content))

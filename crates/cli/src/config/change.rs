@@ -6,6 +6,7 @@ use ottla_client_sdk::{ConfigChange, ConfigEntry, Resource};
 use serde::Serialize;
 use serde_json::json;
 
+use super::confirm_losses;
 use crate::session::Session;
 
 /// What has become of one key. A value is `None` if there is none, or if it is not shown.
@@ -26,6 +27,7 @@ struct Change<'a> {
 pub(super) async fn alter(
     resource: &Resource,
     wanted: Vec<(String, Option<String>)>,
+    is_agreed: bool,
     session: &mut Session,
 ) -> Result<()> {
     let admin = session.admin();
@@ -36,7 +38,9 @@ pub(super) async fn alter(
         Some(value) => ConfigChange::Set(key, value),
         None => ConfigChange::Reset(key),
     });
-    admin.alter_configs(resource, &changes.collect::<Vec<_>>()).await?;
+    let changes: Vec<_> = changes.collect();
+    confirm_losses(&admin, resource, &changes, is_agreed).await?;
+    admin.alter_configs(resource, &changes).await?;
     let after = if before.is_some() { describe().await } else { None };
     let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
     let changes: Vec<_> =
