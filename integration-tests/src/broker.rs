@@ -246,6 +246,11 @@ impl Broker {
         self.port
     }
 
+    /// The port of the HTTP listener.
+    pub fn http_port(&self) -> u16 {
+        self.http_port
+    }
+
     /// The response of `/metrics`.
     pub fn metrics(&self) -> String {
         http::get(self.http_port, "/metrics").expect("a process that runs").1

@@ -6,6 +6,7 @@ pub(crate) mod create_topics;
 pub(crate) mod effective;
 pub(crate) mod first_users;
 pub(crate) mod groups;
+mod memory;
 pub(crate) mod quotas;
 pub(crate) mod registry;
 pub(crate) mod replication;
@@ -98,6 +99,8 @@ pub(crate) struct BrokerConfig {
     pub connections_idle_max: Option<Duration>,
     /// `queued.max.request.bytes`.
     pub queued_max_request_bytes: u64,
+    /// How much of their defaults the budgets have that are not set; see [`BrokerConfig::fitted_to`].
+    pub budgets_percent: usize,
     /// `fetch.max.bytes`.
     pub fetch_max_bytes: u32,
     /// `max.incremental.fetch.session.cache.slots`.
@@ -218,6 +221,7 @@ impl BrokerConfig {
             socket,
             connections_idle_max: r.limit("connections.max.idle.ms").map(Duration::from_millis),
             queued_max_request_bytes: queued_max_request_bytes(&r, socket.request_max_bytes)?,
+            budgets_percent: 100,
             fetch_max_bytes: r.number("fetch.max.bytes"),
             max_incremental_fetch_session_cache_slots: r.number("max.incremental.fetch.session.cache.slots"),
             share_sessions_max: r.number("group.share.max.share.sessions"),

@@ -119,6 +119,13 @@ pub(crate) const BROKER_CONNECTIONS_SHARE: usize = 16;
 /// A broker whose connection limit is lower than this logs that at its start.
 pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 
+/// How much of a cgroup's memory limit the budgets may take. The rest is for metadata, partitions, producers, connections and the page cache.
+pub(crate) const BUDGETS_MEMORY_PERCENT: u64 = 75;
+
+/// No budget shrinks below this much of its default. That leaves room for the registry's longest list, and for one client to have two classic
+/// groups of the largest size, or 150,000 transactional ids.
+pub(crate) const BUDGETS_PERCENT_MIN: usize = 13;
+
 /// Once half of a budget is used, a client that has one part in this many of it gets no more.
 pub(crate) const BUDGET_SHARE: usize = 16;
 
@@ -446,6 +453,15 @@ pub(crate) const REGISTRY_WRITE_MAX: Duration = Duration::from_secs(7);
 
 /// How long a write looks for a leader that takes it: longer than an election, and shorter than clients wait.
 pub(crate) const REGISTRY_RETRIES_MAX: Duration = Duration::from_secs(15);
+
+/// How long a new leader of `_schemas` waits for the ids that a broker has seen, before it asks again.
+pub(crate) const REGISTRY_IDS_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The same for a fenced broker, which has most likely ended, and is asked again only when it is back.
+pub(crate) const REGISTRY_FENCED_IDS_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Contexts whose lost ids are reserved in one batch.
+pub(crate) const REGISTRY_RESERVATIONS_MAX: usize = 500;
 
 /// The pause between two attempts to read or write `_schemas`.
 pub(crate) const REGISTRY_PAUSE: Duration = Duration::from_millis(25);

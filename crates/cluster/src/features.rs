@@ -48,6 +48,9 @@ pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// A broker that lists this feature enforces access control entries for networks, and for every spelling of an address. It is never
 /// finalized either.
 pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
+
+/// A broker with `ottla.faults.enable` registers with this feature. It is never finalized.
+pub const FAULTS_FEATURE: &str = "ottla.faults";
 /// A broker that lists this feature has a bucket for tiered topics. It is never finalized either.
 pub const REMOTE_STORAGE_FEATURE: &str = "ottla.remote.storage";
 

@@ -2,8 +2,9 @@
 //! same table serves a broker in this process, brokers on the network, and coordinators that forward requests to their leader.
 
 use ottla_cluster::controller::{
-    Context, Controller, DirectoryAssignment, Outcome, SoftState, list_partition_reassignments,
+    Context, Controller, DirectoryAssignment, NEXT_IN_SYNC, Outcome, SoftState, list_partition_reassignments,
 };
+use ottla_cluster::features::FAULTS_FEATURE;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
@@ -45,6 +46,7 @@ use ottla_protocol::generated::update_features::{UpdateFeaturesRequest, UpdateFe
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Message;
 
+use crate::error_response::ErrorResponse as _;
 use crate::raft::is_alone;
 use crate::raft::local_node::LocalNode;
 
@@ -337,6 +339,17 @@ impl ControllerRequest for ElectLeadersRequest {
     type Response = ElectLeadersResponse;
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<ElectLeadersResponse> {
+        if self.election_type == NEXT_IN_SYNC
+            && !scope
+                .controller
+                .image()
+                .brokers()
+                .any(|it| !it.fenced && it.features.contains_key(FAULTS_FEATURE))
+        {
+            let why = "faults are off: no broker has registered with ottla.faults.enable=true";
+            let response = self.error_response(ErrorCode::PolicyViolation, Some(why.into()));
+            return Outcome { records: Vec::new(), response };
+        }
         scope.controller.elect_leaders(self)
     }
 }

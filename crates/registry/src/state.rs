@@ -11,7 +11,7 @@ use crate::config::{Config, Mode};
 use crate::definition::{LATEST, Version};
 use crate::index::Index;
 use crate::limits::{Limits, Size};
-use crate::record::{self, Change, Key, Unreadable};
+use crate::record::{self, Change, Key, Record, Unreadable};
 use crate::spellings::Spellings;
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Place, Subject};
 
@@ -69,6 +69,17 @@ impl Registry {
 
     pub fn size(&self) -> Size {
         Size { schemas: self.schemas, subjects: self.subjects.size(), bytes: self.bytes }
+    }
+
+    /// The highest id that each context has given, by its name.
+    pub fn highest_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.contexts.iter().map(|(name, context)| (name.as_str(), context.highest_id))
+    }
+
+    /// The record after which a context gives only ids above `id`; `None` if it does so already.
+    pub fn reserve_ids(&self, context: &str, id: i32) -> Option<Record> {
+        let context = Subject::of_context(context);
+        (id > self.highest_id(context.context())).then(|| Change::HighestId(context, id).encode())
     }
 
     pub(crate) fn change(&mut self, change: Change) -> Result<(), Unreadable> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_client_sdk::{Client as Sdk, ConfigChange, Error, ErrorCode, NewTopic, Resource, SaslLogin, Tls};
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::wire::{Connection, Reply};
-use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, http, wait_until};
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse, ReplicaState};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
 use ottla_transport::client::{Client, ClientError, ClientOptions};
@@ -345,7 +345,12 @@ async fn what_clients_have_to_show_and_speak_is_changed() {
     files.store("stranger.pem", &next.client("stranger"));
     files.openssl("pkcs12 -export -nokeys -in ca.pem -passout pass:hush -out trust.p12");
     let keys = files.store("broker.pem", &files.authority.host(&["localhost"]));
-    let fixture = Fixture::start("SSL", &[("ssl.keystore.location", &keys)]).await;
+    let fixture = Fixture::start(
+        "SSL",
+        &[("ssl.keystore.location", &keys), ("ottla.faults.enable", "true"), ("ottla.console.hosts", "node")],
+    )
+    .await;
+    let faults = || http::get(fixture.broker.http_port(), "/faults").expect("the HTTP listener").0;
     let nobody = || trusting(&files, "ca.pem");
     let showing = |name: &str| TlsOptions { keys: Some(Store::file(files.path(name))), ..nobody() };
     let may = async |tls: TlsOptions| fixture.connect_by(tls).await.is_ok();
@@ -357,6 +362,7 @@ async fn what_clients_have_to_show_and_speak_is_changed() {
     fixture.change(&wanted).await.expect("a good one");
     assert!(may(showing("client-store.pem")).await);
     assert!(!may(nobody()).await && !may(showing("stranger.pem")).await);
+    assert_eq!(faults(), 403, "it needs a password, and takes none under this host name");
     let inline = [
         ("ssl.truststore.location", ""),
         ("ssl.truststore.type", "PEM"),
@@ -373,6 +379,7 @@ async fn what_clients_have_to_show_and_speak_is_changed() {
     fixture.change(&packed).await.expect("a good one");
     assert!(may(showing("client-store.pem")).await && !may(showing("stranger.pem")).await);
     fixture.change(&[("ssl.client.auth", "none")]).await.expect("a good one");
+    assert_eq!(faults(), 200);
     assert!(may(nobody()).await);
 
     let of = |version| TlsOptions { versions: vec![version], ..nobody() };

@@ -39,11 +39,7 @@ pub(super) fn read(
     let given = |key| r.text(key).filter(|text| !text.is_empty());
     let enable = r.boolean("ottla.console.enable");
     let name = given(LISTENER).filter(|_| enable);
-    let hosts = r.list("ottla.console.hosts");
-    if hosts.iter().any(|host| host.contains([':', '/', '*'])) {
-        let advice = "give each name in full, without scheme and port";
-        return Err(r.bad("ottla.console.hosts", "it is not a list of host names", advice));
-    }
+    let hosts = host_names(r, "ottla.console.hosts")?;
     let proxy = |text: &String| {
         let advice = "write for example 172.17.0.1 or 10.0.0.0/24, without host names and ports";
         let network = Hosts::parse(text).filter(|hosts| *hosts != Hosts::All);
@@ -59,6 +55,15 @@ pub(super) fn read(
         read_only: r.boolean("ottla.console.read.only"),
         authorities: given("ottla.console.ssl.truststore.location").map(PathBuf::from),
     })
+}
+
+pub(super) fn host_names(r: &Reader<'_>, key: &str) -> Result<Vec<String>, ConfigError> {
+    let hosts = r.list(key);
+    if hosts.iter().any(|host| host.contains([':', '/', '*'])) {
+        let advice = "give each name in full, without scheme and port";
+        return Err(r.bad(key, "it is not a list of host names", advice));
+    }
+    Ok(hosts)
 }
 
 fn listener_index(

@@ -19,6 +19,8 @@ pub(crate) struct RegistryConfig {
     pub is_required: bool,
     /// The listener for clients whose TLS and logins the registry has.
     pub security: Listener,
+    /// The names under which browsers may come, if the registry is open and on loopback.
+    pub hosts: Vec<String>,
     pub limits: Limits,
 }
 
@@ -40,6 +42,7 @@ pub(super) fn read(
         address: given(LISTENER).map(|text| address(r, &text, &security)).transpose()?,
         is_required: r.boolean("ottla.registry.listener.required"),
         security,
+        hosts: super::console::host_names(r, "ottla.registry.hosts")?,
         limits: Limits {
             schemas: r.number("ottla.registry.versions.max"),
             subjects: r.number("ottla.registry.subjects.max"),
@@ -95,6 +98,7 @@ mod tests {
         for (settings, expected) in [
             ("ottla.registry.security.listener=SSL", "name one of PLAINTEXT"),
             ("ottla.registry.listener=https://127.0.0.1:1", "the registry speaks http,"),
+            ("ottla.registry.hosts=schemas:8081", "without scheme and port"),
             ("ottla.registry.listener=8081", "write host:port"),
         ] {
             let error = read(settings).unwrap_err();

@@ -124,7 +124,7 @@ impl Faults {
             return Ok(());
         }
         let why = format!(
-            "the rules do not reach {}: it hangs, refuses other brokers, or runs a version without ottla.faults.enable",
+            "the rules do not reach {}: it hangs, refuses other brokers (they need ClusterAction and Alter on the cluster), or runs a version without ottla.faults.enable",
             named(&alive)
         );
         Err(Box::new(refusal(ErrorCode::BrokerNotAvailable, why)))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_cluster::features::{
-    ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, Features, Levels, REMOTE_STORAGE_FEATURE,
+    ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, FAULTS_FEATURE, Features, Levels, REMOTE_STORAGE_FEATURE,
 };
 use ottla_cluster::image::BrokerImage;
 use ottla_coordinator::{CoordinatorHandle, RequestError};
@@ -64,13 +64,15 @@ pub(crate) fn request(
     let coordinator = config.roles.controller.then_some(coordinator);
     let networks = (ACL_NETWORKS_FEATURE, Levels { min: 1, max: 1 });
     let bucket = config.tiering.place().map(|_| (REMOTE_STORAGE_FEATURE, Levels { min: 1, max: 1 }));
-    let features =
-        known.iter().chain([networks]).chain(coordinator).chain(bucket).map(|(name, levels)| Feature {
+    let faults = config.faults_enable.then_some((FAULTS_FEATURE, Levels { min: 1, max: 1 }));
+    let features = known.iter().chain([networks]).chain(coordinator).chain(bucket).chain(faults).map(
+        |(name, levels)| Feature {
             name: name.into(),
             min_supported_version: levels.min,
             max_supported_version: levels.max,
             ..Default::default()
-        });
+        },
+    );
     BrokerRegistrationRequest {
         broker_id: config.node_id,
         cluster_id: cluster_id.into(),

@@ -1,5 +1,8 @@
 //! Keeps this broker's copy of the registry. It is read from the leader of `_schemas`, even where this broker has a replica: only the leader
 //! knows the end.
+//!
+//! Each leader epoch is read from the topic's start. After an unclean election the log may have other records at offsets that were read, and
+//! be as long as before; the metadata does not remember which elections were unclean.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
@@ -14,6 +17,7 @@ use ottla_protocol::records::{Batch, BatchError, DecompressLimit};
 use ottla_registry::{Registry, TOPIC};
 use tokio::time::{sleep, timeout};
 
+use super::lost_ids::SEEN_IDS;
 use super::{SchemaRegistry, Unavailable};
 use crate::disks::slow::blocking;
 use crate::limits::{REGISTRY_CATCH_UP_MAX, REGISTRY_FETCH_BYTES, REGISTRY_FOLLOW_PERIOD, REGISTRY_PAUSE};
@@ -25,6 +29,7 @@ use crate::share::batches::read_exact;
 pub(super) struct Position {
     /// Zero while there is no topic.
     pub topic_id: Uuid,
+    pub leader_epoch: LeaderEpoch,
     pub next: Offset,
 }
 
@@ -61,7 +66,7 @@ impl Following {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    fn published(&self) -> Option<Arc<Followed>> {
+    pub(super) fn published(&self) -> Option<Arc<Followed>> {
         self.published.read().expect("no code panics while it holds the state").clone()
     }
 }
@@ -110,15 +115,23 @@ impl SchemaRegistry {
                     let is_empty =
                         this.following.published().is_some_and(|it| it.position.topic_id.is_zero());
                     if (exists || !is_empty)
-                        && this.catch_up().await.is_ok()
-                        && this.partitions.config.registry.address.is_some()
+                        && let Ok(followed) = this.latest().await
                     {
-                        this.take_over().await;
+                        if this.partitions.config.registry.address.is_some() {
+                            this.take_over().await;
+                        }
+                        this.look_for_lost_ids(&followed).await;
                     }
                     sleep(REGISTRY_FOLLOW_PERIOD).await;
                 }
             });
         });
+    }
+
+    /// Nothing is read until the result is dropped.
+    #[cfg(test)]
+    pub(crate) async fn pause_reading(&self) -> impl Sized {
+        self.following.reader.lock().await
     }
 
     /// The outcome of a round that has begun after this call. All who wait during one round share the next.
@@ -141,13 +154,19 @@ impl SchemaRegistry {
     }
 
     async fn read_to_end(&self, partial: &mut Option<Followed>) -> Result<Followed, Unavailable> {
-        let empty = |topic_id| Followed {
-            registry: Registry::new(self.partitions.config.registry.limits),
-            position: Position { topic_id, next: Offset(0) },
+        let begin = |topic_id, leader_epoch| {
+            self.remember_ids();
+            Followed {
+                registry: Registry::new(self.partitions.config.registry.limits),
+                position: Position { topic_id, leader_epoch, next: Offset(0) },
+            }
         };
-        let Some(topic) = self.topic().await? else { return Ok(partial.insert(empty(Uuid::ZERO)).clone()) };
-        partial.take_if(|it| it.position.topic_id != topic.id);
-        let followed = partial.get_or_insert_with(|| empty(topic.id));
+        let Some(topic) = self.topic().await? else {
+            return Ok(partial.insert(begin(Uuid::ZERO, LeaderEpoch::NONE)).clone());
+        };
+        let leader_epoch = topic.partitions[0].leader_epoch;
+        partial.take_if(|it| (it.position.topic_id, it.position.leader_epoch) != (topic.id, leader_epoch));
+        let followed = partial.get_or_insert_with(|| begin(topic.id, leader_epoch));
         let mut wanted = i64::MAX;
         while followed.position.next.0 < wanted {
             let from = followed.position.next.0;
@@ -158,7 +177,7 @@ impl SchemaRegistry {
                     to = fetched.end_offset,
                     "{TOPIC} has lost records: the schema registry reads it anew"
                 );
-                *followed = empty(topic.id);
+                *followed = begin(topic.id, leader_epoch);
                 continue;
             }
             wanted = wanted.min(fetched.end_offset);
@@ -206,6 +225,19 @@ impl SchemaRegistry {
         }
         let request = CallRegistryRequest { fetch: Some(fetch), ..Default::default() };
         self.ask((TOPIC, 0), leader, request).await?.ok_or(Unavailable::NoLeader)
+    }
+
+    /// Answers another broker.
+    pub(crate) async fn serve_peer(
+        self: &Arc<Self>,
+        fetch: &RegistryFetch,
+    ) -> Result<CallRegistryResponse, ErrorCode> {
+        if fetch.offset == SEEN_IDS {
+            return Ok(self.tell_seen_ids(fetch.topic_id));
+        }
+        // Also a leader that has no use for the schemas itself looks for lost ids.
+        self.follow();
+        self.serve_fetch(fetch).await
     }
 
     /// Some of the committed batches from an offset on, without markers and aborted ones.
@@ -260,11 +292,28 @@ impl SchemaRegistry {
     /// Whether this broker leads the topic, and nothing is committed behind `position`.
     fn ends_here_at(&self, position: Position) -> bool {
         let bounds = self
-            .led(position.topic_id)
+            .led_at(position)
             .ok()
             .filter(|it| !it.is_on_slow_disk())
             .and_then(|it| self.bounds(&it).ok());
         bounds.is_some_and(|(_, end)| end == position.next)
+    }
+
+    /// [`Self::led`], if that is still in the leader epoch in which `position` was read.
+    pub(super) fn led_at(&self, position: Position) -> Result<Arc<Partition>, ErrorCode> {
+        let partition = self.led(position.topic_id)?;
+        (self.leader_epoch() == position.leader_epoch)
+            .then_some(partition)
+            .ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Of the topic, according to this broker's metadata.
+    pub(super) fn leader_epoch(&self) -> LeaderEpoch {
+        let image = self.partitions.image();
+        image
+            .topic_by_name(TOPIC)
+            .and_then(|it| it.partition(0))
+            .map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
     }
 
     /// The topic's only partition, if this broker leads it according to its metadata.

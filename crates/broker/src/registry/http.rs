@@ -26,7 +26,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Request, SchemaRegistry, key_of};
+use super::{Request, SchemaRegistry, browsers, key_of};
 use crate::admission::budget::{Budget, Reservation};
 use crate::config::BrokerConfig;
 use crate::limits::{
@@ -92,8 +92,7 @@ impl BoundRegistry {
     ) -> SocketAddr {
         let (config, address) = (&registry.partitions.config, self.address);
         let budgets = &registry.partitions.metrics.budgets;
-        let bodies =
-            Budget::new(budgets, Limit::REGISTRY_BODIES, config.by_memory(REGISTRY_BODIES_BYTES_MAX));
+        let bodies = Budget::new(budgets, Limit::REGISTRY_BODIES, config.budget(REGISTRY_BODIES_BYTES_MAX));
         let server = Arc::new(Server { registry: registry.clone(), authentication, tls: self.tls, bodies });
         if !server.needs_login() && server.tls.is_none() && !address.ip().to_canonical().is_loopback() {
             tracing::warn!(%address, "the schema registry has no logins: whoever reaches it may change schemas");
@@ -209,6 +208,13 @@ impl Server {
         if !head.method.is_safe() && head.headers.contains_key(ORIGIN) {
             let why = "web pages may not change schemas: the request has the header Origin";
             return Err(self.refuse("origin", &connection.client(), 40301, why));
+        }
+        let config = &self.registry.partitions.config.registry;
+        let is_open = connection.principal().is_none() && !self.needs_login();
+        let is_local = config.address.is_some_and(|it| it.ip().to_canonical().is_loopback());
+        if is_open && is_local && browsers::is_under_foreign_name(&head.headers, &config.hosts) {
+            let why = "browsers must use localhost, an IP address, or a host name that is listed in ottla.registry.hosts";
+            return Err(self.refuse("host", &connection.client(), 40301, why));
         }
         let header =
             |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());

@@ -4,11 +4,14 @@
 //! 2. Before that, the broker reads the topic up to its end at the leader (`following`), so that it knows all that was acknowledged.
 //! 3. If the answer has records, the leader of the partition decides again and appends them, but only right behind the last record that it
 //!    has read (`writing`). So no decision rests on an old state, whoever else has written or led meanwhile.
+//! 4. Before its first write, a new leader reserves the ids that brokers have seen and the topic has lost (`lost_ids`).
 //!
 //! Nothing runs and nothing is held until it is first used.
 
+mod browsers;
 mod following;
 pub(crate) mod http;
+mod lost_ids;
 mod peers;
 mod rights;
 mod topic;
@@ -98,6 +101,8 @@ pub(crate) struct SchemaRegistry {
     audit: Arc<Audit>,
     cluster_id: String,
     following: Following,
+    /// A leaf.
+    seen_ids: Mutex<lost_ids::SeenIds>,
     /// Held from the decision on a write until it is read back.
     writer: tokio::sync::Mutex<()>,
     /// Turns to parse and compare schemas.
@@ -125,6 +130,7 @@ impl SchemaRegistry {
             audit,
             cluster_id,
             following: Following::default(),
+            seen_ids: Mutex::default(),
             writer: tokio::sync::Mutex::default(),
             // Two at least, so that one long check does not hold up all others.
             turns: WorkQueue::new(processors.div_ceil(2).clamp(2, LONG_REQUESTS_MAX)),

@@ -8,7 +8,7 @@ use ottla_protocol::ids::BrokerId;
 use super::{SchemaRegistry, Unavailable};
 use crate::peers::Item;
 
-pub(super) struct Question(CallRegistryRequest);
+pub(super) struct Question(pub CallRegistryRequest);
 
 impl SchemaRegistry {
     /// `None` if nothing is heard, also if `broker` is replaced as the leader of `topic`'s partition meanwhile: it may hang.

@@ -111,7 +111,8 @@ impl SchemaRegistry {
                 self.protect().await?;
             }
             let writer = self.writer.lock().await;
-            let followed = self.latest().await?;
+            let followed =
+                if read_only.is_none() { self.reserve_lost_ids().await? } else { self.latest().await? };
             let outcome = match decided.filter(|(at, _)| *at == followed.position && read_only.is_none()) {
                 Some((_, outcome)) => outcome,
                 None => self.answer(parsed, followed.registry.clone(), read_only).await,
@@ -140,11 +141,16 @@ impl SchemaRegistry {
     }
 
     /// Appends the records if the log ends at `position`, and reads them back once they are committed.
-    async fn store(self: &Arc<Self>, position: Position, records: &[Record]) -> Result<(), Unavailable> {
+    pub(super) async fn store(
+        self: &Arc<Self>,
+        position: Position,
+        records: &[Record],
+    ) -> Result<(), Unavailable> {
         let partition = self.led(position.topic_id)?;
         let bytes = batch_of(records).map_err(|error| Unavailable::Store(error.to_string()))?;
         let batch = Batch::parse(&bytes).expect("it was just built");
         let turn = write_turn(&self.partitions.logs, &partition).await;
+        self.led_at(position)?;
         let began = Instant::now();
         let appended = partition.append_at(position.next, batch.header(), batch.payload(), now_ms());
         drop(turn);

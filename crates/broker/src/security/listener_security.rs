@@ -104,6 +104,18 @@ impl ListenerSecurity {
         })
     }
 
+    /// Whether a listener requires its clients' certificates, by the settings of the start or by one that was set at run time. Reads files.
+    pub(crate) fn requires_certificates(&self, image: &MetadataImage) -> bool {
+        self.config.tls.listeners.values().any(|tls| tls.options.client_auth == ClientAuth::Required)
+            || self.listeners(image).clients.iter().filter(|it| it.protocol.is_encrypted()).any(|listener| {
+                // With invalid settings the previous ones are in effect, which may require them.
+                self.read(listener, image.config(&self.resource()), image.acls())
+                    .ok()
+                    .and_then(|it| it.tls)
+                    .is_none_or(|tls| tls.options.client_auth == ClientAuth::Required)
+            })
+    }
+
     /// Notes that the listeners' settings are applied up to this index of the metadata.
     pub(crate) fn set_applied(&self, index: i64) {
         self.applied.send_replace(index);

@@ -24,7 +24,7 @@ use super::{Host, Shards, answered_within};
 use crate::config::BrokerConfig;
 use crate::disks::logs::Logs;
 use crate::handler_response::HandlerResponse;
-use crate::limits::{SHARE_STATE_BYTES_MAX, SHARE_STATE_STORE_WAIT_MAX};
+use crate::limits::SHARE_STATE_STORE_WAIT_MAX;
 use crate::membership::lifecycle::Lifecycle;
 use crate::metrics::budgets::{Budgets, Limit};
 use crate::metrics::share::ShardsView;
@@ -83,7 +83,7 @@ impl ShareStates {
         budgets: &Budgets,
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
-        let bytes_max = config.by_memory(SHARE_STATE_BYTES_MAX).max(config.groups.bytes_max);
+        let bytes_max = config.share_state_bytes_max();
         let host = ShareStateHost { memory: SharedMemory::new(budgets, Limit::SHARE_STATE, bytes_max) };
         Self::of(host, Compression::None, config.share_state_load_buffer_bytes, logs, lifecycle)
     }

@@ -72,13 +72,13 @@ impl SharePartitions {
         controller: ControllerClient,
     ) -> Arc<Self> {
         let config = partitions.config.clone();
-        let bytes_max = config.by_memory(SHARE_PARTITIONS_BYTES_MAX);
+        let bytes_max = config.budget(SHARE_PARTITIONS_BYTES_MAX);
         let bytes = Budget::new(&partitions.metrics.budgets, Limit::SHARE_DELIVERIES, bytes_max);
         let dead_letters = DeadLetterWriter::new(partitions.clone(), controller, peers.clone());
         Arc::new(Self {
             sessions: ShareSessions::new(
                 config.share_sessions_max,
-                config.by_memory(SHARE_SESSIONS_BYTES_MAX),
+                config.budget(SHARE_SESSIONS_BYTES_MAX),
                 partitions.metrics.clone(),
             ),
             services: Arc::new(Services {

@@ -503,7 +503,7 @@ pub(crate) fn assemble(
         followers: Arc::default(),
         sessions: FetchSessions::new(
             slots,
-            config.by_memory(FETCH_SESSIONS_BYTES_MAX),
+            config.budget(FETCH_SESSIONS_BYTES_MAX),
             first_session_id(),
             metrics.clone(),
         ),

@@ -15,6 +15,7 @@
 //!    side files get their names (`Log::close_staged`). The marker of a clean stop comes last.
 
 pub(crate) mod broker;
+mod cgroup;
 pub(crate) mod console;
 pub(crate) mod embedded;
 pub(crate) mod faults;

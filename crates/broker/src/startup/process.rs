@@ -27,7 +27,7 @@ use crate::metrics::exposition;
 use crate::shell::Shell;
 use crate::startup::broker::Broker;
 use crate::startup::options::{Command, Options};
-use crate::startup::{console, faults, mending};
+use crate::startup::{cgroup, console, faults, mending};
 use ottla_process::health;
 use ottla_process::health::State;
 use ottla_process::shutdown::{Reason, listen_for_signals};
@@ -86,7 +86,7 @@ fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
             false => Node::Coordinator(Box::new(CoordinatorConfig::from_settings(settings)?)),
         })
     })?;
-    let config = match node {
+    let mut config = match node {
         Node::Broker(config) => *config,
         Node::Coordinator(config) => {
             return ottla_coordinator::process::serve(*config, sources.file(), started);
@@ -95,6 +95,9 @@ fn serve(sources: &ConfigArgs, started: Instant) -> anyhow::Result<()> {
     logging::start(config.log_format);
     runner::watch_panics();
     announce(&config, sources.file());
+    if let Some(limit_bytes) = cgroup::memory_limit(Path::new("/")) {
+        config = config.fitted_to(limit_bytes);
+    }
     runner::raise_descriptor_limit();
     connection_limits::announce();
     let control = runner::control_runtime()?;

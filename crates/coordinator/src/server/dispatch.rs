@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_cluster::controller::NEXT_IN_SYNC;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
@@ -21,6 +22,7 @@ use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, Service
 
 use super::administration::{self, ask};
 use super::{ServerState, admission, configs, feed, forward, raft};
+use crate::error_response::ErrorResponse as _;
 use crate::limits::FAILED_LOGIN_DELAY;
 
 /// The service for all controller listeners.
@@ -182,7 +184,14 @@ async fn log_in(
 fn administer(state: Arc<ServerState>, key: ApiKey, call: Call, r: Reader) -> Result<Reply, String> {
     let version = call.version;
     Ok(match key {
-        ApiKey::ElectLeaders => call.later(ask::<ElectLeadersRequest>(state, decode(r, version)?)),
+        ApiKey::ElectLeaders => {
+            let request: ElectLeadersRequest = decode(r, version)?;
+            // Only a broker asks for this, by Forward, after it has checked the switch for faults and its client's rights.
+            if request.election_type == NEXT_IN_SYNC {
+                return Ok(call.reply(&request.error_response(ErrorCode::InvalidRequest, None)));
+            }
+            call.later(ask(state, request))
+        }
         ApiKey::AlterPartitionReassignments => {
             call.later(ask::<AlterPartitionReassignmentsRequest>(state, decode(r, version)?))
         }

@@ -38,7 +38,7 @@ async fn serve_broker(
     broker: ClientIdentity,
 ) -> Result<CallRegistryResponse, ErrorCode> {
     if let Some(fetch) = &request.fetch {
-        return registry.serve_fetch(fetch).await;
+        return registry.serve_peer(fetch).await;
     }
     let Some(from) = request.forwarded.take() else {
         return Ok(CallRegistryResponse { member_count: registry.count_members()?, ..Default::default() });

@@ -28,9 +28,15 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         }
         // The broker that has the client remembers its error.
         call.is_probe = true;
-    } else if let Some(access) = state.authorization.access(connection, call.key, rights, || state.image())
-        && let Verdict::Refused(response) = request.guard(&access, call.version)
+    }
+    // Also of brokers: anybody with ClusterAction can mark a request as forwarded.
+    if let Some(access) = state.authorization.access(connection, call.key, rights, || state.image())
+        && let Verdict::Refused(mut response) = request.guard(&access, call.version)
     {
+        if request.forwarded {
+            response.error_message =
+                Some("for faults, the brokers' own user needs Alter on the cluster, too".into());
+        }
         return Ok(call.reply(&response));
     }
     let state = state.clone();

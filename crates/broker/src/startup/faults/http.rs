@@ -1,4 +1,4 @@
-//! `/faults` on the HTTP listener. A request passes the console's checks against other sites, then the setting, then login and right;
+//! `/faults` on the HTTP listener. A request passes the setting, then the console's checks against other sites, then login and right;
 //! only then its body is read.
 
 use std::fmt::Display;
@@ -19,7 +19,6 @@ use ottla_process::http::HttpServer;
 use ottla_protocol::generated::manage_faults::ManageFaultsResponse;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::server::ConnectionInfo;
-use ottla_transport::tls::ClientAuth;
 use serde_json::{Value, json};
 
 use super::{FaultCall, FaultControl, json};
@@ -88,6 +87,11 @@ async fn answer(
 impl Server {
     async fn admit(&self, peer: SocketAddr, method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
         let state = self.control.state.upgrade().ok_or_else(Refusal::stopping)?;
+        // Before the login, so that nobody can try passwords at a broker that has no use for them here.
+        if !state.config.faults_enable {
+            let why = "faults are off: start every broker with ottla.faults.enable=true, but only for tests";
+            return Err(Refusal::new(StatusCode::FORBIDDEN, why));
+        }
         let (console, address) = (&state.config.console, peer.ip().to_canonical());
         let listener = listener_for_logins(&state);
         let policy = Policy {
@@ -96,11 +100,6 @@ impl Server {
             is_open: listener.is_none(),
         };
         let route = guard::check(headers, address, !method.is_safe(), &policy)?;
-        // Before the login, so that nobody can try passwords at a broker that has no use for them here.
-        if !state.config.faults_enable {
-            let why = "faults are off: start every broker with ottla.faults.enable=true, but only for tests";
-            return Err(Refusal::new(StatusCode::FORBIDDEN, why));
-        }
         let Some(listener) = listener else { return Ok(()) };
         if !route.is_private {
             return Err(Rejection::not_private(address).into());
@@ -191,9 +190,7 @@ impl Server {
 fn listener_for_logins(state: &State) -> Option<String> {
     let config = &state.config;
     let preferred = &config.registry.security.name;
-    let needs_certificates =
-        config.tls.listeners.values().any(|tls| tls.options.client_auth == ClientAuth::Required);
-    let is_protected = config.authorizer.is_some() || needs_certificates;
+    let is_protected = config.authorizer.is_some() || state.security.requires_certificates(&state.image());
     state.authentication.listener_with_logins(preferred).or_else(|| is_protected.then(|| preferred.clone()))
 }
 

@@ -17,6 +17,7 @@ use crate::clock::now_ms;
 use crate::metrics::budgets::{Level, Limit};
 use crate::metrics::exposition;
 use crate::metrics::refusals::BudgetKind;
+use crate::tests::hardening::registry::{call, schema};
 use crate::tests::hardening::rights::{self, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};
 
@@ -143,5 +144,39 @@ async fn limits_with_rules_of_their_own_are_full_when_they_refuse() {
     for (label, _) in refusing.map(|rest| rest.split_once(' ').unwrap()) {
         assert!(text.contains(&format!("ottla_budget_used{label}")), "{label} refuses without a warning");
     }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_state_loads_above_its_budget() {
+    let files = FaultyFiles::new();
+    let mut settings = vec![
+        "log.dirs=/data",
+        "ottla.registry.listener=127.0.0.1:0",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
+    ];
+    let broker = TestBroker::start_with(&files, &settings).await;
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    until("a commit", || async { broker.commit("g", "t", 7).await == NONE }).await;
+    until("a share group", || async { is_assigned(&join(&broker.client, "s").await) }).await;
+    until("a coordinator", || async { broker.find_coordinator("x", 1).await.error_code == NONE }).await;
+    store_id(&broker, "billing", "User:billing", 1);
+    assert_eq!(call(&broker.client, "POST /subjects/a/versions", &schema("int")).await.0, 200);
+    broker.stop().await;
+
+    settings.extend([
+        "ottla.groups.bytes.max=1",
+        "ottla.transactions.bytes.max=1",
+        "ottla.registry.bytes.max=1",
+    ]);
+    let broker = TestBroker::start_with(&files, &settings).await;
+    for kind in [Limit::GROUPS, Limit::TRANSACTIONAL_IDS, Limit::SHARE_STATE] {
+        until(kind.name, || async { level(&broker, kind).used > 1 }).await;
+    }
+    assert_eq!(broker.committed("g", "t").await, 7);
+    assert_eq!(broker.commit("g", "t", 8).await, NONE);
+    assert_eq!(call(&broker.client, "GET /schemas/ids/1", "").await.0, 200);
     broker.stop().await;
 }

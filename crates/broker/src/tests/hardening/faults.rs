@@ -1,6 +1,9 @@
 //! Rules of faults on one broker: what each action does, what the conditions choose, and what is refused.
 
+use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::controller::NEXT_IN_SYNC;
 use ottla_protocol::generated::api_versions::ApiVersionsResponse;
+use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_protocol::generated::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::generated::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -17,8 +20,8 @@ use ottla_transport::client::{Client, ClientOptions};
 use crate::faults::{ADD, CLEAR, LIST};
 use crate::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX, FAULT_RULES_MAX};
 use crate::metrics::refusals::BudgetKind;
-use crate::tests::hardening::errors;
 use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until, versions_for};
+use crate::tests::hardening::{errors, rights};
 
 const INJECTED: ErrorCode = ErrorCode::NotEnoughReplicas;
 
@@ -306,4 +309,34 @@ async fn rules_that_cannot_hit_or_exceed_a_limit_are_refused() {
     assert_eq!(try_add(&broker.client, disconnect()).await.error_code, code(ErrorCode::PolicyViolation));
     assert_eq!(broker.shell.metrics.refusals.count(BudgetKind::FaultRules), 2);
     broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_marked_as_forwarded_needs_alter_too() {
+    let broker = rights::started(&["ottla.faults.enable=true"]).await;
+    let eve = rights::log_in(&broker, "eve").await;
+    let rule = Some(on("produce", "disconnect"));
+    let request = ManageFaultsRequest { operation: ADD, rule, forwarded: true, ..Default::default() };
+    for (right, expected) in [
+        (Operation::ClusterAction, (code(ErrorCode::ClusterAuthorizationFailed), 0)),
+        (Operation::Alter, (NONE, 1)),
+    ] {
+        rights::allow(&broker, "eve", right, ResourceType::Cluster, "kafka-cluster").await;
+        let response: ManageFaultsResponse = eve.call(&request, 0).await.unwrap();
+        assert_eq!((response.error_code, manage(&broker.client, LIST).await.len()), expected);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_controller_moves_leaders_only_for_brokers_and_with_faults_on() {
+    let request = ElectLeadersRequest { election_type: NEXT_IN_SYNC, ..Default::default() };
+    let broker = TestBroker::combined(1, "").await;
+    let controller = Client::connect(broker.coordinator().await).await.unwrap();
+    let direct: ElectLeadersResponse = controller.call(&request, 2).await.unwrap();
+    assert_eq!(direct.error_code, code(ErrorCode::InvalidRequest));
+    for (broker, expected) in [(broker, code(ErrorCode::PolicyViolation)), (started().await, NONE)] {
+        assert_eq!(broker.broker.state().controller.decide(&request).await.error_code, expected);
+        broker.stop().await;
+    }
 }

@@ -23,7 +23,7 @@ mod journal;
 mod logins;
 mod observations;
 mod protection;
-mod registry;
+pub mod registry;
 mod rights;
 mod rights_matrix;
 mod schema_validation;

@@ -32,7 +32,7 @@ async fn open(overrides: &[&str]) -> TestBroker {
     TestBroker::start_with(&FaultyFiles::new(), &[&["log.dirs=/data", LISTENER], overrides].concat()).await
 }
 
-fn schema(kind: &str) -> String {
+pub fn schema(kind: &str) -> String {
     json!({"schema": format!("\"{kind}\"")}).to_string()
 }
 
@@ -45,8 +45,9 @@ fn basic(user: &str, password: &str) -> String {
 async fn http(broker: &TestBroker, line: &str, headers: &str, body: &str) -> (u16, Value) {
     let mut stream = TcpStream::connect(broker.shell.registry_address.get().unwrap()).await.unwrap();
     let (length, mut answer) = (body.len(), String::new());
+    let host = if headers.starts_with("Host:") { "" } else { "Host: x\r\n" };
     let head = format!(
-        "{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n"
+        "{line} HTTP/1.1\r\n{host}Connection: close\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n"
     );
     stream.write_all(format!("{head}{headers}\r\n{body}").as_bytes()).await.unwrap();
     tokio::time::timeout(DEADLINE, stream.read_to_string(&mut answer)).await.in_time("an answer").unwrap();
@@ -64,7 +65,7 @@ fn request(line: &str, body: &str) -> CallRegistryRequest {
     }
 }
 
-async fn call(client: &Client, line: &str, body: &str) -> (i16, Value) {
+pub async fn call(client: &Client, line: &str, body: &str) -> (i16, Value) {
     let response: CallRegistryResponse = client.call(&request(line, body), 0).await.unwrap();
     (response.status, serde_json::from_slice(&response.body).unwrap())
 }
@@ -74,7 +75,7 @@ async fn register(broker: &TestBroker, subject: &str, kind: &str) -> (i16, Value
 }
 
 /// What another registry writes for the first version of a subject.
-fn foreign(subject: &str, id: i32, kind: &str) -> Vec<u8> {
+pub fn foreign(subject: &str, id: i32, kind: &str) -> Vec<u8> {
     let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1}).to_string();
     let value = json!({"subject": subject, "version": 1, "id": id, "schema": format!("\"{kind}\""), "deleted": false});
     let mut builder = Builder::new(Compression::Lz4);
@@ -310,5 +311,36 @@ async fn a_bearer_token_is_checked_as_on_the_listener() {
         let header = format!("Authorization: Bearer {}\r\n", signer.token(claims));
         assert_eq!(http(&broker, "GET /subjects", &header, "").await.0, status);
     }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_registry_on_loopback_refuses_only_browsers_under_foreign_names() {
+    const BROWSER: &str = "User-Agent: Mozilla/5.0 (X11; Linux x86_64)";
+    let broker = open(&["ottla.registry.hosts=schemas.example"]).await;
+    for (host, header, status) in [
+        ("pages.example:8081", BROWSER, 403),
+        ("localhost.pages.example", "Sec-Fetch-Site: same-origin", 403),
+        ("pages.example", "Origin: http://pages.example", 403),
+        ("pages.example", "Referer: http://pages.example/", 403),
+        ("pages.example", "User-Agent: node\r\nAccept-Language: *", 403),
+        ("localhost:8081", BROWSER, 200),
+        ("127.0.0.1", BROWSER, 200),
+        ("[::1]:8081", BROWSER, 200),
+        ("Schemas.Example:443", BROWSER, 200),
+        ("registry", "User-Agent: Java/21\r\nX-Forwarded-For: 192.0.2.1", 200),
+        ("registry", "User-Agent: node\r\nAccept-Language: *\r\nSec-Fetch-Mode: cors", 200),
+        ("registry", "User-Agent: Mozilla/5.0 (Linux) PowerShell/7.4.0", 200),
+    ] {
+        let (got, answer) =
+            http(&broker, "GET /subjects", &format!("Host: {host}\r\n{header}\r\n"), "").await;
+        assert_eq!((got, says(&answer, "ottla.registry.hosts")), (status, status == 403), "{host} {header}");
+    }
+    assert!(exposition::text(&broker.shell.metrics).contains("refusals_total{limit=\"host\"} 5"));
+    broker.stop().await;
+
+    let broker = started(&[LISTENER]).await;
+    let headers = format!("{}{BROWSER}\r\n", basic("admin", "x"));
+    assert_eq!(http(&broker, "GET /subjects", &headers, "").await.0, 200);
     broker.stop().await;
 }

@@ -36,6 +36,7 @@ use ottla_protocol::generated::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use ottla_protocol::generated::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -218,6 +219,12 @@ impl Metadata {
 
     pub fn alter_copies(&self, request: &AlterCopiesRequest) -> AlterCopiesResponse {
         self.decide(|controller, _, _, _| controller.alter_copies(request))
+    }
+
+    /// For all partitions without a leader.
+    pub fn elect_uncleanly(&self) {
+        let request = ElectLeadersRequest { election_type: 1, ..Default::default() };
+        assert_eq!(self.decide(|controller, _, _, _| controller.elect_leaders(&request)).error_code, 0);
     }
 
     pub fn delete(&self, name: &str) {

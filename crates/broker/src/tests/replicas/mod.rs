@@ -13,6 +13,7 @@ mod handlers;
 mod journal;
 mod leaders;
 mod lifecycle;
+mod registry;
 mod replication;
 mod settings;
 mod shards;
