@@ -47,7 +47,8 @@ impl HealthyClient {
     /// Starts a client on an existing connection.
     pub fn start_on(mut connection: Connection) -> HealthyClient {
         let progress = Arc::new(Progress::default());
-        let topic = connection.create_topic("healthy", 1, &[]);
+        // Its records have old timestamps, and must outlast a retention check in a slow run.
+        let topic = connection.create_topic("healthy", 1, &[("retention.ms", "-1")]);
         let shared = Arc::clone(&progress);
         let thread = std::thread::spawn(move || work(&mut connection, &topic, &shared));
         HealthyClient { progress, round_max: ROUND_MAX, thread: Some(thread) }
