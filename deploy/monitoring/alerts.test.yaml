@@ -223,6 +223,25 @@ tests:
           - exp_labels: {severity: warning, instance: b1}
             exp_annotations: {summary: "60MiB on b1 wait for their upload, and cannot leave the disk"}
 
+  - name: a bucket is in doubt, briefly and for long, and files in it are lost
+    interval: 1m
+    input_series:
+      - {series: 'ottla_remote_ownership_in_doubt{instance="b1"}', values: "1x10"}
+      - {series: 'ottla_remote_ownership_in_doubt{instance="b2"}', values: "0x4 1x2 0x3"}
+      - {series: 'ottla_remote_partitions_unreadable{instance="b1"}', values: "0x10"}
+      - {series: 'ottla_remote_partitions_unreadable{instance="b2"}', values: "2x10"}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: OttlaBucketOwnershipInDoubt
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 cannot show that the bucket is its cluster's own, and holds back uploads or deletions"}
+      - eval_time: 6m
+        alertname: OttlaTieredRecordsUnreadable
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b2}
+            exp_annotations: {summary: "b2 has found missing or damaged files of 2 partitions in the bucket"}
+
   - name: a bucket fails, once and for long, and transactions hold uploads back, briefly and for long
     interval: 1m
     input_series:

@@ -106,6 +106,15 @@ pub fn check(level: i64, place: &Path) {
     broker.kill();
     broker.start();
     check_state(&broker, level, 1);
+    if level >= BUCKET_LEVEL {
+        // The release's bucket gets an owner mark, and takes further uploads.
+        said_with(&broker, &words("produce tiered"), b"cold 2\n");
+        wait_until(TIMEOUT, "the upload", || {
+            (rows(&broker, &words("topic describe tiered"))[0]["local_start"] == 3).then_some(())
+        });
+        assert_eq!(said(&broker, &words("consume tiered")), format!("{TIERED_RECORDS}cold 2\n"));
+        said(&broker, &words("tier verify"));
+    }
     for group in GROUPS {
         assert_eq!(
             said(&broker, &words(&format!("consume orders --count 1 {group}"))),

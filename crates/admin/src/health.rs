@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client_sdk::{Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, Topic};
+use ottla_client_sdk::{
+    Admin, Broker, BudgetUsage, ClusterInfo, LogDirectory, Partition, Resource, StorageProblem, Topic,
+};
 
 use crate::brokers;
 use crate::lookups::{PATIENCE, briefly};
@@ -118,6 +120,23 @@ pub async fn nearly_full_budgets(admin: &Admin) -> Vec<BudgetUsage> {
     )
 }
 
+/// What the brokers know to be wrong with their disks and their bucket. None of the brokers that do not tell, or not soon.
+pub async fn storage_problems(admin: &Admin) -> Vec<StorageProblem> {
+    briefly(2 * PATIENCE, admin.list_storage_problems())
+        .await
+        .map(|report| report.entries)
+        .unwrap_or_default()
+}
+
+/// One text for each problem, however many brokers have it.
+pub fn problem_texts(problems: &[StorageProblem]) -> Vec<String> {
+    let mut brokers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for problem in problems {
+        brokers.entry(&problem.text).or_default().push(problem.broker.to_string());
+    }
+    brokers.iter().map(|(text, ids)| format!("broker {}: {text}", ids.join(", "))).collect()
+}
+
 fn nearly_full(mut budgets: Vec<BudgetUsage>) -> Vec<BudgetUsage> {
     budgets.retain(|budget| budget.refuses && budget.fullness >= BUDGET_WARNING_FULLNESS);
     budgets.sort_by(|a, b| b.fullness.total_cmp(&a.fullness));
@@ -152,6 +171,7 @@ pub struct Health<'a> {
     pub offline_brokers: Vec<Broker>,
     pub troubled: Vec<Troubled<'a>>,
     pub nearly_full_budgets: Vec<BudgetUsage>,
+    pub storage_problems: Vec<StorageProblem>,
 }
 
 impl<'a> Health<'a> {
@@ -162,17 +182,19 @@ impl<'a> Health<'a> {
         topics: &'a [Topic],
         patience: Duration,
     ) -> Health<'a> {
-        let (controller, offline_brokers, troubled, nearly_full_budgets) = tokio::join!(
+        let (controller, offline_brokers, troubled, nearly_full_budgets, storage_problems) = tokio::join!(
             brokers::controller(admin, cluster, patience),
             briefly(patience, brokers::offline(admin, cluster)),
             troubled(admin, topics, patience),
             nearly_full_budgets(admin),
+            storage_problems(admin),
         );
         Health {
             controller,
             offline_brokers: offline_brokers.unwrap_or_default(),
             troubled,
             nearly_full_budgets,
+            storage_problems,
         }
     }
 
@@ -181,10 +203,12 @@ impl<'a> Health<'a> {
         self.troubled.iter().filter(|one| one.trouble == trouble).count()
     }
 
-    /// Whether there is a controller, and every partition has a leader and its replicas in sync. A broker that is offline and has no
-    /// replicas is only a complaint, and so is a budget that is nearly full.
+    /// Whether there is a controller, every partition has a leader and its replicas in sync, and no broker has a problem with its storage.
+    /// A broker that is offline and has no replicas is only a complaint, and so is a budget that is nearly full.
     pub fn is_healthy(&self) -> bool {
-        self.controller.is_some() && self.count(Trouble::BeingMoved) == self.troubled.len()
+        self.controller.is_some()
+            && self.storage_problems.is_empty()
+            && self.count(Trouble::BeingMoved) == self.troubled.len()
     }
 
     /// What is wrong, each with whether it keeps clients from working. `is_silent` says that a leader has not answered the caller.
@@ -209,6 +233,7 @@ impl<'a> Health<'a> {
                 }
             }
         }
+        complaints.extend(problem_texts(&self.storage_problems).into_iter().map(|text| (true, text)));
         for broker in &self.offline_brokers {
             complaints.push((false, format!("broker {} is offline", broker.id)));
         }
@@ -239,6 +264,7 @@ mod tests {
         let mut troubled = find(&topics, &[(("t", 0), adding)].into());
         troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
         let health = Health {
+            storage_problems: Vec::new(),
             controller: Some(1),
             offline_brokers: Vec::new(),
             troubled,
@@ -266,10 +292,12 @@ mod tests {
         ];
         let nearly_full_budgets = nearly_full(all.map(budget).into());
         let health = Health {
+            storage_problems: Vec::new(),
             controller: Some(1),
             offline_brokers: Vec::new(),
             troubled: Vec::new(),
             nearly_full_budgets,
+            storage_problems,
         };
         assert!(health.is_healthy());
         let expected = [

@@ -394,13 +394,15 @@ async fn health(session: &mut Session) -> Result<ExitCode> {
         return Ok(code(false));
     }
     // The partitions are worth showing without: the user may not be authorized, or a broker may hang.
-    let (directories, budgets) = tokio::join!(
+    let (directories, budgets, problems) = tokio::join!(
         briefly(PATIENCE, admin.describe_log_directories()),
-        health::nearly_full_budgets(&admin)
+        health::nearly_full_budgets(&admin),
+        health::storage_problems(&admin)
     );
     let offline = remark_on_offline(&directories.unwrap_or_default());
     warn_of_budgets(&budgets);
-    Ok(code(rows.is_empty() && offline == 0))
+    health::problem_texts(&problems).iter().for_each(|text| remark(text));
+    Ok(code(rows.is_empty() && offline == 0 && problems.is_empty()))
 }
 
 fn warn_of_budgets(budgets: &[BudgetUsage]) {
@@ -435,6 +437,10 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let budgets = health.nearly_full_budgets.iter().map(|BudgetUsage { broker, name, setting, used, limit, fullness, .. }| {
         json!({"broker": broker, "budget": name, "setting": setting, "used": used, "limit": limit, "fullness": fullness})
     });
+    let problems = health
+        .storage_problems
+        .iter()
+        .map(|it| json!({"broker": it.broker, "kind": it.kind, "text": it.text}));
     let row = json!({
         "is_healthy": is_healthy,
         "brokers": brokers,
@@ -447,13 +453,16 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "being_moved": health.count(Trouble::BeingMoved),
         "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
         "nearly_full_budgets": budgets.collect::<Vec<_>>(),
+        "storage_problems": problems.collect::<Vec<_>>(),
     });
     let names: BTreeSet<&str> =
         health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
+    let kinds: BTreeSet<&str> = health.storage_problems.iter().map(|it| it.kind.as_str()).collect();
     let more: Vec<String> = unreachable
         .iter()
         .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
         .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
+        .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
         .collect();
     session.out.done(
         &row,
@@ -467,6 +476,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     session.out.flush()?;
     remark_on_unreachable(&unreachable);
     warn_of_budgets(&health.nearly_full_budgets);
+    health::problem_texts(&health.storage_problems).iter().for_each(|text| remark(text));
     Ok(code(is_healthy))
 }
 

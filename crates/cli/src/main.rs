@@ -33,6 +33,7 @@ mod schema;
 mod security;
 mod session;
 mod settings;
+mod tier;
 mod topic;
 mod transaction;
 mod user;
@@ -126,6 +127,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Consume(args) => consume::run(args, session).await,
         Command::Group(args) => group::run(args.command, session).await,
         Command::Transaction(args) => transaction::run(args.command, session).await,
+        Command::Tier(args) => tier::run(args.command, session).await,
         Command::Errors(args) => errors::run(args, session).await,
         Command::Config(args) => config::run(args.command, session).await,
         Command::Cluster(args) => cluster::run(args.command, session).await,

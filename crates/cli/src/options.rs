@@ -27,6 +27,7 @@ use crate::quota::QuotaArgs;
 use crate::registry::RegistryArgs;
 use crate::schema::SchemaArgs;
 use crate::security::CheckArgs;
+use crate::tier::TierArgs;
 use crate::topic::TopicArgs;
 use crate::transaction::TransactionArgs;
 use crate::user::UserArgs;
@@ -34,7 +35,7 @@ use crate::user::UserArgs;
 const EXIT_CODES: &str = "Exit codes:
   0  done
   1  done, but a problem was found (health, doctor, security check, dump, transaction hanging,
-     schema check), or records could not be decoded,
+     schema check, tier), or records could not be decoded,
      or records were refused, or it is unknown whether they were written,
      or a move was cancelled while the command waited for it,
      or a backup is damaged, or a copy differs from its source
@@ -126,6 +127,8 @@ pub enum Command {
     Group(GroupArgs),
     /// Lists, describes and aborts transactions, and finds those that hang
     Transaction(TransactionArgs),
+    /// Verifies, repairs and claims the bucket of tiered storage
+    Tier(TierArgs),
     /// Lists, shows, registers, checks and deletes schemas
     Schema(SchemaArgs),
     /// Lists the errors that brokers have answered: to which client, how often, and why

@@ -163,6 +163,17 @@ pub fn confirm(what: &str, is_agreed: bool) -> Result<()> {
     }
 }
 
+/// As [`confirm`], but a script has to agree beforehand.
+///
+/// # Errors
+/// When the answer is not yes, or nobody can give one.
+pub fn demand_consent(what: &str, is_agreed: bool) -> Result<()> {
+    if !is_agreed && !can_ask() {
+        bail!("nothing was done: without a terminal, this command needs --yes");
+    }
+    confirm(what, is_agreed)
+}
+
 /// Whether somebody at a terminal can answer a question.
 pub fn can_ask() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()

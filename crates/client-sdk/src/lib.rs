@@ -64,7 +64,7 @@ pub use admin::{
     FutureReplica, GroupEvent, GroupExplanation, GroupListing, GroupMember, GroupType, ListedTransaction,
     LogDirectory, NewPartitions, NewTopic, OpenTransaction, PartitionExplanation, Quorum, QuorumNode, Quota,
     QuotaEntity, QuotaKey, QuotaName, Reassignment, RegistryResponse, RememberedError, RemoteStorage, Report,
-    Resource, ShareOffset, TopicWriter, User,
+    Resource, ShareOffset, StorageProblem, TierBucket, TierCheck, TierFlaw, TierReport, TopicWriter, User,
 };
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;

@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 9;
+pub const OTTLA_FEATURE_LEVEL: i16 = 10;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -42,6 +42,8 @@ pub const COPIES_LEVEL: i16 = 8;
 pub const SCHEMAS_LEVEL: i16 = 9;
 /// From this level on topics can be tiered. A node that does not know the records of tiers cannot apply the log.
 pub const TIERING_LEVEL: i16 = 9;
+/// From this level on the bucket of tiered storage has an owner mark. A node that does not know its record cannot apply the log.
+pub const BUCKET_OWNER_LEVEL: i16 = 10;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

@@ -75,6 +75,12 @@ pub enum Bug {
     BucketIgnored,
     /// An object does not list the aborted transactions whose markers lie behind it.
     CrossingAbortsForgotten,
+    /// A cluster on restored disks takes a later owner mark for its own, since it knows the process that has written it.
+    LaterMarkAccepted,
+    /// A cluster that has just started renews the owner mark without waiting for a running original to do so.
+    CloneDoesNotWait,
+    /// After a claim, a sweep removes the files of the other history.
+    SweepIgnoresClaim,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -99,6 +99,11 @@ pub async fn restore(
         let source = TieredSource::open(shelf, restore, selection, observer).await?;
         return restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await;
     }
+    if restore.before_claim.is_some() {
+        return Err(Error::Refused(
+            "this location has backups, and no tiered topics: leave out --before-claim".to_owned(),
+        ));
+    }
     let source = BackupSource::open(place, restore, selection, observer).await?;
     restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await
 }

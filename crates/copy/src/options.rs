@@ -58,6 +58,8 @@ pub enum Mode {
 pub struct Restore {
     /// The number of a backup. `None` for the first one after `until_ms`, else the last complete one.
     pub backup: Option<u64>,
+    /// Takes the tiered topics as the bucket had them before the `ottla tier claim` with this number.
+    pub before_claim: Option<i64>,
     /// Each partition ends before its first batch with a later timestamp, in ms since 1970.
     pub until_ms: Option<i64>,
     /// Names in the backup, each with the name that the topic gets.

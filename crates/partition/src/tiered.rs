@@ -1,7 +1,7 @@
 //! A replica of a partition whose older records are in a bucket. The metadata says what is uploaded and where the log begins; the owner
 //! reads and writes the bucket.
 //!
-//! Records at or above the log start leave the disk only once the owner has *confirmed* that it can read the manifest that has them.
+//! Records at or above the log start leave the disk only once the owner has *confirmed* that their manifest and objects exist.
 //! And the bucket wins: a leader whose log does not continue it is *cut off*, and serves nobody until it has begun anew behind it.
 
 mod following;
@@ -42,8 +42,10 @@ pub struct TierView {
     pub stable_end: Offset,
     /// For a leader: what the segments have behind both the uploaded end and the log start, the oldest first.
     pub pending: Vec<LocalSegment>,
-    /// Whether it would delete or skip records if it had confirmed the committed manifest.
+    /// Whether it follows, and waits for [`Partition::confirm_uploaded`] to skip to its leader's local start.
     pub wants_confirmation: bool,
+    /// Up to where local retention would delete segments after [`Partition::release_uploaded`].
+    pub wants_release: Option<Offset>,
     /// Whether it leads, and serves nobody before [`Partition::restart_behind_upload`].
     pub must_restart: bool,
     /// Whether the topic is being filled by a copy, so that nothing expires.
@@ -53,8 +55,10 @@ pub struct TierView {
 /// What a replica knows of its partition's bucket.
 pub(crate) struct Tiering {
     tier: PartitionTier,
-    /// End of the last manifest that the owner has read.
+    /// A follower may skip to here: the owner has read a manifest that reaches so far.
     confirmed: Offset,
+    /// Local retention may delete up to here. It rises only when segments are due, so that their objects have just been seen.
+    released: Offset,
     /// A follower goes on once this much is confirmed; 0 when it has.
     awaited: Offset,
     /// Whether the open log, when last compared, did not continue the bucket or ended below the log start.
@@ -143,7 +147,7 @@ impl Inner {
         } else if planted(Bug::RemovedUnconfirmed) {
             self.removable_below(tiering.uploaded_end().unwrap_or_default())
         } else {
-            self.removable_below(tiering.confirmed)
+            self.removable_below(tiering.released)
         })
     }
 }
@@ -162,10 +166,10 @@ impl Partition {
             // Metadata that was recovered may be older than what was confirmed.
             let end = tier.uploaded.map_or(Offset(0), |uploaded| uploaded.end);
             let known = known.filter(|known| known.tier.generation == tier.generation);
-            let (confirmed, awaited) =
-                known.map(|it| (it.confirmed.min(end), it.awaited)).unwrap_or_default();
+            let (confirmed, released, awaited) =
+                known.map(|it| (it.confirmed.min(end), it.released.min(end), it.awaited)).unwrap_or_default();
             let (is_cut_off, is_lead_confirmed, partition) = (false, false, Arc::downgrade(self));
-            Box::new(Tiering { tier, confirmed, awaited, is_cut_off, is_lead_confirmed, partition })
+            Box::new(Tiering { tier, confirmed, released, awaited, is_cut_off, is_lead_confirmed, partition })
         });
         let config = inner.log_config();
         let Some(log) = inner.slot.log() else { return };
@@ -205,12 +209,12 @@ impl Partition {
         let is_waiting = tiering.is_waiting() && inner.replica.following().is_some();
         let led = inner.replica.leadership().map(|led| led.epoch);
         let high_watermark = inner.replica.high_watermark();
-        let confirmed = inner.removable_below(tiering.confirmed);
+        let released = inner.removable_below(tiering.released);
         let uploaded = inner.removable_below(uploaded_end.unwrap_or_default());
         let may_upload = led.is_some() && !inner.is_cut_off();
         let log = inner.slot.usable_log()?;
-        let excess = |below| log.local_excess(now_ms, high_watermark, below);
-        let would_delete = confirmed < uploaded && excess(confirmed)? < excess(uploaded)?;
+        let due_end =
+            if released < uploaded { log.local_excess_end(now_ms, high_watermark, uploaded)? } else { None };
         let pending = if may_upload {
             log.segments_behind(uploaded_end.unwrap_or(tier.log_start))?
         } else {
@@ -224,20 +228,28 @@ impl Partition {
             high_watermark,
             stable_end: log.last_stable_offset(high_watermark),
             pending,
-            wants_confirmation: is_waiting || would_delete,
+            wants_confirmation: is_waiting,
+            wants_release: due_end.filter(|end| *end > released),
             must_restart,
             is_closed_for_copy: inner.copy.is_closed(),
         }))
     }
 
-    /// The owner has read the committed manifest of this generation, which ends at `end`. [`Partition::maintain`] then deletes, and a
-    /// follower that waits goes on with its next fetch.
-    pub fn confirm_uploaded(self: &Arc<Self>, generation: i32, end: Offset, _now_ms: i64) {
+    /// The owner has read the committed manifest of this generation, which ends at `end`. A follower that waits goes on with its next fetch.
+    pub fn confirm_uploaded(&self, generation: i32, end: Offset) {
         let mut inner = self.lock();
         if let Some(tiering) = inner.tiering.as_mut().filter(|it| it.tier.generation == generation)
             && let Some(uploaded) = tiering.tier.uploaded
         {
             tiering.confirmed = tiering.confirmed.max(end.min(uploaded.end));
+        }
+    }
+
+    /// The owner has seen the objects of all local records below `end`. [`Partition::maintain`] then deletes their segments.
+    pub fn release_uploaded(&self, generation: i32, end: Offset) {
+        self.confirm_uploaded(generation, end);
+        if let Some(tiering) = self.lock().tiering.as_mut().filter(|it| it.tier.generation == generation) {
+            tiering.released = tiering.released.max(end.min(tiering.confirmed));
         }
     }
 

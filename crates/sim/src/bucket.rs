@@ -55,6 +55,8 @@ pub(crate) struct Bucket {
     /// A broker that has another bucket under the same name, like a directory on which nothing is mounted.
     pub unshared: Option<(Address, MemoryStore)>,
     pub outage: Option<Outage>,
+    /// Whether another copy of the cluster owns it, so that this one must change nothing.
+    pub is_foreign: bool,
 }
 
 impl Bucket {
@@ -105,6 +107,12 @@ pub(crate) fn land(
     Landing { from, is_unshared, request, awaited }: Landing,
 ) {
     env.trace.tell(|| format!("the bucket serves broker {from}: {}", request.describe()));
+    if env.bucket.is_foreign && matches!(request, BucketRequest::Write(..) | BucketRequest::Delete(_)) {
+        history.violate(
+            env,
+            format!("accident: broker {from} changes the bucket of another cluster: {}", request.describe()),
+        );
+    }
     let store = if is_unshared { env.bucket.seen_by(from) } else { &env.bucket.shared }.clone();
     let (contents, names) = (|contents| (contents, Vec::new()), |names| (Bytes::new(), names));
     let answer = match &request {

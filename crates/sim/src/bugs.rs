@@ -107,6 +107,14 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 288)]),
     (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 5)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
+    (
+        |it| it.tiering && it.accident,
+        &[
+            (Cluster(cluster::Bug::LaterMarkAccepted), 0),
+            (Cluster(cluster::Bug::CloneDoesNotWait), 0),
+            (Cluster(cluster::Bug::SweepIgnoresClaim), 0),
+        ],
+    ),
 ];
 
 fn all() -> impl Iterator<Item = (Shows, Planted, u64)> {

@@ -8,6 +8,7 @@
 //! Simulated code must not depend on real time, real files, threads or the order of hashes: equal seeds give equal
 //! traces.
 
+mod accidents;
 mod broker;
 mod bucket;
 #[cfg(feature = "planted-bugs")]

@@ -85,7 +85,8 @@ pub(crate) enum ControlAnswer {
     Heartbeat(BrokerHeartbeatResponse),
     Alter(AlterPartitionResponse),
     Copies(AlterCopiesResponse),
-    Tiers(AlterTiersResponse),
+    /// With the index of the metadata that has the decision.
+    Tiers(i64, AlterTiersResponse),
     Done,
 }
 

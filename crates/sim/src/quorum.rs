@@ -434,7 +434,8 @@ fn decide_one(
         }
         ControlRequest::Tiers(request) => {
             let outcome = controller.alter_tiers(&request);
-            (outcome.records, ControlAnswer::Tiers(outcome.response))
+            let index = context.index - i64::from(outcome.records.is_empty());
+            (outcome.records, ControlAnswer::Tiers(index, outcome.response))
         }
         ControlRequest::Reassign(request) => {
             (controller.alter_partition_reassignments(&request).records, ControlAnswer::Done)

@@ -19,6 +19,8 @@ pub(crate) struct Workloads {
     pub many_producers: bool,
     /// The topic under test is tiered.
     pub tiering: bool,
+    /// A copy of the cluster starts on its bucket, if it has one.
+    pub accident: bool,
 }
 
 impl Workloads {
@@ -34,6 +36,7 @@ impl Workloads {
             many_producers: random.one_in(3),
             deletion: random.below(5) < 2,
             tiering: random.one_in(4),
+            accident: random.one_in(2),
         }
     }
 

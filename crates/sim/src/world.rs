@@ -11,7 +11,6 @@ use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicCon
 use ottla_protocol::ids::{BrokerId, ProducerId};
 
 use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig, TierConfig};
-use crate::bucket;
 use crate::client::{
     Client, Committer, Consumer, ConsumerMember, Copier, Deleter, Member, Places, Producer, Reader,
     SHARE_MEMBERS, ShareMember, TRANSACTIONAL_IDS, Transactor, Workload,
@@ -23,11 +22,12 @@ use crate::message::{Address, ControlRequest, Message, Timer, Tp};
 use crate::quorum::{COORDINATORS, Quorum};
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
+use crate::{accidents, bucket};
 
 /// How long a run lasts.
 pub(crate) const END_US: u64 = 60_000_000;
-/// Time from which on all clients must be served.
-const SERVED_FROM_US: u64 = 56_000_000;
+/// All clients must be served within this time before the end.
+const SERVED_WITHIN_US: u64 = 4_000_000;
 /// Sender of messages that come from no node.
 const NOBODY: Address = 0;
 
@@ -65,7 +65,7 @@ pub(crate) struct World {
 #[must_use]
 pub fn run(seed: u64, verbose: bool) -> Report {
     let mut world = World::new(seed, verbose);
-    let done = std::panic::catch_unwind(AssertUnwindSafe(|| world.run()));
+    let done = std::panic::catch_unwind(AssertUnwindSafe(|| accidents::run(&mut world, seed, verbose)));
     if let Err(panic) = done {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -82,7 +82,7 @@ pub fn run(seed: u64, verbose: bool) -> Report {
 }
 
 impl World {
-    fn new(seed: u64, verbose: bool) -> Self {
+    pub(crate) fn new(seed: u64, verbose: bool) -> Self {
         let mut env = Env::new(seed, verbose);
         let workloads = Workloads::of(seed);
         let config = RunConfig {
@@ -131,19 +131,26 @@ impl World {
         }
     }
 
-    fn run(&mut self) {
-        while let Some(event) = self.env.next(END_US) {
+    /// Stops early at a violation.
+    pub(crate) fn run_until(&mut self, until_us: u64) {
+        while self.history.violations.is_empty()
+            && let Some(event) = self.env.next(until_us)
+        {
             self.events += 1;
             self.handle(event);
             if self.hear_decided() {
                 self.prepare();
             }
-            if !self.history.violations.is_empty() {
-                return;
-            }
         }
-        self.check_served();
-        self.check_replicas();
+    }
+
+    /// Runs to the end, and checks that the cluster is whole.
+    pub(crate) fn finish(&mut self, end_us: u64) {
+        self.run_until(end_us);
+        if self.history.violations.is_empty() {
+            self.check_served();
+            self.check_replicas();
+        }
     }
 
     /// Passes new decisions of the controller to the history. False if there are none.
@@ -292,7 +299,7 @@ impl World {
         }
         for client in self.clients.values() {
             let served_us = client.workload.served_us();
-            if served_us < SERVED_FROM_US {
+            if served_us + SERVED_WITHIN_US < self.env.now_us {
                 let image = self.quorum.image();
                 let (topic, number) = client.workload.tp();
                 let what = format!(
@@ -318,7 +325,7 @@ impl World {
         self.clients.clear();
         let leader = |tp: Tp| self.replica(self.quorum.image().partition(tp.0, tp.1)?.leader, tp);
         let backlogs = self.history.backlogs(&self.env, leader);
-        let until_us = END_US + 3_000_000;
+        let (end_us, until_us) = (self.env.now_us, self.env.now_us + 3_000_000);
         while let Some(event) = self.env.next(until_us) {
             self.handle(event);
             self.hear_decided();
@@ -326,7 +333,7 @@ impl World {
         // Damage that no node has read is not the cluster's fault.
         self.brokers.values_mut().for_each(|broker| broker.disk.restore());
         // The extra time for this check does not count.
-        self.env.now_us = END_US;
+        self.env.now_us = end_us;
         let topics: Vec<_> = self.quorum.image().topics().cloned().collect();
         for topic in &topics {
             for (number, partition) in topic.partitions() {

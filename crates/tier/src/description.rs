@@ -24,6 +24,15 @@ impl TopicDescription {
         sealed::write(store, &path.description(), sealed::encode(KIND, self)).await
     }
 
+    /// For the first upload of each partition, since providers limit the writes to one name.
+    pub async fn write_if_changed(&self, store: &impl Store, path: &TopicPath) -> Result<(), TierError> {
+        match Self::read(store, path).await {
+            Ok(stored) if stored == *self => Ok(()),
+            Err(error @ TierError::Store(_)) => Err(error),
+            _ => self.write(store, path).await,
+        }
+    }
+
     pub async fn read(store: &impl Store, path: &TopicPath) -> Result<Self, TierError> {
         sealed::read(store, &path.description(), Self::parse).await
     }

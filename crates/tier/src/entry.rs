@@ -22,7 +22,7 @@ const CHECKSUM_AT: usize = 88;
 const MAGIC: &[u8; 8] = b"OTTLATIR";
 
 /// The usual bytes of an object and then the largest batch that Kafka's format allows.
-const BATCHES_BYTES_MAX: u64 = 1 << 32;
+pub(crate) const BATCHES_BYTES_MAX: u64 = 1 << 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ObjectEntry {
@@ -85,6 +85,29 @@ pub(crate) fn count(len: usize) -> u32 {
 }
 
 impl ObjectEntry {
+    /// Stands for records whose object is lost, and whose entry is, too. It names no file, so that readers fail there instead of skipping
+    /// the offsets in silence. Retention removes it like an object.
+    #[must_use]
+    pub fn placeholder(offsets: Range<Offset>, newest_ms: i64) -> Self {
+        let (Range { start, end }, stamp, footer) = (offsets, Stamp::default(), Section::default());
+        Self { start, end, stamp, bytes: 1, max_timestamp: newest_ms, newest_ms, footer, ending: None }
+    }
+
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        self.footer.bytes == 0
+    }
+
+    /// Checks with one small request that the bucket has the object, at its full length.
+    pub async fn check_exists(&self, store: &impl Store, path: &PartitionPath) -> Result<(), TierError> {
+        let trailer = self.ending_positions().end..self.file_bytes();
+        self.read(store, path, trailer, |bytes| self.check_is(&Self::of_trailer(&bytes)?)).await
+    }
+
+    pub(crate) fn check_is(&self, found: &Self) -> Result<(), String> {
+        if found == self { Ok(()) } else { Err(format!("it is the object {}", found.name())) }
+    }
+
     /// The bare name of its file.
     #[must_use]
     pub fn name(&self) -> String {

@@ -6,7 +6,9 @@
 mod description;
 mod entry;
 mod footer;
+mod lineage;
 mod manifest;
+mod mark;
 mod memory;
 mod names;
 mod object;
@@ -16,6 +18,7 @@ mod schemas;
 mod sealed;
 mod store;
 mod successor;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -23,15 +26,18 @@ mod transactions;
 pub use description::TopicDescription;
 pub use entry::{ObjectEntry, TRAILER_BYTES};
 pub use footer::{Block, Footer, Span};
+pub use lineage::{Lineage, claim_of, first_revision};
 pub use manifest::Manifest;
+pub use mark::OwnerMark;
 pub use memory::{MemoryStore, at_once};
-pub use names::{PartitionPath, Stamp, TopicPath, cluster_directory};
+pub use names::{PartitionPath, Stamp, TopicPath, cluster_directory, object_offsets, start_of_file};
 pub use object::{BLOCK_BYTES, BuiltObject, OBJECT_BYTES_MAX, ObjectBuilder, ParsedObject};
 pub use page::{Part, parse_page};
 pub use reading::{Run, find_by_time, first_by_time, read_batches};
 pub use schemas::Schemas;
-pub use store::{Store, StoreError, TierError};
+pub use store::{Store, StoreError, TierError, unless_failed};
 pub use successor::{Added, Successor};
+pub use survey::{Committed, Survey};
 pub use transactions::{Aborted, Crossing, Ending};
 
 pub const FORMAT_VERSION: u16 = 1;

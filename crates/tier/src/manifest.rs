@@ -4,6 +4,7 @@
 //! objects) and `objects` (the newest ones, at least the last).
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -220,6 +221,27 @@ impl Manifest {
                 Ok(self.entries(store, path, index).await?.iter().find(|entry| offset < entry.end).copied())
             }
         }
+    }
+
+    /// Checks that the bucket has the objects of these offsets.
+    pub async fn check_objects(
+        &self,
+        store: &impl Store,
+        path: &PartitionPath,
+        offsets: Range<Offset>,
+    ) -> Result<(), TierError> {
+        let overlaps = |start: Offset, end: Offset| start.max(offsets.start) < end.min(offsets.end);
+        for (index, part) in self.parts.iter().enumerate() {
+            if !overlaps(part.start, part.end) {
+                continue;
+            }
+            for entry in self.entries(store, path, index).await?.iter() {
+                if overlaps(entry.start, entry.end) {
+                    entry.check_exists(store, path).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The bare names of all files that it needs, its own included.

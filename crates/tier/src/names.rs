@@ -1,15 +1,18 @@
 //! Where the files are, and what their names tell.
 //!
 //! ```text
+//! CLUSTER/owner.json
 //! CLUSTER/TOPIC_ID.GENERATION/topic.json
 //! CLUSTER/TOPIC_ID.GENERATION/PARTITION/STAMP.manifest
 //! CLUSTER/TOPIC_ID.GENERATION/PARTITION/STAMP.START.page
 //! CLUSTER/TOPIC_ID.GENERATION/PARTITION/STAMP.START-END.object
+//! CLUSTER/TOPIC_ID.GENERATION/PARTITION/claim-NUMBER.REVISION
 //! ```
 //!
 //! A stamp is `REVISION_EPOCH_NONCE`. Revisions and offsets are padded, so that a listing is in the order of writing.
 
 use std::fmt;
+use std::ops::Range;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
@@ -17,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::entry::ObjectEntry;
 
 /// The attempt that wrote a file. A file whose revision is at most the committed one, and that the committed manifest does not
-/// name, is garbage for ever.
+/// name, is garbage for ever, unless it is from before a claim (`lineage`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Stamp {
@@ -77,6 +80,19 @@ impl TryFrom<String> for Stamp {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         Self::parse(&text).ok_or("not a stamp")
     }
+}
+
+/// From the bare name of an object that was written whole.
+#[must_use]
+pub fn object_offsets(name: &str) -> Option<Range<Offset>> {
+    let (start, end) = name.strip_suffix(".object")?.split_once('.')?.1.split_once('-')?;
+    Some(Offset(start.parse().ok()?)..Offset(end.parse().ok()?))
+}
+
+/// The first offset of an object or a page, from its bare or full name.
+#[must_use]
+pub fn start_of_file(name: &str) -> Option<Offset> {
+    name.rsplit('/').next()?.split('.').nth(1)?.split('-').next()?.parse().ok().map(Offset)
 }
 
 /// An id may have `/`, and may be `..`. It cannot have the signs that stand for those here.

@@ -10,9 +10,10 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, Batches, NO_TIMESTAMP};
 
 use crate::checksum;
-use crate::entry::{ObjectEntry, Section};
+use crate::entry::{BATCHES_BYTES_MAX, ObjectEntry, Section};
 use crate::footer::{Block, Footer};
-use crate::names::Stamp;
+use crate::names::{PartitionPath, Stamp};
+use crate::store::{Store, TierError};
 use crate::transactions::{Aborted, Ending};
 
 /// Of the batches of an object, unless it has only one. Whoever fills it keeps to that.
@@ -151,7 +152,35 @@ pub struct ParsedObject {
     pub batches: Bytes,
 }
 
+impl ObjectEntry {
+    /// Reads the whole object, and verifies all its checksums.
+    pub async fn verify(&self, store: &impl Store, path: &PartitionPath) -> Result<(), TierError> {
+        let found = ParsedObject::read(store, path, &self.name()).await?;
+        self.check_is(&found.entry).map_err(|why| TierError::damaged(&path.object(self), why))
+    }
+}
+
 impl ParsedObject {
+    /// Reads and verifies the object with this bare name.
+    pub(crate) async fn read(
+        store: &impl Store,
+        path: &PartitionPath,
+        bare: &str,
+    ) -> Result<Self, TierError> {
+        let name = path.file(bare);
+        let file =
+            store.read(&name, BATCHES_BYTES_MAX).await.map_err(|error| TierError::of_store(&name, error))?;
+        let verified = Self::parse(&file).and_then(|object| match object.entry.name() {
+            own if own == bare => object.verify().map(|()| object),
+            own => Err(format!("it is the object {own}")),
+        });
+        verified.map_err(|why| TierError::damaged(&name, why))
+    }
+
+    pub(crate) fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        Batches::new(&self.batches).map_while(Result::ok).map(|batch| batch.header().clone())
+    }
+
     pub fn parse(object: &Bytes) -> Result<Self, String> {
         let entry = ObjectEntry::of_trailer(object)?;
         if entry.file_bytes() != object.len() as u64 {

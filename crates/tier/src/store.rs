@@ -36,8 +36,25 @@ impl TierError {
         }
     }
 
+    /// The file that is missing or damaged; `None` if the request has failed.
+    #[must_use]
+    pub fn file(&self) -> Option<&str> {
+        match self {
+            Self::Missing(name) | Self::Damaged { name, .. } => Some(name),
+            Self::Store(_) => None,
+        }
+    }
+
     pub(crate) fn damaged(name: &str, why: String) -> Self {
         Self::Damaged { name: name.to_owned(), why }
+    }
+}
+
+/// Passes the failure of a request on. A file that is missing or damaged is the inner error.
+pub fn unless_failed<T>(outcome: Result<T, TierError>) -> Result<Result<T, TierError>, TierError> {
+    match outcome {
+        Err(error @ TierError::Store(_)) => Err(error),
+        other => Ok(other),
     }
 }
 

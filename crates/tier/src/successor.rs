@@ -8,6 +8,7 @@ use crate::names::{PartitionPath, Stamp};
 use crate::page::{PAGE_ENTRIES_MAX, Part, are_in_order, encode_page};
 use crate::sealed;
 use crate::store::{Store, TierError};
+use crate::survey::Committed;
 
 /// Every upload writes these again, and one in so many writes a page.
 pub(crate) const INLINE_ENTRIES_MAX: usize = 64;
@@ -36,6 +37,21 @@ enum Page {
 }
 
 impl Manifest {
+    /// Writes a manifest with `objects` that can replace the committed one, and shares no page with it.
+    pub async fn rebuild(
+        store: &impl Store,
+        path: &PartitionPath,
+        stamp: Stamp,
+        committed: &Committed,
+        objects: &[Added],
+    ) -> Result<Self, TierError> {
+        let mut blank = Self::default();
+        if objects.is_empty() {
+            (blank.end, blank.epochs) = (committed.end, vec![(committed.end_epoch, committed.end)]);
+        }
+        Ok(blank.successor(store, path, stamp, committed.log_start, objects).await?.manifest)
+    }
+
     /// Writes the next manifest, after its new pages. The log start never falls.
     pub async fn successor(
         &self,

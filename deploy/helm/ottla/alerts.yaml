@@ -161,6 +161,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to use the bucket of tiered storage"
+      - alert: OttlaBucketOwnershipInDoubt
+        expr: ottla_remote_ownership_in_doubt > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot show that the bucket is its cluster's own, and holds back uploads or deletions"
+      - alert: OttlaTieredRecordsUnreadable
+        expr: ottla_remote_partitions_unreadable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found missing or damaged files of {{ $value }} partitions in the bucket"
       - alert: OttlaRestarts
         expr: changes(process_start_time_seconds{job=~"ottla.*"}[15m]) > 2
         labels: {severity: warning}

@@ -1,6 +1,7 @@
 //! A cluster of the last release becomes one of this version, and what that release has stored opens. `make test-upgrade` builds it and runs
 //! these tests.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::release_data::highest_level;
 use ottla_integration_tests::{
-    Broker, BrokerOptions, Cluster, broker, reference_data, wait_until, work_directory,
+    Broker, BrokerOptions, Cluster, broker, cli, reference_data, wait_until, work_directory,
 };
 
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
@@ -24,7 +25,12 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
     let (released, present) = (broker::released(), broker::programs());
+    let bucket = tempfile::tempdir_in(work_directory()).expect("a directory");
     let mut cluster = Cluster::prepare(&[
+        ("remote.log.storage.system.enable", "true"),
+        ("ottla.remote.storage", &format!("file://{}", bucket.path().display())),
+        ("remote.log.manager.task.interval.ms", "200"),
+        ("log.retention.check.interval.ms", "200"),
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "5"),
         ("transaction.state.log.num.partitions", "5"),
@@ -37,6 +43,27 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     let mut member = Member::join(&bootstrap, TOPIC);
     member.read_and_commit(PARTITIONS);
     let committed = member.leave();
+    cli::said(
+        &cluster,
+        &[
+            "topic",
+            "create",
+            "tiered",
+            "--replication-factor",
+            "3",
+            "-c",
+            "remote.storage.enable=true",
+            "-c",
+            "local.retention.ms=1",
+        ],
+    );
+    let uploads = Cell::new(0);
+    let upload = |cluster: &Cluster| {
+        cli::said_with(cluster, &["produce", "tiered"], b"cold\n");
+        uploads.set(uploads.get() + 1);
+        let local_start = || cli::rows(cluster, &["topic", "describe", "tiered"])[0]["local_start"].as_u64();
+        wait_until(WAIT_MAX, "the upload", || (local_start() == Some(uploads.get() as u64)).then_some(()));
+    };
     let replace = |cluster: &mut Cluster, index: usize, programs| {
         let node = cluster.nodes().nth(index).expect("six nodes");
         node.stop();
@@ -46,6 +73,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         history.wait_for_full_isrs();
         history.wait_for_progress();
         readers.wait_for_progress();
+        upload(cluster);
     };
     (0..5).for_each(|index| replace(&mut cluster, index, &present));
     let upgraded = cluster.brokers[0].address();
@@ -63,6 +91,13 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     // The controller may have yet to hear of the last node's levels.
     wait_until(WAIT_MAX, "the level", || finalize(&upgraded).ok());
     assert_is_protected(&upgraded, "orders");
+    let is_marked = || {
+        bucket.path().read_dir().expect("a bucket").flatten().any(|it| it.path().join("owner.json").exists())
+    };
+    wait_until(WAIT_MAX, "the owner mark", || is_marked().then_some(()));
+    upload(&cluster);
+    assert_eq!(cli::said(&cluster, &["consume", "tiered"]), "cold\n".repeat(uploads.get()));
+    cli::said(&cluster, &["tier", "verify"]);
 
     let mut member = Member::resume(&bootstrap, TOPIC, committed);
     member.read_and_commit(PARTITIONS);

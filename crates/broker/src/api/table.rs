@@ -199,6 +199,8 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe)], Always, cluster::explain_broker::serve),
+    // Even a check needs Alter, since it reads the whole bucket at its owner's cost.
+    row(ApiKey::ManageTiers, &[(Cluster, Alter)], Always, |raw| raw.later(cluster::manage_tiers::handle)),
     // What takes long in it takes turns in the registry.
     row(ApiKey::CallRegistry, &[(Topic, Describe), (Topic, Write), (Topic, Delete), (Topic, AlterConfigs),
         (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),

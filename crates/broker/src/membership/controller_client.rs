@@ -8,16 +8,18 @@ use std::time::{Duration, Instant};
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::controller::error_text;
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::tiering::{TierRequest, alter_tiers_request};
+use ottla_cluster::tiering::{TierRequest, alter_tiers_request, bucket_owner_request};
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};
 use ottla_partition::Partition;
 use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::allocate_producer_ids::AllocateProducerIdsRequest;
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
+use ottla_protocol::generated::alter_tiers::AlterTiersRequest;
 use ottla_protocol::generated::create_topics::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::server::LogGate;
@@ -189,7 +191,20 @@ impl ControllerClient {
         emptied: &[(Uuid, i32)],
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let request = alter_tiers_request(BrokerId(self.broker_id), self.lifecycle.epoch(), changes, emptied);
-        let response = self.applied(self.coordinator.ask(&request).await).await?;
+        self.send_alter_tiers(&request).await
+    }
+
+    /// Commits `next`, if any, and returns when this broker has applied all that was committed.
+    ///
+    /// # Errors
+    /// As for [`Self::alter_tiers`].
+    pub(crate) async fn alter_bucket_owner(&self, next: Option<&BucketOwnerRecord>) -> Result<(), ErrorCode> {
+        let request = bucket_owner_request(BrokerId(self.broker_id), self.lifecycle.epoch(), next);
+        self.send_alter_tiers(&request).await.map(drop)
+    }
+
+    async fn send_alter_tiers(&self, request: &AlterTiersRequest) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let response = self.applied(self.coordinator.ask(request).await).await?;
         let known = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         match known(response.error_code) {
             ErrorCode::None => Ok(response.results.iter().map(|result| known(result.error_code)).collect()),

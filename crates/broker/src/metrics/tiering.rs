@@ -1,6 +1,7 @@
 //! Metrics of tiered storage: the requests to the bucket, and what waits for them.
 
 use std::fmt::Error;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_process::metrics::{gauge, gauges, signed};
@@ -18,10 +19,12 @@ pub(crate) enum Operation {
     Delete,
     /// All requests of one test of the bucket.
     Probe,
+    /// A read or write of the owner mark.
+    Mark,
 }
 
 /// In the order of [`Operation`].
-const OPERATIONS: [&str; 5] = ["read", "write", "list", "delete", "probe"];
+const OPERATIONS: [&str; 6] = ["read", "write", "list", "delete", "probe", "mark"];
 
 #[derive(Debug, Default)]
 pub(crate) struct OperationMetrics {
@@ -39,6 +42,8 @@ pub(crate) struct Backlog {
     pub held: u64,
     /// Partitions whose last round failed.
     pub failing: u64,
+    /// Those of them that have met the files of another copy of the cluster.
+    pub conflicting: u64,
 }
 
 #[derive(Default)]
@@ -46,6 +51,9 @@ pub(crate) struct TieringMetrics {
     operations: [OperationMetrics; OPERATIONS.len()],
     pub read_bytes: Counter,
     pub written_bytes: Counter,
+    /// Whether the broker cannot show that the bucket is its cluster's own.
+    pub is_bucket_in_doubt: AtomicBool,
+    pub unreadable_partitions: AtomicU64,
     /// A leaf.
     backlog: Mutex<Backlog>,
     /// Bytes in the bucket by topic.
@@ -65,10 +73,11 @@ impl TieringMetrics {
             segments: all.segments - before.segments + after.segments,
             held: all.held - before.held + after.held,
             failing: all.failing - before.failing + after.failing,
+            conflicting: all.conflicting - before.conflicting + after.conflicting,
         };
     }
 
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+    pub(crate) fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().expect("no code panics while it holds the backlog")
     }
 
@@ -87,7 +96,7 @@ impl TieringMetrics {
         ] {
             ottla_process::metrics::counter(e, name, help, bytes.get())?;
         }
-        let Backlog { bytes, segments, held, failing } = *self.backlog();
+        let Backlog { bytes, segments, held, failing, .. } = *self.backlog();
         let help = "Bytes in closed segments of led partitions that wait for their upload";
         gauge(e, "remote_upload_lag_bytes", help, bytes)?;
         let help = "Closed segments of led partitions that wait for their upload";
@@ -96,6 +105,15 @@ impl TieringMetrics {
         gauge(e, "remote_partitions_held", help, held)?;
         let help = "Tiered replicas whose last upload, confirmation or deletion has failed";
         gauge(e, "remote_partitions_failing", help, failing)?;
+        let help = "1 while the broker holds back uploads or deletions, since it cannot show that the bucket is its cluster's own";
+        gauge(
+            e,
+            "remote_ownership_in_doubt",
+            help,
+            u64::from(self.is_bucket_in_doubt.load(Ordering::Relaxed)),
+        )?;
+        let help = "Tiered partitions of which this broker knows a missing or damaged file in the bucket";
+        gauge(e, "remote_partitions_unreadable", help, self.unreadable_partitions.load(Ordering::Relaxed))?;
         let sizes = look(&self.sizes).into_iter().map(|(topic, bytes)| (topic, signed(bytes)));
         let help = "Bytes of records that led partitions have in the bucket, by `topic`";
         gauges(e, "remote_size_bytes", help, "topic", sizes)

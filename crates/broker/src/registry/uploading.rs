@@ -48,7 +48,10 @@ impl SchemaRegistry {
     ) -> Result<Option<Arc<Followed>>, String> {
         let image = self.partitions.image();
         let Some(topic) = image.topic_by_name(TOPIC) else { return Ok(None) };
-        if !remote.is_caretaker(&image) || self.partitions.topics.tiered.all().is_empty() {
+        if !remote.is_caretaker(&image)
+            || !remote.store.permit().may_write
+            || self.partitions.topics.tiered.all().is_empty()
+        {
             return Ok(None);
         }
         let followed = self.latest().await.map_err(|why| why.to_string())?;

@@ -221,6 +221,41 @@ async fn idle_partitions_cause_no_request_and_a_changed_topic_one() {
     broker.stop().await;
 }
 
+async fn problem_kinds(broker: &TestBroker) -> Vec<String> {
+    let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
+    let response: ExplainBrokerResponse = broker.client.call(&request, 0).await.unwrap();
+    response.problems.iter().map(|problem| problem.kind.to_string()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_manifest_is_a_problem_until_it_is_back_and_so_is_a_full_disk() {
+    let (bucket, broker) = started(&[]).await;
+    uploaded(&broker, "t", 1).await;
+    let (manifest, _) =
+        bucket.files().into_iter().find(|(path, _)| path.extension() == Some("manifest".as_ref())).unwrap();
+    let away = bucket.path().join("away");
+    std::fs::rename(&manifest, &away).unwrap();
+    broker.produce_segments("t", 1).await;
+    until_series(&broker, "remote_partitions_unreadable", 1).await;
+    assert_eq!(problem_kinds(&broker).await, ["tiered-records"]);
+    std::fs::rename(away, manifest).unwrap();
+    broker.until_local_start("t", 2).await;
+    until("it is forgotten", || async { problem_kinds(&broker).await.is_empty() }).await;
+
+    broker.files.set_available_bytes(0);
+    assert!(
+        broker
+            .broker
+            .state()
+            .partitions
+            .logs
+            .online()
+            .all(|directory| directory.mark_full() || directory.is_full())
+    );
+    assert_eq!(problem_kinds(&broker).await, ["disk-full"]);
+    broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_keep_to_a_rate_that_can_be_changed() {
     let rate = "remote.log.manager.copy.max.bytes.per.second";
@@ -253,11 +288,12 @@ async fn a_broker_starts_without_a_usable_bucket_and_says_so() {
     assert!(told.remote_storage.is_none() && told.remote_storage_problem.unwrap().contains("no bucket"));
     broker.stop().await;
 
-    let (file, _) = bucket.files().remove(0);
-    for (wrong, is_empty) in [(file, false), (bucket.path().join("mistyped"), true)] {
+    let ((file, _), empty) = (bucket.files().remove(0), TestBucket::new());
+    for (wrong, is_empty) in [(file, false), (empty.path().to_owned(), true)] {
         let place = format!("ottla.remote.storage=file://{}", wrong.display());
         let settings = ["log.dirs=/data", "remote.log.storage.system.enable=true", &place];
         let broker = TestBroker::start_with(&files, &settings).await;
+        until_series(&broker, "remote_ownership_in_doubt", 1).await;
         let problem = explained(&broker).await.remote_storage_problem.unwrap();
         assert_eq!(problem.contains("does not have what was uploaded"), is_empty, "{problem}");
         broker.stop().await;
@@ -271,10 +307,14 @@ async fn a_follower_deletes_only_what_it_finds_in_its_own_bucket() {
     let names = "controller.listener.names=CONTROLLER";
     let leader = bucket.broker(&FaultyFiles::new(), &[listeners, names]).await;
     let quorum = format!("controller.quorum.bootstrap.servers={}", leader.coordinator().await);
-    // It acts only when the metadata changes, and when it tries again.
-    let rarely = ["remote.log.manager.task.interval.ms=3600000", "log.retention.check.interval.ms=3600000"];
+    let rarely = ["remote.log.manager.task.interval.ms=2000", "log.retention.check.interval.ms=3600000"];
     let settings = [&["node.id=2", "process.roles=broker", names, &quorum][..], &rarely].concat();
-    let follower = elsewhere.broker(&FaultyFiles::new(), &settings).await;
+    // The leader has marked its bucket before the follower can.
+    uploaded(&leader, "first", 1).await;
+    let place = elsewhere.settings();
+    let settings: Vec<&str> =
+        place.iter().map(String::as_str).chain(["log.dirs=/data"]).chain(settings).collect();
+    let follower = TestBroker::start_with(&FaultyFiles::new(), &settings).await;
     let assignment = CreatableReplicaAssignment { broker_ids: vec![1, 2], ..Default::default() };
     let topic = CreatableTopic {
         name: "t".into(),
@@ -292,15 +332,12 @@ async fn a_follower_deletes_only_what_it_finds_in_its_own_bucket() {
         leader.configure("t", key, value).await;
     }
     leader.until_local_start("t", 2).await;
-    until_series(&follower, "remote_partitions_failing", 1).await;
+    until_series(&follower, "remote_ownership_in_doubt", 1).await;
     assert_eq!(follower.local_start("t"), 0);
 
-    for (path, _) in bucket.files() {
-        let copy = elsewhere.path().join(path.strip_prefix(bucket.path()).unwrap());
-        std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
-        // A replaced manifest may be gone.
-        std::fs::copy(path, copy).ok();
-    }
+    // As if the bucket were mounted there now.
+    let cluster = bucket.path().read_dir().unwrap().next().unwrap().unwrap();
+    std::os::unix::fs::symlink(cluster.path(), elsewhere.path().join(cluster.file_name())).unwrap();
     follower.until_local_start("t", 2).await;
     assert_eq!(follower.bucket_requests(&[Operation::Write, Operation::Delete]), 0);
     follower.stop().await;

@@ -15,6 +15,7 @@ use crate::metrics::exposition;
 use crate::metrics::tiering::Operation;
 use crate::partitions::tiering::Remote;
 
+/// But for the owner mark, which is read once a second.
 pub const EVERYTHING: &[Operation] =
     &[Operation::Read, Operation::Write, Operation::List, Operation::Delete, Operation::Probe];
 
@@ -96,7 +97,7 @@ impl TestBucket {
         let settings = settings.iter().map(String::as_str).chain(["log.dirs=/data"]);
         let settings: Vec<&str> = settings.chain(overrides.iter().copied()).collect();
         let broker = TestBroker::start_with(files, &settings).await;
-        assert_eq!(broker.remote().problem(&broker.broker.state().partitions).await, None);
+        assert_eq!(broker.remote().problem().await, None);
         broker
     }
 

@@ -32,6 +32,9 @@ pub struct RestoreArgs {
     /// complete one]
     #[arg(long, value_name = "NUMBER")]
     backup: Option<u64>,
+    /// Takes tiered topics as another copy of the cluster had them before the `ottla tier claim` with this number
+    #[arg(long, value_name = "NUMBER", conflicts_with = "backup", value_parser = clap::value_parser!(i64).range(1..))]
+    before_claim: Option<i64>,
     /// Only records up to a date (2026-01-31, at 00:00 UTC), a time (2026-01-31T12:00:00Z, @MILLISECONDS) or an age (5m)
     #[arg(long, value_name = "TIME", value_parser = times::parse_time)]
     until: Option<i64>,
@@ -68,6 +71,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
         Patterns::of_option("--exclude-topic", &args.copy.exclude_topic)?.matches(SCHEMAS_TOPIC);
     let restore = Restore {
         backup: args.backup,
+        before_claim: args.before_claim,
         until_ms: args.until,
         renames: args.rename,
         settings: args.config,

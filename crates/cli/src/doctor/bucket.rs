@@ -31,10 +31,13 @@ fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {
     let step = Check { broker: Some(id), ..Step::Bucket.at(&format!("{}:{}", broker.host, broker.port)) };
     Some(match (storage.place, storage.problem) {
         (None, None) => return None,
-        (Some(place), None) => step.ok(format!("broker {id} can use {place}")),
+        (Some(place), None) => match storage.warning {
+            None => step.ok(format!("broker {id} can use {place}")),
+            Some(warning) => step.warning(format!("broker {id} can use {place}, but {warning}")).remedy("upgrade all nodes, then run `ottla cluster upgrade`"),
+        },
         (Some(place), Some(problem)) => {
             step.failed(UNHEALTHY, format!("broker {id} cannot use {place}")).evidence(problem).remedy(
-                "check the store, and the broker's address and credentials for it: until then its disks fill up, and old records cannot be read",
+                "check the bucket, and the broker's address and credentials for it: meanwhile its disks may fill up, and old records be unreadable",
             )
         }
         (None, Some(problem)) => step

@@ -154,6 +154,20 @@ pub struct RemoteStorage {
     pub place: Option<String>,
     /// Why it cannot use that place, or needs one; `None` if all is well.
     pub problem: Option<String>,
+    /// What the bucket is not protected from.
+    pub warning: Option<String>,
+}
+
+/// Something that a broker knows to be wrong with its storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StorageProblem {
+    /// The broker that has it.
+    pub broker: i32,
+    /// `disk-full`, `bucket` or `tiered-records`; later releases may add others.
+    pub kind: String,
+    /// What is wrong and what to do, for people.
+    pub text: String,
 }
 
 impl Admin {
@@ -232,6 +246,22 @@ impl Admin {
         self.report(&request, entries).await
     }
 
+    /// Full disks, buckets that are not used, and tiered records that are known to be unreadable. Brokers of 0.1.0 report none.
+    ///
+    /// # Errors
+    /// As for [`Admin::list_budgets`].
+    pub async fn list_storage_problems(&self) -> Result<Report<StorageProblem>, Error> {
+        let request = ExplainBrokerRequest { include_problems: true, ..Default::default() };
+        let entries = |broker, said: ExplainBrokerResponse| {
+            said.problems.into_iter().map(move |said| StorageProblem {
+                broker,
+                kind: said.kind.to_string(),
+                text: said.text.to_string(),
+            })
+        };
+        self.report(&request, entries).await
+    }
+
     /// The topics that a copy has closed, of those that the caller may describe.
     ///
     /// # Errors
@@ -267,6 +297,7 @@ impl Admin {
         Ok(RemoteStorage {
             place: text(response.remote_storage),
             problem: text(response.remote_storage_problem),
+            warning: text(response.remote_storage_warning),
         })
     }
 

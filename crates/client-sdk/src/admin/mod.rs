@@ -16,6 +16,7 @@ mod quotas;
 mod registry;
 mod replicas;
 mod share_offsets;
+mod tiers;
 mod topics;
 mod transactions;
 mod users;
@@ -25,7 +26,8 @@ pub use configs::{ConfigChange, ConfigEntry, ConfigSource, ConfigSynonym, Resour
 pub use directories::FutureReplica;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
 pub use explain_broker::{
-    BudgetUsage, ClosedTopic, ErrorFilter, RememberedError, RemoteStorage, Report, TopicWriter,
+    BudgetUsage, ClosedTopic, ErrorFilter, RememberedError, RemoteStorage, Report, StorageProblem,
+    TopicWriter,
 };
 pub use faults::{Fault, FaultAction, FaultEvent, FaultRule};
 pub use findings::{Cause, Finding};
@@ -36,6 +38,7 @@ pub use quotas::{Quota, QuotaEntity, QuotaKey, QuotaName};
 pub use registry::RegistryResponse;
 pub use replicas::{Election, EligibleReplicas, Reassignment};
 pub use share_offsets::ShareOffset;
+pub use tiers::{TierBucket, TierCheck, TierFlaw, TierReport};
 pub use topics::{ClusterInfo, LogDirectory, NewPartitions, NewTopic};
 pub use transactions::{ActiveProducer, DescribedTransaction, ListedTransaction, OpenTransaction};
 pub use users::User;

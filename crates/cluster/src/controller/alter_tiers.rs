@@ -1,13 +1,16 @@
-//! AlterTiers: leaders commit uploads and raise log starts, and brokers report retired tiers empty. Replicas delete by what is committed
-//! here, so that this is where deposed leaders are fenced.
+//! AlterTiers: leaders commit uploads and raise log starts, and brokers report retired tiers empty and renew the owner mark. Replicas
+//! delete by what is committed here, so that this is where deposed leaders are fenced.
 
 use std::cmp::Ordering;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_tiers::{AlterTiersRequest, AlterTiersResponse, TierChangeResult};
+use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::BrokerId;
+use ottla_protocol::wire::Message as _;
 
 use super::{Controller, Outcome};
+use crate::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use crate::image::{MetadataRecord, PartitionImage, PartitionTier, Uploaded, retired_tier_record};
 use crate::limits::TIER_CHANGES_PER_REQUEST_MAX;
 use crate::planted::{Bug, planted};
@@ -17,16 +20,20 @@ impl Controller<'_> {
     /// Decides each change on its own, in order. One that is in effect already needs no record, and is no error.
     pub fn alter_tiers(&mut self, request: &AlterTiersRequest) -> Outcome<AlterTiersResponse> {
         let id = BrokerId(request.broker_id);
-        let refusal = if request.changes.len().max(request.emptied.len()) > TIER_CHANGES_PER_REQUEST_MAX {
-            Some(ErrorCode::InvalidRequest)
+        let owner = if request.changes.len().max(request.emptied.len()) > TIER_CHANGES_PER_REQUEST_MAX {
+            Err(ErrorCode::InvalidRequest)
         } else {
-            self.broker_of_epoch(id, request.broker_epoch).err()
+            self.broker_of_epoch(id, request.broker_epoch).and_then(|_| self.next_bucket_owner(request))
         };
         let (mut records, mut response) = (Vec::new(), AlterTiersResponse::default());
-        if let Some(error) = refusal {
-            response.error_code = error.code();
-            return Outcome { records, response };
+        match owner {
+            Ok(record) => records.extend(record),
+            Err(error) => {
+                response.error_code = error.code();
+                return Outcome { records, response };
+            }
         }
+        self.apply_records(&records);
         for wire in &request.changes {
             let asked = TierRequest::from_wire(wire).ok_or(ErrorCode::InvalidRequest);
             let error = match asked.and_then(|asked| self.alter_tier(id, &asked)) {
@@ -47,6 +54,23 @@ impl Controller<'_> {
             }
         }
         Outcome { records, response }
+    }
+
+    /// Of two brokers that want to renew the owner mark at once, the first one may.
+    fn next_bucket_owner(&self, request: &AlterTiersRequest) -> Result<Option<MetadataRecord>, ErrorCode> {
+        if request.owner.is_empty() {
+            return Ok(None);
+        }
+        if self.image.feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let next =
+            BucketOwnerRecord::decode(request.owner.clone(), 0).map_err(|_| ErrorCode::InvalidRequest)?;
+        match self.image.bucket_owner() {
+            committed if *committed == next => Ok(None),
+            committed if committed.counter + 1 == next.counter => Ok(Some(next.into())),
+            _ => Err(ErrorCode::InvalidUpdateVersion),
+        }
     }
 
     fn alter_tier(&self, id: BrokerId, asked: &TierRequest) -> Result<Option<MetadataRecord>, ErrorCode> {

@@ -67,6 +67,7 @@ impl MetadataImage {
             MetadataRecord::TopicTier(record) => self.set_topic_tier(record, delta)?,
             MetadataRecord::PartitionTier(record) => self.set_partition_tier(record, delta)?,
             MetadataRecord::RetiredTier(record) => self.set_retired_tier(record),
+            MetadataRecord::BucketOwner(record) => self.bucket_owner = Arc::new(record.clone()),
             MetadataRecord::NoOp(_) => {}
         }
         Ok(())

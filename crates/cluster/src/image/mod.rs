@@ -13,6 +13,7 @@ mod usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -52,6 +53,7 @@ pub struct MetadataImage {
     usage: Arc<Usage>,
     tiered: RedBlackTreeSetSync<Uuid>,
     retired_tiers: RedBlackTreeSetSync<(Uuid, i32)>,
+    bucket_owner: Arc<BucketOwnerRecord>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

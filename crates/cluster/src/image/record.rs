@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use ottla_protocol::generated::records::{
-    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
-    FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
+    AccessControlEntryRecord, BrokerRegistrationChangeRecord, BucketOwnerRecord, ClientQuotaRecord,
+    ConfigRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
     PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord,
     RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord, TopicCopyRecord, TopicRecord,
     TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
@@ -137,6 +137,8 @@ metadata_records! {
     PartitionTier(PartitionTierRecord) written 0,
     /// A tier that is no longer needed is still in the bucket, or has been removed.
     RetiredTier(RetiredTierRecord) written 0,
+    /// The owner mark in the bucket is about to be renewed.
+    BucketOwner(BucketOwnerRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

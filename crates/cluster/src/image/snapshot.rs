@@ -37,7 +37,8 @@ impl MetadataImage {
             first_leader_epoch,
             ..ProducerIdsRecord::default()
         });
-        let all = features.chain(brokers).chain(topics).chain(retired).chain(configs);
+        let owner = (self.bucket_owner().counter > 0).then(|| self.bucket_owner().clone().into());
+        let all = features.chain(brokers).chain(topics).chain(retired).chain(owner).chain(configs);
         let all = all.chain(given_out.map(MetadataRecord::from));
         all.chain(self.access_records()).chain(self.client_quotas.records())
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use ottla_protocol::generated::records::metadata::CommittedManifest;
-use ottla_protocol::generated::records::{PartitionTierRecord, RetiredTierRecord, TopicTierRecord};
+use ottla_protocol::generated::records::{
+    BucketOwnerRecord, PartitionTierRecord, RetiredTierRecord, TopicTierRecord,
+};
 use ottla_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use rpds::RedBlackTreeMapSync;
 
@@ -130,6 +132,12 @@ impl TopicImage {
 }
 
 impl MetadataImage {
+    /// What is known of the owner mark in the bucket. Its counter is 0 before the first one.
+    #[must_use]
+    pub fn bucket_owner(&self) -> &BucketOwnerRecord {
+        &self.bucket_owner
+    }
+
     /// The tiered topics, by id. Other topics cost nothing here.
     pub fn tiered_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.tiered.iter().filter_map(|id| self.topics.get(id))

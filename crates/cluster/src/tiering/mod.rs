@@ -4,7 +4,7 @@
 mod request;
 pub mod retention;
 
-pub use request::{TierChange, TierRequest, alter_tiers_request};
+pub use request::{TierChange, TierRequest, alter_tiers_request, bucket_owner_request};
 
 /// The settings of a tiered topic, but for its local retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

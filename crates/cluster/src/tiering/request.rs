@@ -3,7 +3,9 @@
 use ottla_protocol::generated::alter_tiers::{
     AlterTiersRequest, EmptiedTier, ProposedManifest, RequestedTierChange,
 };
+use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
+use ottla_protocol::wire::Message as _;
 
 use crate::image::Uploaded;
 
@@ -66,6 +68,17 @@ pub fn alter_tiers_request(
         emptied: emptied.collect(),
         ..AlterTiersRequest::default()
     }
+}
+
+/// The request that commits `next`. Without one it changes nothing, and serves to catch up with the metadata.
+#[must_use]
+pub fn bucket_owner_request(
+    broker: BrokerId,
+    broker_epoch: i64,
+    next: Option<&BucketOwnerRecord>,
+) -> AlterTiersRequest {
+    let owner = next.map(|next| next.encode(0).expect("version 0 has all fields")).unwrap_or_default();
+    AlterTiersRequest { owner, ..alter_tiers_request(broker, broker_epoch, &[], &[]) }
 }
 
 impl TierRequest {

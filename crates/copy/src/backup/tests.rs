@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client_sdk::{Acl, Operation, Quota, QuotaEntity, QuotaKey, QuotaName, ResourceType};
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, Batches, Builder, Compression};
 use tempfile::TempDir;
 
@@ -126,8 +126,7 @@ impl Source for Cluster {
         } else {
             Bytes::new()
         };
-        let next = BatchHeader::parse(&batches).map_or(from + 1, |header| header.next_offset().0);
-        Ok(Run { batches, next: until.min(next), log_start })
+        Ok(Run { batches, next: until.min(from + 1), log_start })
     }
 }
 
@@ -609,14 +608,19 @@ async fn files_are_private_stay_in_the_place_and_may_have_strangers_beside_them(
 
 #[tokio::test]
 async fn skipped_offsets_abort_what_is_open_and_are_tried_again() {
-    use crate::engine::tests::logs::{Entry, MemoryLog};
     let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t"]));
     shelf.back_up(&cluster).await;
-    let mut log = MemoryLog { end: 3, ..MemoryLog::default() };
-    for entry in [Entry::Data(7, 0), Entry::Commit(7, 0), Entry::Plain(1)] {
-        log.push(entry, 9);
+    let at = |offset| {
+        Builder::new(Compression::None)
+            .base_offset(Offset(offset))
+            .producer(ProducerId(7), 0, 0)
+            .transactional()
+    };
+    for mut builder in [at(3), at(4), at(5).control()] {
+        builder.append(9, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]).unwrap();
+        cluster.log("t", 0).batches.push(builder.finish().unwrap().into());
     }
-    cluster.log("t", 0).batches.extend((3..8).map(|at| log.batches.get(&at).cloned().unwrap_or_default()));
+    cluster.append("t", 0, &["d", "e"]);
     // The first backup has offset 2, and this one keeps it.
     cluster.unreadable = vec![2, 5];
     shelf.run(&cluster, false).await.unwrap();
@@ -627,7 +631,7 @@ async fn skipped_offsets_abort_what_is_open_and_are_tried_again() {
     let missing = source.catalog().await.unwrap().missing.into_iter().map(|it| (it.offsets, it.producer_id));
     assert_eq!(Vec::from_iter(missing), [(5..6, None), (3..5, Some(7))]);
     let restored = contents(&source).await;
-    let marker = Batches::new(&restored["t"][0]).flatten().nth(4).unwrap();
+    let marker = Batches::new(&restored["t"][0]).flatten().nth(5).unwrap();
     let mut records = marker.records(ottla_protocol::records::DecompressLimit::STORED).unwrap();
     assert_eq!(records.next_record().unwrap().unwrap().key.unwrap(), [0; 4]);
     cluster.unreadable.clear();

@@ -214,14 +214,20 @@ impl Brokers {
         let mut offsets = vec![0; logs.len()];
         let mut left: BTreeMap<TopicPartition, usize> = logs.iter().map(Log::place).zip(0..).collect();
         left.retain(|place, _| !self.unopened.borrow().contains(place));
-        let mut failing_since = None;
+        let (began, mut failing_since) = (Instant::now(), None);
+        // A damaged log leaves its partition without a leader. So does a restart, which gets its time.
+        let is_offline = |error: &ClientError| {
+            self.skips_damage
+                && error.code() == Some(ErrorCode::LeaderNotAvailable)
+                && began.elapsed() >= self.limits.call_max / 2
+        };
         loop {
             let wanted: Vec<_> = left.keys().map(|place| (place.clone(), position)).collect();
             let mut last: Option<ClientError> = None;
             for (place, answer) in internals::find_offsets_once(&self.client, &wanted, isolation).await {
                 match answer {
                     Ok(found) => left.remove(&place).into_iter().for_each(|at| offsets[at] = found.offset),
-                    Err(error) if self.skips(&error, &mut failing_since) => {
+                    Err(error) if self.skips(&error, &mut failing_since) || is_offline(&error) => {
                         left.remove(&place);
                         self.unopened.borrow_mut().insert(place);
                     }

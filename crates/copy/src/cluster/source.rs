@@ -72,8 +72,8 @@ impl Source for ClusterSource<'_> {
             catalog.has_damage = true;
             catalog.notes.push(Note::new(
                 format!("partition {}-{}", place.topic, place.partition),
-                "all its offsets are missing in this backup, since its leader could not open the log",
-                "repair it with `ottla-broker mend` and back up again; earlier backups keep what they have of it",
+                "all its offsets are missing in this backup, since it was offline",
+                "start its brokers or repair its log, and back up again; earlier backups keep what they have of it",
             ));
         }
         Ok(catalog)

@@ -6,7 +6,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_protocol::ids::Offset;
-use ottla_tier::{Ending, Manifest, ObjectEntry, PartitionPath, Stamp, Store, StoreError, TierError};
+use ottla_tier::{
+    Ending, Manifest, ObjectEntry, PartitionPath, Stamp, Store, StoreError, TierError, claim_of,
+    first_revision, object_offsets,
+};
 
 use crate::error::Error;
 use crate::model::Cut;
@@ -198,8 +201,8 @@ async fn newest_manifest(
 ) -> Result<Manifest, TierError> {
     let newest = names.iter().filter_map(|name| Stamp::of_manifest(name)).max();
     // A file builds on the manifest of the revision before its own. Without that one, an older manifest would pass for the newest.
-    let built_on =
-        names.iter().filter_map(|name| Some(Stamp::of_file(name)?.revision.saturating_sub(1))).max();
+    let revisions = names.iter().filter_map(|name| Some(Stamp::of_file(name)?.revision));
+    let built_on = revisions.filter(|it| *it > first_revision(claim_of(*it))).map(|it| it - 1).max();
     if let Some(lost) = built_on.filter(|revision| *revision > newest.unwrap_or_default().revision) {
         return Err(TierError::Missing(path.file(&format!("{lost:010}_*.manifest"))));
     }
@@ -209,6 +212,5 @@ async fn newest_manifest(
 
 /// From the name of an object.
 fn offsets_of(name: &str) -> Option<Range<i64>> {
-    let (start, end) = name.strip_suffix(".object")?.split_once('.')?.1.split_once('-')?;
-    Some(start.parse().ok()?..end.parse().ok()?).filter(|range| !range.is_empty())
+    object_offsets(name).map(|it| it.start.0..it.end.0).filter(|range| !range.is_empty())
 }

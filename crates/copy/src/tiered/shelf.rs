@@ -7,7 +7,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::printable;
-use ottla_tier::{Schemas, Store, StoreError, TierError, TopicDescription, TopicPath};
+use ottla_tier::{
+    Lineage, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath, claim_of,
+};
 
 use super::PARALLEL_MAX;
 use crate::cluster::schemas::StoredSchemas;
@@ -33,7 +35,7 @@ impl<S: Store> Shelf<S> {
     pub(super) async fn find(store: S, place: &str) -> Result<Self, Error> {
         let (above, paths) = topic_paths(&store, place).await?;
         let cluster_id = paths.first().map(|path| path.cluster_id.clone()).unwrap_or_default();
-        let store = Within { store, above };
+        let store = Within { store, above, before_claim: None };
         let read = stream::iter(paths).map(async |path| (TopicDescription::read(&store, &path).await, path));
         let read: Vec<_> = read.buffered(PARALLEL_MAX).collect().await;
         let mut shelf =
@@ -135,9 +137,12 @@ fn failed(error: StoreError) -> Error {
 }
 
 /// Takes the names of the brokers' place to a place further down. A cluster's directory that is part of the place has no name.
+/// Listings show one history of a partition: the newest.
 pub(super) struct Within<S> {
     store: S,
     above: String,
+    /// What was written from this claim on is hidden.
+    pub before_claim: Option<i64>,
 }
 
 impl<S> Within<S> {
@@ -148,7 +153,8 @@ impl<S> Within<S> {
 
 impl<S: Store> Store for Within<S> {
     async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
-        self.store.read(self.name(name), bytes_max).await
+        let kept = self.before_claim.and_then(|claim| Schemas::before_claim(name, claim));
+        self.store.read(self.name(kept.as_deref().unwrap_or(name)), bytes_max).await
     }
 
     async fn read_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
@@ -156,7 +162,14 @@ impl<S: Store> Store for Within<S> {
     }
 
     async fn files(&self, directory: &str) -> Result<Vec<String>, StoreError> {
-        self.store.files(self.name(directory)).await
+        let mut names = self.store.files(self.name(directory)).await?;
+        let revisions = names.iter().filter_map(|name| Some(Stamp::of_file(name)?.revision));
+        let newest = revisions
+            .filter(|revision| self.before_claim.is_none_or(|claim| claim_of(*revision) < claim))
+            .max();
+        let lineage = Lineage::of(newest.unwrap_or(0), &names);
+        names.retain(|name| Stamp::of_file(name).is_none_or(|stamp| lineage.contains(stamp)));
+        Ok(names)
     }
 
     async fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {

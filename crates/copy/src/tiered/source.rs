@@ -53,7 +53,7 @@ pub(super) struct Stored {
 impl<S: Store> TieredSource<S> {
     /// Reads and checks all that the restore needs.
     pub(crate) async fn open(
-        shelf: Shelf<S>,
+        mut shelf: Shelf<S>,
         restore: &Restore,
         selection: &Selection,
         observer: &dyn Observer,
@@ -63,6 +63,7 @@ impl<S: Store> TieredSource<S> {
                 "this place has tiered topics, and no backups: leave out --backup".to_owned(),
             ));
         }
+        shelf.store.before_claim = restore.before_claim;
         let (mut catalog, mut damage) = (Catalog::default(), Vec::new());
         for error in &shelf.unnamed {
             let flaw = shelf.flaw(error.clone())?;

@@ -5,8 +5,9 @@ use ottla_cluster::tiering::retention::{Expiry, Extent, is_upload_due};
 use ottla_partition::PartitionError;
 use ottla_partition::tiered::{LocalSegment, TierView};
 use ottla_protocol::ids::Offset;
+use ottla_tier::claim_of;
 
-use super::{Job, Upkeep};
+use super::{Job, Permit, Upkeep};
 
 /// An upload takes further segments until it has this many bytes or segments. Then it is committed, which frees the disks.
 const UPLOAD_BYTES: u64 = 256 << 20;
@@ -33,18 +34,21 @@ impl Upkeep {
     ///
     /// # Errors
     /// The log failed or cannot be opened.
-    pub fn look(&self, job: &Job, now_ms: i64) -> Result<Look, PartitionError> {
+    pub fn look(&self, job: &Job, permit: Permit, now_ms: i64) -> Result<Look, PartitionError> {
         let Some(view) = view(job, now_ms)? else { return Ok(Look::default()) };
         let due = due_segments(&view, &job.settings, now_ms);
-        let uploads = upload_end(&view, &job.settings, now_ms).is_some();
+        let uploads = permit.may_write && upload_end(&view, &job.settings, now_ms).is_some();
         let expires = expires(&view, &job.settings, now_ms);
+        let needs_permit = view.wants_release.is_some()
+            || awaits_claim(&view, permit)
+            || self.has_unexplained_gap(&view)
+            || is_manifest_outdated(&view);
         let needs_bucket = uploads
             || view.must_restart
             || (view.wants_confirmation && view.tier.uploaded.is_some())
-            || self.has_unexplained_gap(&view)
-            || is_manifest_outdated(&view)
+            || (permit.may_write && needs_permit)
             || (expires && oldest_object(&view).is_some())
-            || self.sweeps.is_due(&view, now_ms);
+            || (may_sweep(&view, permit) && self.sweeps.is_due(&view, now_ms));
         let is_held = |next: &LocalSegment| view.stable_end < next.end && next.end <= view.high_watermark;
         Ok(Look {
             is_due: needs_bucket || expires,
@@ -66,6 +70,20 @@ impl Upkeep {
 /// `None` unless the replica is tiered, in the job's generation.
 pub(super) fn view(job: &Job, now_ms: i64) -> Result<Option<TierView>, PartitionError> {
     Ok(job.partition.tier_view(now_ms)?.filter(|view| view.tier.generation == job.path.topic.generation))
+}
+
+/// Whether the committed manifest is from before the last claim, so that later files may be those of another history.
+fn is_before_claim(view: &TierView, permit: Permit) -> bool {
+    view.tier.uploaded.is_some_and(|uploaded| claim_of(uploaded.revision) < permit.claims)
+}
+
+/// Whether a leader has yet to rebuild its manifest for the last claim.
+pub(super) fn awaits_claim(view: &TierView, permit: Permit) -> bool {
+    view.led.is_some() && is_before_claim(view, permit)
+}
+
+pub(super) fn may_sweep(view: &TierView, permit: Permit) -> bool {
+    permit.may_delete && !is_before_claim(view, permit)
 }
 
 /// The first offset that is neither uploaded nor deleted.

@@ -1,17 +1,22 @@
 //! The upkeep of one replica of a tiered partition. Its futures only await the [`Host`], so that the simulation can poll them by hand.
 //!
 //! A round of a leader:
-//! 1. If the metadata is older than the bucket, it adopts the newest manifest. If its log does not continue what is uploaded, the bucket
-//!    wins, and the log begins anew at the uploaded end.
+//! 1. If the metadata is older than the bucket, it adopts the newest manifest, unless that would discard local records (`adoption`). After
+//!    a claim it rebuilds its own (`repair`). If its log does not continue the committed manifest, the log begins anew at the uploaded end.
 //! 2. Retention has the controller raise the log start.
 //! 3. Closed segments below the last stable offset are written as objects (`upload`). A new manifest names them, and no longer those
 //!    below the log start. The controller commits it, if the leader and the previous manifest are still the same.
 //! 4. What the committed manifest does not need is removed after `file.delete.delay.ms` (`sweep`).
 //!
-//! Any replica reads the committed manifest before it deletes from its own disk what that covers.
+//! Before a replica deletes a segment, it sees that the committed manifest and the segment's objects exist. A leader uploads missing ones
+//! again. Uploads and deletions need a [`Permit`], which a broker has while the bucket is its cluster's own (`ownership`).
 
+mod adoption;
 mod due;
+pub mod ownership;
+mod repair;
 mod round;
+mod standing;
 mod sweep;
 mod upload;
 
@@ -26,6 +31,8 @@ use ottla_tier::{PartitionPath, Stamp, Store, TierError, TopicDescription};
 use thiserror::Error;
 
 pub use due::Look;
+pub use repair::{Flaw, Inspection, Report, inspect};
+pub use standing::{Permit, Standing, Verdict};
 use sweep::Sweeps;
 pub use sweep::empty_topic;
 use upload::Upload;
@@ -34,7 +41,10 @@ use upload::Upload;
 pub trait Host: Send + Sync {
     type Store: Store;
 
+    /// It refuses the writes and deletions that the permit does not allow, since that may end during a round.
     fn store(&self) -> &Self::Store;
+
+    fn permit(&self) -> Permit;
 
     /// The wall clock.
     fn now_ms(&self) -> i64;
@@ -74,13 +84,18 @@ pub struct Upkeep {
     sweeps: Sweeps,
     /// The leadership and revision in which the bucket had no manifest that fills the gap before the local start.
     known_gap: Option<(LeaderEpoch, i64)>,
+    /// A newer manifest whose records differ from the local ones.
+    differing: Option<Stamp>,
 }
 
 impl Upkeep {
     /// Whether a new one would do the same.
     #[must_use]
     pub fn is_blank(&self) -> bool {
-        self.upload.is_none() && self.sweeps.is_blank() && self.known_gap.is_none()
+        self.upload.is_none()
+            && self.sweeps.is_blank()
+            && self.known_gap.is_none()
+            && self.differing.is_none()
     }
 }
 
@@ -108,6 +123,12 @@ pub enum UpkeepError {
     Controller(ErrorCode),
     #[error("the local log cannot be uploaded: {0}")]
     Damaged(String),
+    #[error(
+        "another copy of this cluster has continued the partition in the bucket: if this one is to go on, run `ottla tier claim`"
+    )]
+    OtherHistory,
+    #[error("{0} and {1} have different records at the same offsets: move the wrong one out of the bucket")]
+    Conflict(String, String),
 }
 
 /// The name of the committed manifest.

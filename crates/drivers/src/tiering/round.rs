@@ -7,16 +7,18 @@ use ottla_cluster::tiering::retention::Extent;
 use ottla_cluster::tiering::{TierChange, TierRequest};
 use ottla_partition::tiered::TierView;
 use ottla_partition::{Partition, PartitionError};
-use ottla_protocol::ids::LeaderEpoch;
-use ottla_tier::{Added, Ending, Manifest, Stamp, TierError};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_tier::{Added, Ending, Manifest, OwnerMark, Stamp, TierError, first_revision, unless_failed};
 
-use super::{Host, Job, Round, Upkeep, UpkeepError, due, manifest_stamp};
+use super::{Host, Job, Permit, Round, Upkeep, UpkeepError, due, manifest_stamp};
 
 /// A round under way.
 pub(super) struct Running<'a, H> {
     pub(super) upkeep: &'a mut Upkeep,
     pub(super) host: &'a H,
     pub(super) job: &'a Job,
+    /// As it was when the round began.
+    pub(super) permit: Permit,
     /// Taken anew after each change.
     pub(super) view: TierView,
     pub(super) done: Round,
@@ -30,25 +32,38 @@ impl Upkeep {
     /// # Errors
     /// The bucket, the controller or the log has failed, or the leadership has ended.
     pub async fn round(&mut self, host: &impl Host, job: &Job) -> Result<Round, UpkeepError> {
-        let Some(view) = view(host, job).await? else { return Ok(Round::default()) };
-        if self.upload.as_ref().is_some_and(|upload| !upload.goes_on(&view)) {
-            self.upload = None;
-        }
-        let mut running = Running { upkeep: self, host, job, view, done: Round::default(), manifest: None };
+        let Some(mut running) = self.begin(host, job).await? else { return Ok(Round::default()) };
         let led = match running.view.led {
             Some(epoch) => {
-                running.catch_up_with_bucket(epoch).await?;
+                if running.permit.may_write {
+                    running.catch_up_with_bucket(epoch).await?;
+                }
+                if running.view.must_restart {
+                    running.restart(epoch).await?;
+                }
                 // Before the upload, whatever becomes of that: it makes room on the disk.
-                running.confirm().await?;
+                running.release().await?;
                 running.lead(epoch).await
             }
-            None => Ok(()),
+            None => running.confirm().await,
         };
         // These make room, also if uploads fail because the bucket is full.
-        let confirmed = running.confirm().await;
+        let released = running.release().await;
         let swept = running.sweep().await;
-        led.and(confirmed).and(swept)?;
+        led.and(released).and(swept)?;
         Ok(running.done)
+    }
+
+    /// `None` unless the replica is tiered.
+    pub(super) async fn begin<'a, H: Host>(
+        &'a mut self,
+        host: &'a H,
+        job: &'a Job,
+    ) -> Result<Option<Running<'a, H>>, PartitionError> {
+        let Some(view) = view(host, job).await? else { return Ok(None) };
+        self.upload.take_if(|upload| !upload.goes_on(&view));
+        let (permit, done) = (host.permit(), Round::default());
+        Ok(Some(Running { upkeep: self, host, job, permit, view, done, manifest: None }))
     }
 }
 
@@ -60,6 +75,9 @@ async fn view(host: &impl Host, job: &Job) -> Result<Option<TierView>, Partition
 impl<H: Host> Running<'_, H> {
     async fn lead(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
         self.expire(epoch).await?;
+        if !self.permit.may_write {
+            return Ok(());
+        }
         let upload_end = |it: &Self| due::upload_end(&it.view, &it.job.settings, it.host.now_ms());
         match upload_end(self) {
             Some(end) if self.upload(epoch, end).await? => self.done.has_more = upload_end(self).is_some(),
@@ -72,80 +90,51 @@ impl<H: Host> Running<'_, H> {
         Ok(())
     }
 
-    /// Reads the committed manifest if the replica waits for that, and lets it delete what is uploaded.
+    /// Lets a follower that waits skip to its leader's local start. That needs no permit, since acks=all may depend on the follower.
     async fn confirm(&mut self) -> Result<(), UpkeepError> {
         let tier = self.view.tier;
         let Some(uploaded) = tier.uploaded.filter(|_| self.view.wants_confirmation) else { return Ok(()) };
-        let end = self.manifest().await?.end().min(uploaded.end);
-        let maintained = self.on_partition(move |partition, now_ms| {
-            partition.confirm_uploaded(tier.generation, end, now_ms);
-            partition.maintain(now_ms)
-        });
-        self.done.has_moved_start |= maintained.await?.start_moved;
-        self.view.wants_confirmation = false;
+        self.check_objects(self.view.end).await?;
+        self.on_partition(move |partition, _| partition.confirm_uploaded(tier.generation, uploaded.end))
+            .await;
         Ok(())
     }
 
-    /// Brings first the metadata and then the log up to what the bucket has, if they are behind.
-    async fn catch_up_with_bucket(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
-        let (view, settings, now_ms) = (&self.view, &self.job.settings, self.host.now_ms());
-        let uploads = due::upload_end(view, settings, now_ms).is_some();
-        let start = due::upload_start(view);
-        let local_start = view.local_start;
-        match view.tier.uploaded {
-            // Records that had expired before the topic was tiered look the same, so an idle partition does not ask.
-            None if uploads && local_start > start && self.upkeep.upload.is_none() => {
-                self.adopt_newest(epoch).await?;
-            }
-            Some(uploaded) if self.upkeep.has_unexplained_gap(view) => {
-                let is_filled = self.adopt_newest(epoch).await?;
-                if !is_filled {
-                    self.upkeep.known_gap = Some((epoch, uploaded.revision));
-                    let note = format!(
-                        "offsets {start} to {local_start} are neither on this disk nor in the bucket"
-                    );
-                    self.host.warn(self.job, &note);
-                }
-            }
-            Some(_)
-                if uploads
-                    || view.must_restart
-                    || view.wants_confirmation
-                    || due::is_manifest_outdated(view)
-                    || (due::expires(view, settings, now_ms) && due::oldest_object(view).is_some())
-                    || self.upkeep.sweeps.needs_listing(view, now_ms) =>
-            {
-                if let Err(error) = self.manifest().await
-                    && !(matches!(error, TierError::Missing(_)) && self.adopt_newest(epoch).await?)
-                {
-                    return Err(error.into());
-                }
-            }
-            _ => {}
+    /// Deletes the segments that are due, once their objects have been seen.
+    async fn release(&mut self) -> Result<(), UpkeepError> {
+        let Some(end) = self.view.wants_release.filter(|_| self.permit.may_write) else { return Ok(()) };
+        if let Err(flaw) = unless_failed(self.check_objects(end).await)? {
+            let Some(epoch) = self.view.led else { return Err(flaw.into()) };
+            self.repair_by_itself(epoch, Some(flaw)).await?;
+            self.check_objects(end).await?;
         }
-        if self.view.must_restart { self.restart(epoch).await } else { Ok(()) }
+        // A directory may have been unmounted since the permit was given, and these objects written to its mount point.
+        let cluster_id = &self.job.path.topic.cluster_id;
+        if self.permit.is_marked && OwnerMark::read(self.host.store(), cluster_id).await?.is_none() {
+            return Err(TierError::Store("the owner mark is gone from the bucket".to_owned()).into());
+        }
+        if !self.host.permit().may_write {
+            return Ok(());
+        }
+        let generation = self.view.tier.generation;
+        let maintained = self.on_partition(move |partition, now_ms| {
+            partition.release_uploaded(generation, end);
+            partition.maintain(now_ms)
+        });
+        self.done.has_moved_start |= maintained.await?.start_moved;
+        self.view.wants_release = None;
+        Ok(())
     }
 
-    /// Commits the bucket's newest manifest, if that is ahead of the metadata.
-    async fn adopt_newest(&mut self, epoch: LeaderEpoch) -> Result<bool, UpkeepError> {
-        let (known, local_start) = (self.view.tier.uploaded, self.view.local_start);
-        let is_ahead = |newest: &Manifest| match known {
-            Some(known) => newest.stamp.revision > known.revision && newest.end() >= known.end,
-            // Otherwise it has nothing that has left the disk, and may be a dead leader's attempt.
-            None => newest.log_start < local_start,
-        };
-        let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
-        let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
-        self.upkeep.upload = None;
-        // As it is. A deposed leader gets here, too, once its manifest is swept: if it wrote a successor with each attempt, its old
-        // records would soon have the highest revision, and a restore would take them.
-        self.propose(epoch, &newest, true).await?;
-        let end = newest.end();
-        self.host.warn(
-            self.job,
-            &format!("the bucket is ahead of the metadata: took its records up to offset {end}"),
-        );
-        Ok(true)
+    /// Checks that the bucket has the committed manifest, and the objects of the local records below `end`.
+    async fn check_objects(&mut self, end: Offset) -> Result<(), TierError> {
+        let start = self.view.local_start.max(self.view.tier.log_start);
+        self.manifest().await?.check_objects(self.host.store(), &self.job.path, start..end).await
+    }
+
+    pub(super) fn next_revision(&self) -> i64 {
+        let committed = self.view.tier.uploaded.map_or(0, |uploaded| uploaded.revision);
+        (committed + 1).max(first_revision(self.permit.claims))
     }
 
     async fn restart(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
@@ -156,7 +145,7 @@ impl<H: Host> Running<'_, H> {
         };
         let (generation, end, local_end) = (self.view.tier.generation, manifest.end(), self.view.end);
         let restarted = self.on_partition(move |partition, now_ms| {
-            partition.confirm_uploaded(generation, end, now_ms);
+            partition.confirm_uploaded(generation, end);
             partition.restart_behind_upload(epoch, end, &ending, now_ms)
         });
         restarted.await?;
@@ -208,7 +197,7 @@ impl<H: Host> Running<'_, H> {
         added: &[Added],
     ) -> Result<(), UpkeepError> {
         let (tier, settings) = (self.view.tier, &self.job.settings);
-        let stamp = Stamp { revision: manifest.stamp.revision + 1, epoch, nonce: self.host.nonce() };
+        let stamp = Stamp { revision: self.next_revision(), epoch, nonce: self.host.nonce() };
         let first = added.first().filter(|_| tier.uploaded.is_none()).map(|first| first.entry.start);
         let start = tier.log_start.max(first.unwrap_or(manifest.log_start));
         let earlier = self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
@@ -223,7 +212,7 @@ impl<H: Host> Running<'_, H> {
     }
 
     /// Has the controller commit a manifest that is in the bucket.
-    async fn propose(
+    pub(super) async fn propose(
         &mut self,
         epoch: LeaderEpoch,
         manifest: &Manifest,
@@ -273,7 +262,7 @@ impl<H: Host> Running<'_, H> {
         self.look_again(epoch).await
     }
 
-    async fn look_again(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
+    pub(super) async fn look_again(&mut self, epoch: LeaderEpoch) -> Result<(), UpkeepError> {
         let view = view(self.host, self.job).await?.filter(|view| view.led == Some(epoch));
         self.view = view.ok_or(PartitionError::NotLeader)?;
         Ok(())

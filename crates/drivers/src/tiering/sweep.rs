@@ -1,7 +1,8 @@
 //! Removing from the bucket what no manifest will name again.
 //!
 //! Each manifest is made of the committed one and files with a higher revision. So a file that a committed manifest does not name, and
-//! whose revision is not higher, is garbage for good. That needs no clock, and holds for a deposed leader, too.
+//! whose revision is not higher, is garbage for good. That needs no clock, and holds for a deposed leader, too. Of the files
+//! from before a claim, another history may need all but the expired objects of this one.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,10 +10,10 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::tiering::{TierChange, TierSettings};
 use ottla_partition::tiered::TierView;
 use ottla_protocol::ids::LeaderEpoch;
-use ottla_tier::{Stamp, Store, TierError, TopicPath};
+use ottla_tier::{Lineage, Stamp, Store, TierError, TopicPath, claim_of, object_offsets};
 
 use super::round::Running;
-use super::{Host, UpkeepError};
+use super::{Host, UpkeepError, due};
 
 /// Garbage that is known, and reasons to look for more. Listing a long partition takes many requests, so it needs a reason.
 #[derive(Debug, Default)]
@@ -102,6 +103,9 @@ pub(super) struct Earlier(Option<Litter>);
 
 impl<H: Host> Running<'_, H> {
     pub(super) async fn sweep(&mut self) -> Result<(), UpkeepError> {
+        if !due::may_sweep(&self.view, self.permit) {
+            return Ok(());
+        }
         let (store, now_ms) = (self.host.store(), self.host.now_ms());
         // Known garbage goes also if a page is lost, without which no more can be found.
         let needs_listing = self.upkeep.sweeps.needs_listing(&self.view, now_ms);
@@ -123,11 +127,27 @@ impl<H: Host> Running<'_, H> {
         let (store, path) = (self.host.store(), &self.job.path);
         let manifest = self.manifest().await?;
         let (needed, revision) = (manifest.file_names(store, path).await?, manifest.stamp.revision);
-        let is_garbage = |name: &&String| {
-            let is_past = |stamp: Stamp| stamp.revision <= revision || planted(Bug::SweepTakesPending);
-            Stamp::of_file(name).is_some_and(is_past) && !needed.contains(*name)
-        };
         let names = files(store, &path.directory()).await?;
+        let lineage = Lineage::of(revision, &names);
+        // An operator may have brought back an object that a placeholder stands for.
+        let placeholders = needed.iter().filter(|name| Stamp::of_file(name) == Some(Stamp::default()));
+        let lost: Vec<_> = placeholders.filter_map(|name| object_offsets(name)).collect();
+        let is_garbage = |name: &&String| {
+            if object_offsets(name)
+                .is_some_and(|own| lost.iter().any(|lost| own.start < lost.end && lost.start < own.end))
+            {
+                return false;
+            }
+            let has_expired = object_offsets(name).is_some_and(|offsets| offsets.end <= manifest.log_start);
+            let is_own = |stamp: Stamp| {
+                claim_of(stamp.revision) == claim_of(revision)
+                    || (has_expired && lineage.contains(stamp))
+                    || planted(Bug::SweepIgnoresClaim)
+            };
+            let is_past = |stamp: Stamp| stamp.revision <= revision || planted(Bug::SweepTakesPending);
+            Stamp::of_file(name).is_some_and(|stamp| is_past(stamp) && is_own(stamp))
+                && !needed.contains(*name)
+        };
         let sweeps = &mut self.upkeep.sweeps;
         let known: BTreeSet<&String> = sweeps.garbage.iter().flat_map(|it| &it.1).collect();
         let found = names.iter().filter(is_garbage).map(|name| path.file(name));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use ottla_cluster::image::PartitionTier;
+use ottla_cluster::image::{MetadataImage, PartitionTier};
 use ottla_cluster::replica::{Durability, Following, Leadership, Proposal};
 use ottla_cluster::tiering::TierChange;
 use ottla_partition::append::Acks;
@@ -22,6 +22,9 @@ use ottla_storage::names::TopicPartition;
 use ottla_tier::{Manifest, MemoryStore, TopicPath, at_once, read_batches};
 
 use super::*;
+
+mod ownership;
+mod repairs;
 
 const NOW: i64 = 1_700_000_000_000;
 const ME: BrokerId = BrokerId(1);
@@ -80,6 +83,12 @@ struct Leader {
     store: MemoryStore,
     job: Job,
     warnings: Mutex<Vec<String>>,
+    /// The value of its records.
+    value: &'static [u8],
+    nonce: Mutex<i64>,
+    verdict: Mutex<Verdict>,
+    image: Mutex<MetadataImage>,
+    steady_ms: i64,
 }
 
 impl Host for Leader {
@@ -89,12 +98,18 @@ impl Host for Leader {
         &self.store
     }
 
+    fn permit(&self) -> Permit {
+        self.verdict.lock().unwrap().permit(self.steady_ms)
+    }
+
     fn now_ms(&self) -> i64 {
         NOW
     }
 
     fn nonce(&self) -> i64 {
-        7
+        let mut nonce = self.nonce.lock().unwrap();
+        *nonce += 1;
+        *nonce
     }
 
     fn warn(&self, _: &Job, what: &str) {
@@ -147,7 +162,17 @@ impl Leader {
                 settings: BTreeMap::new(),
             }),
         };
-        let leader = Self { files, store: MemoryStore::default(), job, warnings: Mutex::default() };
+        let leader = Self {
+            files,
+            store: MemoryStore::default(),
+            job,
+            warnings: Mutex::default(),
+            value: b"v",
+            nonce: Mutex::new(7),
+            verdict: Verdict { standing: Standing::Unmarked, claims: 0, until_ms: i64::MAX }.into(),
+            image: Mutex::default(),
+            steady_ms: 0,
+        };
         leader.learn(PartitionTier::default());
         leader
     }
@@ -171,7 +196,7 @@ impl Leader {
     /// Of one record.
     fn close_segment(&self) {
         let mut builder = Builder::new(Compression::None);
-        builder.append(NOW, None, Some(b"v"), &[]).unwrap();
+        builder.append(NOW, None, Some(self.value), &[]).unwrap();
         let (batch, partition) = (builder.finish().unwrap(), &self.job.partition);
         let header = BatchHeader::parse(&batch).unwrap();
         partition.append_as_leader(&header, &batch[HEADER_BYTES..], Acks::All, NOW).unwrap();

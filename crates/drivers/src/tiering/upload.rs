@@ -1,5 +1,6 @@
 //! Writing closed segments to the bucket, as objects that are small enough for one request each.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_cluster::planted::{Bug, planted};
@@ -41,37 +42,23 @@ impl<H: Host> Running<'_, H> {
         let manifest = self.manifest().await?;
         let builds_on = self.view.tier.uploaded.as_ref().map(manifest_stamp);
         let start = due::upload_start(&self.view).max(self.view.local_start);
-        let revision = manifest.stamp.revision + 1;
+        let revision = self.next_revision();
         if !self.upkeep.upload.as_ref().is_some_and(|upload| upload.goes_on(&self.view)) {
             if builds_on.is_none() {
-                self.job.description.write(store, &path.topic).await?;
+                self.job.description.write_if_changed(store, &path.topic).await?;
             }
             self.upkeep.upload = Some(Upload { epoch, builds_on, next: start, end, added: Vec::new() });
         }
         let earlier = self.upkeep.sweeps.begin_writing(revision, settings, self.host.now_ms());
-        let segment_ends: Arc<[Offset]> = self.view.pending.iter().map(|segment| segment.end).collect();
         while let Some(upload) = self.upkeep.upload.as_ref().filter(|upload| upload.next < upload.end) {
-            // A write that was given up may still arrive, so its name is never used again.
-            let stamp = Stamp { revision, epoch, nonce: self.host.nonce() };
-            let (from, end, segment_ends) = (upload.next.max(start), upload.end, Arc::clone(&segment_ends));
-            let built = self.on_partition(move |partition, now_ms| {
-                build_object(partition, stamp, from, end, &segment_ends, now_ms)
-            });
-            let Some(BuiltObject { entry, contents, epochs }) = built.await? else {
+            let offsets = upload.next.max(start)..upload.end;
+            let Some(added) = self.upload_object(epoch, offsets).await? else {
                 self.upkeep.upload = None;
                 return Ok(false);
             };
-            self.host.pace(contents.len()).await;
-            let name = path.object(&entry);
-            self.upkeep.sweeps.begin_writing(revision, settings, self.host.now_ms());
-            if let Err(error) = store.write(&name, contents).await
-                && !planted(Bug::FailedUploadCommitted)
-            {
-                return Err(TierError::of_store(&name, error).into());
-            }
             if let Some(upload) = &mut self.upkeep.upload {
-                upload.next = entry.end;
-                upload.added.push(Added { entry, epochs });
+                upload.next = added.entry.end;
+                upload.added.push(added);
             }
         }
         let added = self.upkeep.upload.iter().flat_map(|upload| &upload.added);
@@ -81,6 +68,30 @@ impl<H: Host> Running<'_, H> {
         self.upkeep.upload = None;
         self.done.uploaded_bytes += added.iter().map(|added| added.entry.bytes).sum::<u64>();
         Ok(true)
+    }
+
+    /// Writes the first object of these offsets. `None` if they have no batches.
+    pub(super) async fn upload_object(
+        &mut self,
+        epoch: LeaderEpoch,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Added>, UpkeepError> {
+        // A write that was given up may still arrive, so its name is never used again.
+        let stamp = Stamp { revision: self.next_revision(), epoch, nonce: self.host.nonce() };
+        let segment_ends: Vec<Offset> = self.view.pending.iter().map(|segment| segment.end).collect();
+        let built = self.on_partition(move |partition, now_ms| {
+            build_object(partition, stamp, offsets.start, offsets.end, &segment_ends, now_ms)
+        });
+        let Some(BuiltObject { entry, contents, epochs }) = built.await? else { return Ok(None) };
+        self.host.pace(contents.len()).await;
+        let name = self.job.path.object(&entry);
+        self.upkeep.sweeps.begin_writing(stamp.revision, &self.job.settings, self.host.now_ms());
+        if let Err(error) = self.host.store().write(&name, contents).await
+            && !planted(Bug::FailedUploadCommitted)
+        {
+            return Err(TierError::of_store(&name, error).into());
+        }
+        Ok(Some(Added { entry, epochs }))
     }
 }
 

@@ -273,7 +273,7 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     let appended = node.copy(3, &[transactional(3, 0), plain(4, 1)]).unwrap();
     partition.flush_now();
     partition.set_tier(uploaded(0, 1), NOW);
-    partition.confirm_uploaded(0, Offset(1), NOW);
+    partition.release_uploaded(0, Offset(1));
     partition.maintain(NOW).unwrap();
     let ending = partition.upload_ending(LeaderEpoch(0), Offset(2), NOW).unwrap();
     let crossing: Vec<_> = ending.crossing.iter().map(|it| (it.first_offset.0, it.is_aborted)).collect();

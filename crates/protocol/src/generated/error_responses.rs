@@ -1896,6 +1896,21 @@ impl Failable for manage_faults::ManageFaultsRequest {
     }
 }
 
+impl Failable for manage_tiers::ManageTiersRequest {
+    type Response = manage_tiers::ManageTiersResponse;
+
+    fn error_response(&self, failure: &Failure) -> Self::Response {
+        let mut out0 = manage_tiers::ManageTiersResponse::default();
+        out0.error_code = failure.code.code();
+        out0.error_message = Some(failure.message.clone());
+        out0
+    }
+
+    fn name(&self, named: &mut Named) {
+        named.topic(&self.topic);
+    }
+}
+
 /// Reads a request; `None` if the API is not served.
 pub(crate) fn read(api: ApiKey, r: &mut Reader, version: i16) -> Option<Box<dyn AnyRequest>> {
     Some(match api {
@@ -2036,6 +2051,7 @@ pub(crate) fn read(api: ApiKey, r: &mut Reader, version: i16) -> Option<Box<dyn 
         ApiKey::ExplainBroker => Box::new(explain_broker::ExplainBrokerRequest::read(r, version)),
         ApiKey::CallRegistry => Box::new(call_registry::CallRegistryRequest::read(r, version)),
         ApiKey::ManageFaults => Box::new(manage_faults::ManageFaultsRequest::read(r, version)),
+        ApiKey::ManageTiers => Box::new(manage_tiers::ManageTiersRequest::read(r, version)),
         _ => return None,
     })
 }
@@ -2108,6 +2124,7 @@ pub const fn nameable(api: ApiKey) -> Nameable {
         ApiKey::CommitCopiedOffsets => (true, true, false),
         ApiKey::ExplainBroker => (true, true, true),
         ApiKey::CallRegistry => (true, false, false),
+        ApiKey::ManageTiers => (true, false, false),
         _ => (false, false, false),
     };
     Nameable { topic, group, transactional_id }

@@ -23,6 +23,8 @@ pub struct ExplainBrokerRequest {
     pub include_closed_topics: bool,
     /// Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster. (versions 0+, tag 0)
     pub check_remote_storage: bool,
+    /// Needs Describe on the cluster. (versions 0+, tag 1)
+    pub include_problems: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -39,6 +41,7 @@ impl ExplainBrokerRequest {
         let unknown = r.tags(|r, tag| {
             match tag {
                 0 => out.check_remote_storage = r.bool(),
+                1 => out.include_problems = r.bool(),
                 _ => return false,
             }
             true
@@ -58,6 +61,11 @@ impl ExplainBrokerRequest {
             if self.check_remote_storage {
                 w.tag(0, |w| {
                     w.bool(self.check_remote_storage);
+                });
+            }
+            if self.include_problems {
+                w.tag(1, |w| {
+                    w.bool(self.include_problems);
                 });
             }
         });
@@ -184,6 +192,10 @@ pub struct ExplainBrokerResponse {
     pub remote_storage: Option<Str>,
     /// Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage. (versions 0+, tag 1, nullable in 0+)
     pub remote_storage_problem: Option<Str>,
+    /// What the bucket is not protected from; null without CheckRemoteStorage. (versions 0+, tag 2, nullable in 0+)
+    pub remote_storage_warning: Option<Str>,
+    /// What the broker knows to be wrong with its storage. (versions 0+, tag 3)
+    pub problems: Vec<ExplainedProblem>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -208,6 +220,8 @@ impl ExplainBrokerResponse {
             match tag {
                 0 => out.remote_storage = r.nullable_str(),
                 1 => out.remote_storage_problem = r.nullable_str(),
+                2 => out.remote_storage_warning = r.nullable_str(),
+                3 => out.problems = r.array(3, |r| ExplainedProblem::read(r, version)),
                 _ => return false,
             }
             true
@@ -239,6 +253,16 @@ impl ExplainBrokerResponse {
             if self.remote_storage_problem.is_some() {
                 w.tag(1, |w| {
                     w.nullable_str(&self.remote_storage_problem);
+                });
+            }
+            if self.remote_storage_warning.is_some() {
+                w.tag(2, |w| {
+                    w.nullable_str(&self.remote_storage_warning);
+                });
+            }
+            if !self.problems.is_empty() {
+                w.tag(3, |w| {
+                    w.array(&self.problems, |w, x| x.write(w, version));
                 });
             }
         });
@@ -514,6 +538,35 @@ impl ClosedTopic {
     pub fn write(&self, w: &mut Writer, _version: i16) {
         w.str(&self.name);
         w.str(&self.origin);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedProblem {
+    /// `disk-full`, `bucket` or `tiered-records`. (versions 0+)
+    pub kind: Str,
+    /// (versions 0+)
+    pub text: Str,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedProblem {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.kind = r.str();
+        out.text = r.str();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.kind);
+        w.str(&self.text);
         w.unknown_tags(&self.unknown_tags);
     }
 }

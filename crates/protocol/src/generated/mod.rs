@@ -72,6 +72,7 @@ pub mod list_offsets;
 pub mod list_partition_reassignments;
 pub mod list_transactions;
 pub mod manage_faults;
+pub mod manage_tiers;
 pub mod metadata;
 pub mod offset_commit;
 pub mod offset_delete;
@@ -301,8 +302,10 @@ pub enum ApiKey {
     CallRegistry = 1017,
     /// Adds, lists and removes the rules by which brokers fail requests on purpose, and starts events, where `ottla.faults.enable` is set. Any broker takes it. Brokers also use it to count requests together.
     ManageFaults = 1018,
-    /// Commits uploads and raises the log start of tiered partitions. Sent by their leaders to the controller.
+    /// Commits uploads and raises the log start of tiered partitions, and renews the owner mark of their bucket. Sent by brokers to the controller.
     AlterTiers = 1019,
+    /// Checks and repairs what a tiered partition has in the bucket, at its leader, or makes the cluster the owner of the bucket.
+    ManageTiers = 1020,
 }
 
 impl ApiKey {
@@ -404,6 +407,7 @@ impl ApiKey {
         Self::CallRegistry,
         Self::ManageFaults,
         Self::AlterTiers,
+        Self::ManageTiers,
     ];
 
     /// The API with this key, if it is defined.
@@ -506,6 +510,7 @@ impl ApiKey {
             1017 => Self::CallRegistry,
             1018 => Self::ManageFaults,
             1019 => Self::AlterTiers,
+            1020 => Self::ManageTiers,
             _ => return None,
         })
     }
@@ -616,6 +621,7 @@ impl ApiKey {
             Self::CallRegistry => "CallRegistry",
             Self::ManageFaults => "ManageFaults",
             Self::AlterTiers => "AlterTiers",
+            Self::ManageTiers => "ManageTiers",
         }
     }
 
@@ -719,6 +725,7 @@ impl ApiKey {
             Self::CallRegistry => Some((0, 0)),
             Self::ManageFaults => Some((0, 0)),
             Self::AlterTiers => None,
+            Self::ManageTiers => Some((0, 0)),
         }
     }
 
@@ -822,6 +829,7 @@ impl ApiKey {
             Self::CallRegistry => Some((0, 0)),
             Self::ManageFaults => Some((0, 0)),
             Self::AlterTiers => None,
+            Self::ManageTiers => Some((0, 0)),
         }
     }
 
@@ -925,6 +933,7 @@ impl ApiKey {
             Self::CallRegistry => (0, 0),
             Self::ManageFaults => (0, 0),
             Self::AlterTiers => (0, 0),
+            Self::ManageTiers => (0, 0),
         }
     }
 
@@ -1028,6 +1037,7 @@ impl ApiKey {
             Self::CallRegistry => Some(0),
             Self::ManageFaults => Some(0),
             Self::AlterTiers => Some(0),
+            Self::ManageTiers => Some(0),
         }
     }
 

@@ -166,8 +166,8 @@ impl Process {
                     Message::Answer(correlation, ClientAnswer::Copies(Box::new(response))),
                 );
             }
-            (Some(PendingControl::Tier(change)), ControlAnswer::Tiers(response)) => {
-                self.tier_altered(env, correlation, change, &response);
+            (Some(PendingControl::Tiers), ControlAnswer::Tiers(index, response)) => {
+                self.tier_altered(env, correlation, index, &response);
             }
             _ => {}
         }

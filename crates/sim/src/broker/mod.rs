@@ -11,6 +11,7 @@ mod markers;
 mod metadata;
 mod moving;
 mod owner;
+mod ownership;
 mod port;
 mod shard;
 mod sharing;
@@ -29,7 +30,6 @@ use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine;
 use ottla_cluster::replica::{Durability, Proposal};
 use ottla_cluster::share::state::ShareStateShard;
-use ottla_cluster::tiering::TierRequest;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
 use ottla_drivers::verification::Question;
@@ -64,6 +64,7 @@ use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
 use moving::Move;
 use owner::{Owner, PartitionEvent};
+use ownership::OwnerChecks;
 use port::Reply;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
@@ -182,6 +183,7 @@ pub(crate) struct Process {
     deliveries: Option<Deliveries>,
     moving: Option<Move>,
     rounds: BTreeMap<Tp, Rounds>,
+    pub checks: OwnerChecks,
     /// By the number of the call that they wait for.
     tasks: BTreeMap<Correlation, Task>,
     /// The index of the directory in which a move has left a second log of a partition.
@@ -218,7 +220,7 @@ enum PendingControl {
     Heartbeat,
     Proposals(Vec<(Tp, Proposal)>),
     Forwarded(Asker),
-    Tier(TierRequest),
+    Tiers,
 }
 
 impl Broker {
@@ -313,6 +315,7 @@ impl Broker {
             deliveries: None,
             moving: None,
             rounds: BTreeMap::new(),
+            checks: OwnerChecks::default(),
             tasks: BTreeMap::new(),
             spares: BTreeMap::new(),
             damage: Vec::new(),
@@ -487,6 +490,7 @@ impl Process {
             Timer::AlterLate(call) => self.alter_timed_out(env, call),
             Timer::Upkeep => {
                 self.upkeep(env);
+                self.check_owner(env);
                 self.begin_rounds(env);
                 self.delete_spares();
                 self.begin_move(env, history);

@@ -3,13 +3,16 @@
 
 use std::future::poll_fn;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 use bytes::Bytes;
+use ottla_cluster::image::MetadataImage;
 use ottla_cluster::tiering::TierRequest;
-use ottla_drivers::tiering::{Host, Job};
+use ottla_drivers::tiering::ownership::OwnerHost;
+use ottla_drivers::tiering::{Host, Job, Permit, Verdict};
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_tier::{Store, StoreError};
 
 use crate::bucket::{BucketAnswer, BucketRequest};
@@ -21,6 +24,7 @@ const PAUSE_ODDS: u64 = 4;
 pub(super) enum Call {
     Bucket(BucketRequest),
     Alter(TierRequest),
+    AlterOwner(Option<BucketOwnerRecord>),
     Pause,
 }
 
@@ -35,14 +39,26 @@ pub(super) struct Exchange {
     pub call: Option<Call>,
     pub reply: Option<Reply>,
     pub now_ms: i64,
+    pub steady_ms: i64,
+    pub image: Arc<MetadataImage>,
+    /// That of the process, while the future is being polled.
+    pub verdict: Verdict,
     random: Random,
 }
 
 pub(super) struct Port(Mutex<Exchange>);
 
 impl Port {
-    pub(super) fn new(random: Random) -> Self {
-        Self(Mutex::new(Exchange { call: None, reply: None, now_ms: 0, random }))
+    pub(super) fn new(random: Random, image: Arc<MetadataImage>) -> Self {
+        Self(Mutex::new(Exchange {
+            call: None,
+            reply: None,
+            now_ms: 0,
+            steady_ms: 0,
+            image,
+            verdict: Verdict::default(),
+            random,
+        }))
     }
 
     pub(super) fn exchange(&self) -> MutexGuard<'_, Exchange> {
@@ -60,6 +76,13 @@ impl Port {
             unreachable!("the bucket answers its requests")
         };
         answer
+    }
+
+    async fn ask_controller(&self, call: Call) -> Result<(), ErrorCode> {
+        let Reply::Altered(outcome) = self.call(call).await else {
+            unreachable!("the controller answers its requests")
+        };
+        outcome
     }
 
     async fn pause_sometimes(&self) {
@@ -80,6 +103,7 @@ impl Store for Port {
     }
 
     async fn write(&self, name: &str, contents: Bytes) -> Result<(), StoreError> {
+        self.permit().check_write(name)?;
         self.ask_bucket(BucketRequest::Write(name.to_owned(), contents)).await.map(drop)
     }
 
@@ -92,6 +116,7 @@ impl Store for Port {
     }
 
     async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.permit().check_delete()?;
         self.ask_bucket(BucketRequest::Delete(names.to_vec())).await.map(drop)
     }
 }
@@ -101,6 +126,11 @@ impl Host for Port {
 
     fn store(&self) -> &Self {
         self
+    }
+
+    fn permit(&self) -> Permit {
+        let exchange = self.exchange();
+        exchange.verdict.permit(exchange.steady_ms)
     }
 
     fn now_ms(&self) -> i64 {
@@ -123,9 +153,29 @@ impl Host for Port {
     }
 
     async fn alter(&self, request: TierRequest) -> Result<(), ErrorCode> {
-        let Reply::Altered(outcome) = self.call(Call::Alter(request)).await else {
-            unreachable!("the controller answers its requests")
-        };
-        outcome
+        self.ask_controller(Call::Alter(request)).await
+    }
+}
+
+impl OwnerHost for Port {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.exchange().image.clone()
+    }
+
+    fn steady_ms(&self) -> i64 {
+        self.exchange().steady_ms
+    }
+
+    /// One request, since all kinds fail alike here.
+    async fn probe(&self) -> Result<(), String> {
+        self.files("probe").await.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn alter_owner(&self, next: Option<BucketOwnerRecord>) -> Result<(), ErrorCode> {
+        self.ask_controller(Call::AlterOwner(next)).await
+    }
+
+    fn publish(&self, verdict: Verdict) {
+        self.exchange().verdict = verdict;
     }
 }

@@ -4,10 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ottla_cluster::image::PartitionTier;
-use ottla_cluster::tiering::{TierChange, TierRequest, alter_tiers_request};
+use ottla_cluster::tiering::{TierRequest, alter_tiers_request, bucket_owner_request};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::alter_tiers::AlterTiersResponse;
+use ottla_protocol::generated::alter_tiers::{AlterTiersRequest, AlterTiersResponse};
 
 use super::port::{Call, Port, Reply};
 use super::tiering::Finished;
@@ -23,8 +22,8 @@ const ALTER_TIMEOUT_US: u64 = 700_000;
 pub(super) struct Task {
     future: Pin<Box<dyn Future<Output = Finished>>>,
     port: Arc<Port>,
-    /// A change that the controller has accepted, and that this broker's metadata lacks.
-    accepted: Option<TierRequest>,
+    /// The index of the metadata with which the controller has accepted its change, and that this broker lacks.
+    accepted: Option<i64>,
 }
 
 impl Process {
@@ -32,7 +31,7 @@ impl Process {
     where
         F: Future<Output = Finished> + 'static,
     {
-        let port = Arc::new(Port::new(env.random.fork()));
+        let port = Arc::new(Port::new(env.random.fork(), self.image.clone()));
         self.poll(env, Task { future: Box::pin(make(port.clone())), port, accepted: None });
     }
 
@@ -44,8 +43,13 @@ impl Process {
     }
 
     fn poll(&mut self, env: &mut Env, mut task: Task) {
-        task.port.exchange().now_ms = self.wall_ms(env);
-        if let Poll::Ready(finished) = task.future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        let mut exchange = task.port.exchange();
+        (exchange.now_ms, exchange.steady_ms) = (self.wall_ms(env), self.steady_ms(env));
+        (exchange.image, exchange.verdict) = (self.image.clone(), std::mem::take(&mut self.checks.verdict));
+        drop(exchange);
+        let polled = task.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        self.checks.verdict = std::mem::take(&mut task.port.exchange().verdict);
+        if let Poll::Ready(finished) = polled {
             return self.finish(env, finished);
         }
         let call = task.port.exchange().call.take().expect("a future only waits for its call");
@@ -56,6 +60,9 @@ impl Process {
                 number
             }
             Call::Alter(request) => self.alter_tier(env, request),
+            Call::AlterOwner(next) => {
+                self.send_alter_tiers(env, bucket_owner_request(self.id, self.epoch, next.as_ref()))
+            }
             Call::Pause => {
                 let (number, is_long) = (env.correlation(), !env.is_healed && env.random.one_in(20));
                 let after_us = env.random.below(if is_long { 1_000_000 } else { 5000 });
@@ -68,8 +75,11 @@ impl Process {
 
     pub(super) fn alter_tier(&mut self, env: &mut Env, change: TierRequest) -> Correlation {
         env.trace.tell(|| format!("broker {} asks for {change:?}", self.id));
-        let request = alter_tiers_request(self.id, self.epoch, std::slice::from_ref(&change), &[]);
-        let call = self.ask_controller(env, ControlRequest::Tiers(request), PendingControl::Tier(change));
+        self.send_alter_tiers(env, alter_tiers_request(self.id, self.epoch, &[change], &[]))
+    }
+
+    fn send_alter_tiers(&mut self, env: &mut Env, request: AlterTiersRequest) -> Correlation {
+        let call = self.ask_controller(env, ControlRequest::Tiers(request), PendingControl::Tiers);
         self.wait(env, ALTER_TIMEOUT_US, Timer::AlterLate(call));
         call
     }
@@ -78,7 +88,7 @@ impl Process {
         &mut self,
         env: &mut Env,
         call: Correlation,
-        change: TierRequest,
+        index: i64,
         response: &AlterTiersResponse,
     ) {
         let own = response.results.first().map(|result| result.error_code);
@@ -88,7 +98,7 @@ impl Process {
             let code = ErrorCode::from_code(code).expect("the controller's codes are known");
             self.resume(env, call, Reply::Altered(Err(code)));
         } else if let Some(task) = self.tasks.get_mut(&call) {
-            task.accepted = Some(change);
+            task.accepted = Some(index);
             self.resume_applied(env);
         }
     }
@@ -100,27 +110,12 @@ impl Process {
 
     /// Continues the futures whose changes this broker has applied.
     pub(super) fn resume_applied(&mut self, env: &mut Env) {
-        let is_applied = |request: &TierRequest| {
-            let topic = self.image.topic_by_id(&request.topic_id);
-            topic
-                .and_then(|topic| topic.tier(request.partition))
-                .is_some_and(|tier| has(&tier, &request.change))
-        };
-        let applied = self.tasks.iter().filter(|(_, task)| task.accepted.as_ref().is_some_and(is_applied));
+        let applied = self
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.accepted.is_some_and(|index| index <= self.image.index()));
         for call in applied.map(|(call, _)| *call).collect::<Vec<_>>() {
             self.resume(env, call, Reply::Altered(Ok(())));
-        }
-    }
-}
-
-fn has(tier: &PartitionTier, change: &TierChange) -> bool {
-    match change {
-        TierChange::RaiseStart(start) => tier.log_start >= *start,
-        TierChange::Commit { uploaded, .. } => {
-            tier.uploaded.is_some_and(|it| it.revision >= uploaded.revision)
-        }
-        TierChange::Swept { revision } => {
-            tier.uploaded.is_some_and(|it| it.revision > *revision || !it.has_garbage)
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_cluster::image::PartitionTier;
 use ottla_cluster::tiering::TierSettings;
+use ottla_drivers::tiering::ownership::Ownership;
 use ottla_drivers::tiering::{Job, Round, Upkeep, UpkeepError, manifest_stamp};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::Offset;
@@ -59,6 +60,7 @@ pub(super) enum Recipient {
 
 /// What a future has done.
 pub(super) enum Finished {
+    Check(Box<Ownership>),
     Round(Arc<Job>, Box<Upkeep>, Result<Round, UpkeepError>),
     Read {
         recipient: Recipient,
@@ -103,11 +105,12 @@ impl Process {
 
     pub(super) fn begin_rounds(&mut self, env: &mut Env) {
         let (now_ms, mut due) = (self.wall_ms(env), Vec::new());
+        let permit = self.checks.verdict.permit(self.steady_ms(env));
         for rounds in self.rounds.values_mut().filter(|rounds| rounds.next_us <= env.now_us) {
             let Some(upkeep) = &rounds.upkeep else { continue };
             rounds.next_us = env.now_us + INTERVAL_US;
             // A log that fails reports that itself.
-            if upkeep.look(&rounds.job, now_ms).is_ok_and(|look| look.is_due) {
+            if upkeep.look(&rounds.job, permit, now_ms).is_ok_and(|look| look.is_due) {
                 due.extend(rounds.upkeep.take().map(|upkeep| (rounds.job.clone(), upkeep)));
             }
         }
@@ -144,6 +147,7 @@ impl Process {
 
     pub(super) fn finish(&mut self, env: &mut Env, finished: Finished) {
         match finished {
+            Finished::Check(ownership) => self.end_owner_check(env, ownership),
             Finished::Round(job, upkeep, round) => {
                 env.trace
                     .tell(|| format!("broker {} ends a round of {}: {round:?}", self.id, job.path.index));

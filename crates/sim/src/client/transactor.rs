@@ -238,7 +238,8 @@ impl Transactor {
     fn recover(&mut self, env: &mut Env, history: &mut History, code: ErrorCode) {
         let is_final = matches!(
             code,
-            ErrorCode::ProducerFenced
+            ErrorCode::UnknownProducerId
+                | ErrorCode::ProducerFenced
                 | ErrorCode::InvalidProducerEpoch
                 | ErrorCode::InvalidProducerIdMapping
                 | ErrorCode::InvalidTxnState

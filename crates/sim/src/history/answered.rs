@@ -23,7 +23,7 @@ impl History {
             // Whether a broker is fenced may have changed since.
             ControlAnswer::Heartbeat(_)
             | ControlAnswer::Copies(_)
-            | ControlAnswer::Tiers(_)
+            | ControlAnswer::Tiers(..)
             | ControlAnswer::Done => true,
         };
         if !is_committed {

@@ -7,7 +7,7 @@ use ottla_cluster::image::PartitionTier;
 use ottla_partition::Partition;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::HEADER_BYTES;
-use ottla_tier::{Stamp, Store, at_once};
+use ottla_tier::{Stamp, Store, at_once, claim_of};
 
 use super::History;
 use crate::broker::{TierConfig, path_of};
@@ -36,13 +36,17 @@ impl History {
         self.tiered().into_iter().map(of).collect()
     }
 
-    /// Files that no manifest can ever name again. A sweep cannot know of those that arrived after their revision was committed.
+    /// Files that no manifest can ever name again. A sweep cannot know of those that arrived after their revision was committed, and
+    /// leaves those from before a claim.
     fn garbage(&self, env: &Env, tp: Tp) -> Vec<String> {
         let Some(tier) = self.tier(tp) else { return Vec::new() };
         let (path, revision) = (path_of(tp, &tier), tier.uploaded.map(|uploaded| uploaded.revision));
         let names = at_once(env.bucket.shared.files(&path.directory())).expect("it is in memory");
-        let is_passed =
-            |name: &String| Stamp::of_file(name).is_some_and(|stamp| Some(stamp.revision) <= revision);
+        let is_passed = |name: &String| {
+            Stamp::of_file(name).is_some_and(|stamp| {
+                Some(stamp.revision) <= revision && Some(claim_of(stamp.revision)) == revision.map(claim_of)
+            })
+        };
         let is_needed =
             |name: &String| self.tiers.needed.get(&tp).is_some_and(|needed| needed.contains(name));
         let passed = names.into_iter().filter(is_passed).map(|name| path.file(&name));

@@ -1,8 +1,8 @@
 //! Invariant: no file that the committed manifest needs is deleted, and no file of a partition ever changes. Nor is a revision more
-//! than one ahead of the committed one: a restore takes the highest.
+//! than one ahead of the committed one, except after a claim: a restore takes the highest.
 
 use bytes::Bytes;
-use ottla_tier::{MemoryStore, Stamp};
+use ottla_tier::{MemoryStore, Stamp, first_revision};
 
 use super::History;
 use crate::broker::path_of;
@@ -37,7 +37,7 @@ impl History {
         let committed = of.and_then(|(_, tier)| tier.uploaded).map_or(0, |uploaded| uploaded.revision);
         if stamp.revision <= committed {
             self.tiers.late.insert(name.to_owned());
-        } else if stamp.revision > committed + 1 {
+        } else if stamp.revision > (committed + 1).max(first_revision(self.image.bucket_owner().claims)) {
             self.violate(env, format!("kept: {name} is written while revision {committed} is committed"));
         }
     }

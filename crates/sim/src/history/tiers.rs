@@ -24,6 +24,11 @@ pub(super) struct Tiers {
 }
 
 impl History {
+    /// The full names of the files that the committed manifests need.
+    pub(crate) fn needed_files(&self) -> impl Iterator<Item = &String> {
+        self.tiers.needed.values().flatten()
+    }
+
     pub(super) fn tier(&self, tp: Tp) -> Option<PartitionTier> {
         self.image.topic_by_id(&tp.0)?.tier(tp.1)
     }

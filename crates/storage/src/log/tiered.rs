@@ -134,17 +134,18 @@ impl Log {
         self.segments.begun_ms().is_some_and(is_old) && first_ms().is_some_and(|first_ms| first_ms > now_ms)
     }
 
-    /// How many segments [`Log::apply_local_retention`] would remove, apart from those below the start.
+    /// Where the last segment ends that [`Log::apply_local_retention`] would remove, apart from those below the start.
     ///
     /// # Errors
     /// `Io`.
-    pub fn local_excess(
+    pub fn local_excess_end(
         &self,
         now_ms: i64,
         high_watermark: Offset,
         uploaded: Offset,
-    ) -> Result<usize, LogError> {
-        Ok(self.due_count(now_ms, high_watermark)?.min(self.segments.removable(uploaded).count()))
+    ) -> Result<Option<Offset>, LogError> {
+        let count = self.due_count(now_ms, high_watermark)?.min(self.segments.removable(uploaded).count());
+        Ok(count.checked_sub(1).map(|last| self.segments.extent(last).end))
     }
 
     /// [`Log::apply_retention`] by `local.retention.ms` and `local.retention.bytes`, which remove nothing at or above `uploaded`. If

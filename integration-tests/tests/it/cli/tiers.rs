@@ -1,9 +1,9 @@
-//! What an operator sees of tiered storage: `topic describe`, the console's page, and `doctor`.
+//! What an operator sees of tiered storage: `topic describe`, the console's page, `doctor`, `health` and `tier`.
 
 use ottla_client_sdk::{Client, TopicPartition};
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{TIMEOUT, rows, run, said, said_with, text};
-use ottla_integration_tests::{BrokerOptions, http, wait_until, work_directory};
+use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until, work_directory};
 use serde_json::{Value, json};
 
 #[test]
@@ -60,4 +60,74 @@ fn both_tiers_are_shown_and_a_bucket_that_is_gone_is_named() {
         Some(run(&broker, &["doctor", "--timeout", "20s"])).filter(|output| output.status.code() == Some(1))
     });
     assert!(text(&output.stdout).contains(&format!("broker 1 cannot use {place}")), "{output:?}");
+}
+
+#[test]
+fn restored_disks_keep_their_records_and_claim_the_bucket_beside_the_other_history() {
+    let work = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let (place, port) = (format!("file://{}/bucket", work.path().display()), free_port());
+    let start = |data: &str| {
+        let options = BrokerOptions::default().directory(&work.path().join(data)).port(port);
+        let options =
+            options.set("remote.log.storage.system.enable", true).set("ottla.remote.storage", &place);
+        options
+            .set("remote.log.manager.task.interval.ms", 50)
+            .set("log.retention.check.interval.ms", 50)
+            .start()
+    };
+    let local_start = |broker: &Broker| rows(broker, &["topic", "describe", "t"])[0]["local_start"].clone();
+    let until_uploaded = |broker: &Broker, end: i64| {
+        wait_until(TIMEOUT, "the upload", || (local_start(broker) == end).then_some(()))
+    };
+    let code = |broker: &Broker, words: &[&str]| run(broker, words).status.code().expect("an exit code");
+    let mut original = start("data");
+    said(
+        &original,
+        &[
+            "topic",
+            "create",
+            "t",
+            "-c",
+            "remote.storage.enable=true",
+            "-c",
+            "local.retention.ms=1",
+            "-c",
+            "file.delete.delay.ms=0",
+        ],
+    );
+    said_with(&original, &["produce", "t"], b"shared\n");
+    until_uploaded(&original, 1);
+    original.stop();
+    let copied =
+        std::process::Command::new("cp").args(["-r", "data", "snapshot"]).current_dir(work.path()).status();
+    assert!(copied.expect("cp is there").success());
+    original.start();
+    said_with(&original, &["produce", "t"], b"other\nother\n");
+    until_uploaded(&original, 3);
+    original.stop();
+
+    let restored = start("snapshot");
+    said_with(&restored, &["produce", "t"], b"own\n");
+    wait_until(TIMEOUT, "health to fail", || (code(&restored, &["health"]) == 1).then_some(()));
+    assert!(text(&run(&restored, &["cluster", "health"]).stderr).contains("ottla tier claim"));
+    let refused = [
+        &["tier", "verify"][..],
+        &["tier", "claim"],
+        &["tier", "verify", "-t", "u"],
+        &["tier", "repair", "--yes"],
+    ];
+    assert_eq!(refused.map(|words| code(&restored, words)), [1, 2, 3, 5]);
+    assert_eq!(local_start(&restored), 1);
+
+    assert!(said(&restored, &["tier", "claim", "--yes"]).contains("--before-claim 1"));
+    until_uploaded(&restored, 2);
+    assert_eq!(said(&restored, &["consume", "t"]), "shared\nown\n");
+    assert_eq!([code(&restored, &["tier", "verify"]), code(&restored, &["health"])], [0, 0]);
+    let target = Broker::start_default();
+    said(&target, &["restore", &place]);
+    said(&target, &["restore", &place, "--before-claim", "1", "--rename", "t=u"]);
+    assert_eq!(
+        ["t", "u"].map(|topic| said(&target, &["consume", topic])),
+        ["shared\nown\n", "shared\nother\nother\n"]
+    );
 }

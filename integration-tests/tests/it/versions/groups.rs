@@ -15,6 +15,7 @@ use ottla_protocol::generated::join_group::{JoinGroupRequest, JoinGroupRequestPr
 use ottla_protocol::generated::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
+use ottla_protocol::generated::manage_tiers::{ManageTiersRequest, ManageTiersResponse};
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
@@ -264,6 +265,12 @@ fn shown(fixture: &mut Fixture) {
         |_| CallRegistryRequest { method: "GET".into(), path: "/subjects".into(), ..Default::default() },
         |version, reply: CallRegistryResponse| {
             assert_eq!((reply.error_code, reply.status), (0, 501), "{version}")
+        },
+    );
+    fixture.each(
+        |_| ManageTiersRequest::default(),
+        |version, reply: ManageTiersResponse| {
+            assert!(reply.error_message.expect("no bucket").contains("tiered storage is off"), "{version}")
         },
     );
     fixture.each(

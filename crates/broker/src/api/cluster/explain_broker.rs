@@ -1,14 +1,16 @@
-//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, closed topics, and its bucket.
+//! ExplainBroker, an API of Ottla's own: returns the errors and writers that this broker remembers, its budgets, closed topics, its bucket,
+//! and what is wrong with its storage.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::explain_broker::{
     ClosedTopic, ExplainBrokerRequest, ExplainBrokerResponse, ExplainedBudget, ExplainedError,
-    ExplainedWriter, WantedErrors,
+    ExplainedProblem, ExplainedWriter, WantedErrors,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{Str, Writer};
@@ -64,16 +66,49 @@ fn with_bucket_problem(
     mut response: ExplainBrokerResponse,
 ) -> HandlerResponse<ExplainBrokerResponse> {
     let Some(remote) = partitions.remote.clone() else {
-        let needs_one =
-            partitions.topics.tiered.all().iter().any(|topic| topic.partitions().next().is_some());
-        response.remote_storage_problem = needs_one.then(|| Str::from_static(NO_BUCKET));
+        response.remote_storage_problem =
+            has_tiered_replicas(partitions).then(|| Str::from_static(NO_BUCKET));
         return HandlerResponse::Now(response);
     };
-    let partitions = partitions.clone();
+    if partitions.image().feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL {
+        let warning =
+            format!("clones and restored disks are not detected below {OTTLA_FEATURE} {BUCKET_OWNER_LEVEL}");
+        response.remote_storage_warning = Some(warning.into());
+    }
     HandlerResponse::Later(Box::pin(async move {
-        response.remote_storage_problem = remote.problem(&partitions).await.map(Str::from);
+        response.remote_storage_problem =
+            remote.problem().await.or_else(|| remote.unreadable.problem()).map(Str::from);
         response
     }))
+}
+
+fn has_tiered_replicas(partitions: &Partitions) -> bool {
+    partitions.topics.tiered.all().iter().any(|topic| topic.partitions().next().is_some())
+}
+
+/// What is known without a request to the bucket.
+fn problems(partitions: &Partitions) -> Vec<ExplainedProblem> {
+    let full = partitions
+        .logs
+        .full()
+        .map(|path| format!("the log directory {} is full, and refuses writes", path.display()));
+    let mut problems: Vec<_> = full.map(|text| ("disk-full", text)).collect();
+    if let Some(remote) = &partitions.remote {
+        let conflicting = partitions.metrics.tiering.backlog().conflicting;
+        let conflict = (conflicting > 0).then(|| {
+            format!("the uploads of {conflicting} partitions have met files of another copy of this cluster, and have stopped: see `ottla tier claim`")
+        });
+        problems.extend(remote.ownership_problem().or(conflict).map(|text| ("bucket", text)));
+        problems.extend(remote.unreadable.problem().map(|text| ("tiered-records", text)));
+    } else if has_tiered_replicas(partitions) {
+        problems.push(("bucket", NO_BUCKET.to_owned()));
+    }
+    let explained = |(kind, text): (_, String)| ExplainedProblem {
+        kind: Str::from_static(kind),
+        text: text.into(),
+        ..Default::default()
+    };
+    problems.into_iter().map(explained).collect()
 }
 
 fn handle(
@@ -104,6 +139,9 @@ fn handle(
     }
     if request.include_budgets {
         response.budgets = state.metrics.budgets.list().into_iter().map(explained_budget).collect();
+    }
+    if request.include_problems {
+        response.problems = problems(&state.partitions);
     }
     if request.include_closed_topics {
         let closed = image.topics().filter(|topic| topic.is_closed() && view.sees_topic(&topic.name));
@@ -220,7 +258,9 @@ impl Guarded for ExplainBrokerRequest {
     type Response = ExplainBrokerResponse;
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<ExplainBrokerResponse> {
-        let kind = if (self.include_budgets || self.check_remote_storage) && !access.may_cluster() {
+        let kind = if (self.include_budgets || self.include_problems || self.check_remote_storage)
+            && !access.may_cluster()
+        {
             ResourceType::Cluster
         } else if !self.written_topics.iter().all(|topic| access.may(ResourceType::Topic, topic)) {
             ResourceType::Topic

@@ -7,4 +7,5 @@ pub(crate) mod client_quotas;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod explain_broker;
+pub(crate) mod manage_tiers;
 pub(crate) mod reach_broker;

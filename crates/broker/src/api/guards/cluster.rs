@@ -32,6 +32,7 @@ use ottla_protocol::generated::list_config_resources::{
 };
 use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use ottla_protocol::generated::manage_faults::{ManageFaultsRequest, ManageFaultsResponse};
+use ottla_protocol::generated::manage_tiers::{ManageTiersRequest, ManageTiersResponse};
 use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::generated::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
@@ -70,6 +71,7 @@ whole! {
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse { error_message },
     ListConfigResourcesRequest => ListConfigResourcesResponse {},
     ManageFaultsRequest => ManageFaultsResponse { error_message },
+    ManageTiersRequest => ManageTiersResponse { error_message },
 }
 
 /// Requests to the controller, which are refused with their error response. `with changes` logs what they change.

@@ -40,7 +40,8 @@ pub(super) async fn run(partitions: &Partitions, remote: &Remote) {
         changed.retain(|tier| known.contains_key(tier));
         let image = partitions.image();
         // Without uploads it stays among the changed: the first one may be under way, with the old description.
-        let due = changed.iter().filter(|(id, _)| remote.is_caretaker(&image) && has_uploads(&image, *id));
+        let writes = remote.is_caretaker(&image) && remote.store.permit().may_write;
+        let due = changed.iter().filter(|(id, _)| writes && has_uploads(&image, *id));
         for tier in due.copied().collect::<Vec<_>>() {
             let description = &known[&tier];
             let written = description.write(&remote.store, &remote.topic_path(tier.0, tier.1)).await;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_cluster::limits::TIER_CHANGES_PER_REQUEST_MAX;
 use ottla_cluster::tiering::TierRequest;
-use ottla_drivers::tiering::{Host, Job};
+use ottla_drivers::tiering::{Host, Job, Permit};
 use ottla_process::random;
 use ottla_protocol::generated::ErrorCode;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
@@ -30,6 +30,7 @@ type Change = (TierRequest, oneshot::Sender<ErrorCode>);
 pub(super) struct BrokerHost {
     pub partitions: Arc<Partitions>,
     pub remote: Arc<Remote>,
+    pub controller: ControllerClient,
     /// Goes on when its round is aborted, and has to end before the logs are closed.
     pub disk_work: TaskTracker,
     threads: Arc<Semaphore>,
@@ -49,6 +50,7 @@ impl BrokerHost {
         let host = Self {
             partitions,
             remote,
+            controller: controller.clone(),
             disk_work: TaskTracker::new(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             copied: Mutex::new(TokenBucket::new(Instant::now())),
@@ -63,6 +65,10 @@ impl Host for BrokerHost {
 
     fn store(&self) -> &CountedStore {
         &self.remote.store
+    }
+
+    fn permit(&self) -> Permit {
+        self.remote.store.permit()
     }
 
     fn now_ms(&self) -> i64 {

@@ -4,16 +4,21 @@
 //! 1. [`rounds`] finds that a leader has closed it, and runs `Upkeep::round`, which writes objects and a manifest.
 //! 2. [`host`] has the controller commit the manifest.
 //! 3. The reconciler passes that on to each replica (`Partition::set_tier`), and asks for another look.
-//! 4. A replica that would delete the segment first reads the manifest, in a round of its own.
+//! 4. A replica that would delete the segment first sees the manifest and the objects, in a round of its own.
+//!
+//! All of that needs the permit that [`ownership`] renews.
 
 mod backoff;
 mod descriptions;
 mod host;
+pub(crate) mod operations;
+mod ownership;
 mod probe;
 pub(crate) mod reads;
 mod retired;
 mod rounds;
 pub(crate) mod store;
+mod unreadable;
 
 use std::sync::Arc;
 
@@ -21,7 +26,8 @@ use ottla_cluster::config::TopicConfig;
 use ottla_cluster::features::REMOTE_STORAGE_FEATURE;
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::tiering::TierSettings;
-use ottla_partition::PartitionKey;
+use ottla_drivers::tiering::Job;
+use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_tier::{PartitionPath, TopicDescription, TopicPath};
 use tokio::sync::Notify;
@@ -33,11 +39,17 @@ use crate::membership::controller_client::ControllerClient;
 use crate::metrics::Metrics;
 use crate::partitions::Partitions;
 use host::BrokerHost;
+use operations::Operations;
+use ownership::OwnerChecks;
 use probe::LastProbe;
 use store::CountedStore;
+use unreadable::Unreadable;
 
 /// What it means for a broker to have replicas of tiered topics, but no bucket.
 pub(crate) const NO_BUCKET: &str = "this broker has replicas of a tiered topic, but no bucket: it deletes none of their records from its disk, uploads none, and cannot serve those in the bucket; set remote.log.storage.system.enable and ottla.remote.storage";
+
+/// Topic and partition.
+type Key = (Uuid, i32);
 
 /// What the metadata says of a tiered topic as a whole.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +68,11 @@ impl TieredTopic {
             description: Arc::new(descriptions::describe(image, topic)),
         })
     }
+
+    fn job(&self, remote: &Remote, partition: Arc<Partition>) -> Job {
+        let path = remote.path(partition.key(), self.generation);
+        Job { partition, path, settings: self.settings, description: self.description.clone() }
+    }
 }
 
 /// Starts the tasks, if there is a bucket. They end when `stop` is cancelled, whatever the bucket does.
@@ -69,13 +86,15 @@ pub(crate) fn start(
     }
     let Some(remote) = partitions.remote.clone() else { return Vec::new() };
     let (host, changes) = BrokerHost::new(partitions.clone(), remote.clone(), controller.clone());
-    let rounds = tokio::spawn(rounds::run(host, stop.clone()));
+    let rounds = tokio::spawn(rounds::run(host.clone(), stop.clone()));
+    let checks = OwnerChecks::new(host.clone());
     let (partitions, controller, stop) = (partitions.clone(), controller.clone(), stop.clone());
     let others = tokio::spawn(async move {
         let (described, emptied) =
             (descriptions::run(&partitions, &remote), retired::run(&partitions, &remote, &controller));
         stop.run_until_cancelled(async {
-            tokio::join!(remote.announce(&partitions), changes, described, emptied)
+            let (operations, rereads) = (remote.operations.run(&host, &checks), remote.unreadable.run(&host));
+            tokio::join!(checks.run(), changes, described, emptied, operations, rereads)
         })
         .await;
     });
@@ -90,6 +109,8 @@ pub(crate) struct Remote {
     cluster_id: String,
     me: BrokerId,
     last_probe: LastProbe,
+    pub operations: Operations,
+    pub unreadable: Unreadable,
 }
 
 impl Remote {
@@ -101,6 +122,8 @@ impl Remote {
             cluster_id: cluster_id.to_owned(),
             me: BrokerId(config.node_id),
             last_probe: LastProbe::default(),
+            operations: Operations::default(),
+            unreadable: Unreadable::default(),
         }))
     }
 

@@ -35,6 +35,11 @@ pub(super) async fn run(partitions: &Partitions, remote: &Remote, controller: &C
         retired = ours.map(|tier| (tier, retired.get(&tier).copied().unwrap_or(first))).collect();
         drop(image);
         for (tier, passes) in retired.iter_mut().filter(|(_, passes)| passes.next <= Instant::now()) {
+            // An empty mount point would pass for an emptied directory.
+            if !remote.store.permit().may_delete {
+                passes.next = Instant::now() + interval;
+                continue;
+            }
             *passes = match pass(remote, controller, *tier, passes.has_emptied).await {
                 Ok(()) => {
                     let pause = interval.saturating_mul(PAUSE_INTERVALS).min(PAUSE_MAX);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 
 use ottla_cluster::replica::Following;
-use ottla_drivers::tiering::{Job, Look, Round, Upkeep, UpkeepError};
+use ottla_drivers::tiering::{Job, Look, Permit, Round, Upkeep, UpkeepError};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
@@ -17,9 +17,9 @@ use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::TieredTopic;
 use super::backoff::Backoff;
 use super::host::BrokerHost;
+use super::{Key, TieredTopic};
 use crate::clock::now_ms;
 use crate::metrics::tiering::Backlog;
 use crate::partitions::maintenance;
@@ -27,8 +27,6 @@ use crate::partitions::maintenance;
 /// Lines about single replicas, within a pause of the [`LogGate`]. A bucket that is down fails all of them.
 const LINES_MAX: u32 = 10;
 
-/// Topic and partition.
-type Key = (Uuid, i32);
 type Ended = Result<(Id, (Upkeep, Result<Round, UpkeepError>)), JoinError>;
 
 /// A round does all that one of an earlier lane does.
@@ -76,6 +74,8 @@ struct Fault {
     lane: Lane,
     backoff: Backoff,
     is_logged: bool,
+    /// Whether the last failure was caused by the files of another copy of the cluster.
+    is_conflict: bool,
 }
 
 /// What is known of one replica. An idle one has none.
@@ -123,9 +123,9 @@ impl Slot {
     }
 
     /// What is to do, and what besides uploads.
-    fn look(&self, job: &Job) -> Result<(Look, Look), PartitionError> {
-        let all = self.upkeep.look(job, now_ms())?;
-        let rest = if all.uploads { self.upkeep.look(&without_uploads(job), now_ms())? } else { all };
+    fn look(&self, job: &Job, permit: Permit) -> Result<(Look, Look), PartitionError> {
+        let all = self.upkeep.look(job, permit, now_ms())?;
+        let rest = if all.uploads { self.upkeep.look(&without_uploads(job), permit, now_ms())? } else { all };
         Ok((all, rest))
     }
 }
@@ -145,6 +145,7 @@ struct Scheduler {
 pub(super) async fn run(host: Arc<BrokerHost>, stop: CancellationToken) {
     let (outbox, interval) = (&host.partitions.observer.outbox, host.partitions.config.tiering.task_interval);
     let (mut scheduler, mut next_pass) = (Scheduler::new(host.clone()), Instant::now());
+    let mut verdicts = host.remote.store.verdict.subscribe();
     loop {
         let wake = scheduler.retries.first().map_or(next_pass, |(retry, _)| next_pass.min(*retry));
         // All branches are cancel-safe.
@@ -153,6 +154,10 @@ pub(super) async fn run(host: Arc<BrokerHost>, stop: CancellationToken) {
             () = stop.cancelled() => break,
             Some(ended) = scheduler.rounds.join_next_with_id() => Some(ended),
             () = outbox.tiering_wanted() => None,
+            Ok(()) = verdicts.changed() => {
+                next_pass = Instant::now();
+                None
+            }
             () = sleep_until(wake) => None,
         };
         let is_pass = next_pass <= Instant::now();
@@ -226,10 +231,8 @@ impl Scheduler {
         if tier.uploaded.is_none() && partitions.logs.directory_of(partition.key()).is_none() {
             return None;
         }
-        let (path, following) =
-            (self.host.remote.path(partition.key(), tier.generation), partition.following());
-        let job = Job { partition, path, settings: topic.settings, description: topic.description.clone() };
-        Some((job, Terms { topic, following }))
+        let following = partition.following();
+        Some((topic.job(&self.host.remote, partition), Terms { topic, following }))
     }
 
     /// Takes a replica's slot out, or makes one. A round whose terms have changed is aborted.
@@ -267,7 +270,7 @@ impl Scheduler {
     /// Brings a replica's metrics up to date, and has it wait for the rounds that are due, if it `may_wait`.
     fn look(&mut self, key: Key, may_wait: bool) {
         let Some((job, mut slot)) = self.take_slot(key) else { return };
-        let looked = slot.look(&job);
+        let looked = slot.look(&job, self.host.remote.store.permit());
         let (all, rest) = looked.as_ref().copied().unwrap_or_default();
         if let Err(error) = looked {
             // A replica that is offline has reported that itself.
@@ -292,6 +295,7 @@ impl Scheduler {
             segments: all.lag_segments,
             held: all.is_held_by_transaction.into(),
             failing: slot.fault.is_some_and(|fault| fault.is_logged).into(),
+            conflicting: slot.fault.is_some_and(|fault| fault.is_conflict).into(),
         };
         let before = std::mem::replace(&mut slot.backlog, backlog);
         self.host.partitions.metrics.tiering.replace_backlog(before, backlog);
@@ -383,7 +387,16 @@ impl Scheduler {
         }
         self.retries.insert((backoff.until, key));
         let lane = before.map_or(lane, |fault| fault.lane.max(lane));
-        slot.fault = Some(Fault { lane, backoff, is_logged: was_logged || !error.is_some_and(is_overtaken) });
+        if let Some(UpkeepError::Bucket(error)) = error {
+            self.host.remote.unreadable.note_failure(partition.key(), error);
+        }
+        let is_conflict = matches!(error, Some(UpkeepError::OtherHistory | UpkeepError::Conflict(..)));
+        slot.fault = Some(Fault {
+            lane,
+            backoff,
+            is_conflict,
+            is_logged: was_logged || !error.is_some_and(is_overtaken),
+        });
     }
 }
 
@@ -400,11 +413,14 @@ fn without_uploads(job: &Job) -> Job {
 }
 
 /// Whether an error only says that the leadership or the topic has changed.
-fn is_overtaken(error: &UpkeepError) -> bool {
+pub(super) fn is_overtaken(error: &UpkeepError) -> bool {
     let code = match error {
         UpkeepError::Partition(error) => error.code(),
         UpkeepError::Controller(code) => *code,
-        UpkeepError::Bucket(_) | UpkeepError::Damaged(_) => return false,
+        UpkeepError::Bucket(_)
+        | UpkeepError::Damaged(_)
+        | UpkeepError::OtherHistory
+        | UpkeepError::Conflict(..) => return false,
     };
     matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownTopicId)
 }

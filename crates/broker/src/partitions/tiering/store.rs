@@ -1,11 +1,14 @@
-//! The bucket as a broker uses it: every request is counted.
+//! The bucket as a broker uses it: every request is counted, and changes need a permit.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_bucket::Place;
-use ottla_tier::{Store, StoreError};
+use ottla_drivers::tiering::{Permit, Verdict};
+use ottla_tier::{OwnerMark, Store, StoreError};
+use tokio::sync::watch;
 
 use crate::metrics::Metrics;
 use crate::metrics::tiering::Operation;
@@ -13,6 +16,9 @@ use crate::metrics::tiering::Operation;
 pub(crate) struct CountedStore {
     place: Place,
     metrics: Arc<Metrics>,
+    /// Its receivers are woken when the permit changes.
+    pub(super) verdict: watch::Sender<Verdict>,
+    began: Instant,
     #[cfg(test)]
     pub faults: crate::tests::tiering_support::BucketFaults,
 }
@@ -22,6 +28,8 @@ impl CountedStore {
         Self {
             place,
             metrics,
+            verdict: watch::Sender::default(),
+            began: Instant::now(),
             #[cfg(test)]
             faults: crate::tests::tiering_support::BucketFaults::default(),
         }
@@ -29,6 +37,15 @@ impl CountedStore {
 
     pub(crate) fn place(&self) -> &Place {
         &self.place
+    }
+
+    pub(crate) fn permit(&self) -> Permit {
+        self.verdict.borrow().permit(self.steady_ms())
+    }
+
+    /// The clock by which verdicts expire.
+    pub(super) fn steady_ms(&self) -> i64 {
+        self.began.elapsed().as_millis().try_into().unwrap_or(i64::MAX)
     }
 
     /// See [`Place::probe`].
@@ -66,7 +83,12 @@ impl CountedStore {
 
 impl Store for CountedStore {
     async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
-        self.count_read(Store::read(&self.place, name, bytes_max)).await
+        let request = Store::read(&self.place, name, bytes_max);
+        if OwnerMark::is_named(name) {
+            self.count(Operation::Mark, request).await
+        } else {
+            self.count_read(request).await
+        }
     }
 
     async fn read_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
@@ -74,6 +96,10 @@ impl Store for CountedStore {
     }
 
     async fn write(&self, name: &str, contents: Bytes) -> Result<(), StoreError> {
+        self.permit().check_write(name)?;
+        if OwnerMark::is_named(name) {
+            return self.count(Operation::Mark, Store::write(&self.place, name, contents)).await;
+        }
         let size_bytes = contents.len() as u64;
         self.count(Operation::Write, Store::write(&self.place, name, contents)).await?;
         self.metrics.tiering.written_bytes.add(size_bytes);
@@ -89,6 +115,7 @@ impl Store for CountedStore {
     }
 
     async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.permit().check_delete()?;
         self.count(Operation::Delete, Store::delete(&self.place, names)).await
     }
 }

@@ -86,7 +86,7 @@ impl Node {
     }
 
     fn confirm(&self, end: i64) {
-        self.partition.confirm_uploaded(0, Offset(end), NOW);
+        self.partition.release_uploaded(0, Offset(end));
     }
 
     /// Commits and confirms an upload, and lets local retention work.
@@ -118,16 +118,18 @@ impl Node {
 #[test]
 fn segments_leave_the_disk_only_below_what_this_replica_has_confirmed() {
     let leader = leader(3);
-    assert_eq!((leader.maintained(), leader.view().wants_confirmation), (0, false), "nothing is uploaded");
+    assert_eq!((leader.maintained(), leader.view().wants_release), (0, None), "nothing is uploaded");
     leader.learn(tier(0, 10, 0));
-    assert_eq!((leader.maintained(), leader.view().wants_confirmation), (0, true));
-    assert!(!leader.partition.tier_view(NOW).unwrap().unwrap().wants_confirmation, "nothing is due yet");
-    leader.partition.confirm_uploaded(1, Offset(10), NOW);
+    assert_eq!((leader.maintained(), leader.view().wants_release), (0, Some(Offset(10))));
+    assert_eq!(leader.partition.tier_view(NOW).unwrap().unwrap().wants_release, None, "nothing is due yet");
+    leader.partition.confirm_uploaded(0, Offset(10));
+    assert_eq!(leader.maintained(), 0, "a manifest does not show that its objects exist");
+    leader.partition.release_uploaded(1, Offset(10));
     assert_eq!(leader.maintained(), 0, "that was another generation");
     leader.confirm(7);
     assert_eq!(leader.maintained(), 5);
     leader.confirm(15);
-    assert_eq!((leader.maintained(), leader.view().wants_confirmation), (10, false), "only 10 are committed");
+    assert_eq!((leader.maintained(), leader.view().wants_release), (10, None), "only 10 are committed");
     assert_eq!(leader.pending(), [(10, 15, true)]);
 
     leader.learn(tier(0, 15, 0));

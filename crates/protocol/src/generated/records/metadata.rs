@@ -2023,3 +2023,100 @@ impl crate::wire::Message for RetiredTierRecord {
         self.write(w, version);
     }
 }
+
+/// Ottla only: replaces all that is known of the owner mark in the bucket of tiered storage. It is committed before the mark is written.
+///
+/// metadata 1004, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct BucketOwnerRecord {
+    /// Rises by one with each of these records. (versions 0+)
+    pub counter: i64,
+    /// The highest counter that is known to have reached the bucket; 0 before the first. (versions 0+)
+    pub confirmed_counter: i64,
+    /// The broker that has renewed the mark last. (versions 0+)
+    pub broker_id: i32,
+    /// The number of the last `ottla tier claim`; 0 before the first. (versions 0+)
+    pub claims: i64,
+    /// Set by `recover-quorum`, which may have lost the last of these records: an unknown mark that is not renewed is taken over. (versions 0+)
+    pub may_adopt: bool,
+    /// Nothing is deleted in the bucket before this time, since the cluster may be a clone. (versions 0+)
+    pub deletions_from_ms: i64,
+    /// The last processes that have renewed the mark, the latest first. (versions 0+)
+    pub writers: Vec<MarkWriter>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl BucketOwnerRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.counter = r.i64();
+        out.confirmed_counter = r.i64();
+        out.broker_id = r.i32();
+        out.claims = r.i64();
+        out.may_adopt = r.bool();
+        out.deletions_from_ms = r.i64();
+        out.writers = r.array(17, |r| MarkWriter::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.set_flexible(true);
+        w.i64(self.counter);
+        w.i64(self.confirmed_counter);
+        w.i32(self.broker_id);
+        w.i64(self.claims);
+        w.bool(self.may_adopt);
+        w.i64(self.deletions_from_ms);
+        w.array(&self.writers, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for BucketOwnerRecord {
+    const NAME: &'static str = "BucketOwnerRecord";
+    const KEY: Option<i16> = Some(1004);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}
+
+/// Part of `BucketOwnerRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct MarkWriter {
+    /// Chosen at random by the process. (versions 0+)
+    pub token: i64,
+    /// The highest that it may have written. (versions 0+)
+    pub counter: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl MarkWriter {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.token = r.i64();
+        out.counter = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i64(self.token);
+        w.i64(self.counter);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}

@@ -22,11 +22,12 @@ pub use group::{
 };
 pub use metadata::{
     AbortTransactionRecord, AccessControlEntryRecord, BeginTransactionRecord, BrokerRegistrationChangeRecord,
-    ClearElrRecord, ClientQuotaRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord,
-    FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord, PartitionTierRecord,
-    ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveAccessControlEntryRecord,
-    RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord, TopicCopyRecord, TopicRecord,
-    TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
+    BucketOwnerRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord, EndTransactionRecord,
+    FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
+    PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
+    RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord,
+    TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
+    UserScramCredentialRecord,
 };
 pub use ottla::{MetadataSnapshotHeader, RaftLogEntry};
 pub use quorum::{

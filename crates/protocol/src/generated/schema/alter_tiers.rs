@@ -45,26 +45,21 @@ static EMPTIED_TIER: StructSchema = StructSchema {
 };
 
 pub(super) static ALTER_TIERS_REQUEST: Schema = Schema {
-    name: "AlterTiersRequest",
-    kind: Kind::Request,
-    key: Some(1019),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Commits uploads and raises the log start of tiered partitions. Sent by their leaders to the controller.",
-    fields: &[
-        FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
-        FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX)
-            .default("-1")
-            .about("Epoch of the broker's registration."),
-        FieldSchema::new("Changes", Type::Struct(&REQUESTED_TIER_CHANGE), 0, i16::MAX)
-            .array()
-            .about("Decided in order, each on its own."),
-        FieldSchema::new("Emptied", Type::Struct(&EMPTIED_TIER), 0, i16::MAX)
-            .array()
-            .about("Retired tiers of which nothing is left in the bucket."),
-    ],
-    recode: recode::<crate::generated::alter_tiers::AlterTiersRequest>,
-    decode: decode::<crate::generated::alter_tiers::AlterTiersRequest>,
+name: "AlterTiersRequest",
+kind: Kind::Request,
+key: Some(1019),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Commits uploads and raises the log start of tiered partitions, and renews the owner mark of their bucket. Sent by brokers to the controller.",
+fields: &[
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId"),
+FieldSchema::new("BrokerEpoch", Type::Int64, 0, i16::MAX).default("-1").about("Epoch of the broker's registration."),
+FieldSchema::new("Changes", Type::Struct(&REQUESTED_TIER_CHANGE), 0, i16::MAX).array().about("Decided in order, each on its own."),
+FieldSchema::new("Emptied", Type::Struct(&EMPTIED_TIER), 0, i16::MAX).array().about("Retired tiers of which nothing is left in the bucket."),
+FieldSchema::new("Owner", Type::Bytes, 0, i16::MAX).tag(0, 0, i16::MAX).about("Empty, or the next `BucketOwnerRecord` in version 0. The request fails unless its counter follows the committed one."),
+],
+recode: recode::<crate::generated::alter_tiers::AlterTiersRequest>,
+decode: decode::<crate::generated::alter_tiers::AlterTiersRequest>,
 };
 
 static TIER_CHANGE_RESULT: StructSchema = StructSchema {
@@ -78,7 +73,7 @@ pub(super) static ALTER_TIERS_RESPONSE: Schema = Schema {
     key: Some(1019),
     versions: Versions { min: 0, max: 0 },
     flexible_since: Some(0),
-    description: "Commits uploads and raises the log start of tiered partitions. Sent by their leaders to the controller.",
+    description: "Commits uploads and raises the log start of tiered partitions, and renews the owner mark of their bucket. Sent by brokers to the controller.",
     fields: &[
         FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
         FieldSchema::new("Results", Type::Struct(&TIER_CHANGE_RESULT), 0, i16::MAX)

@@ -49,6 +49,7 @@ FieldSchema::new("WrittenTopics", Type::Str, 0, i16::MAX).array().is("topicName"
 FieldSchema::new("IncludeBudgets", Type::Bool, 0, i16::MAX),
 FieldSchema::new("IncludeClosedTopics", Type::Bool, 0, i16::MAX),
 FieldSchema::new("CheckRemoteStorage", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster."),
+FieldSchema::new("IncludeProblems", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("Needs Describe on the cluster."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
@@ -122,6 +123,14 @@ static CLOSED_TOPIC: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_PROBLEM: StructSchema = StructSchema {
+    name: "ExplainedProblem",
+    fields: &[
+        FieldSchema::new("Kind", Type::Str, 0, i16::MAX).about("`disk-full`, `bucket` or `tiered-records`."),
+        FieldSchema::new("Text", Type::Str, 0, i16::MAX),
+    ],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -143,6 +152,8 @@ FieldSchema::new("Budgets", Type::Struct(&EXPLAINED_BUDGET), 0, i16::MAX).array(
 FieldSchema::new("ClosedTopics", Type::Struct(&CLOSED_TOPIC), 0, i16::MAX).array().about("Those that the caller may describe."),
 FieldSchema::new("RemoteStorage", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(0, 0, i16::MAX).default("null").about("The broker's `ottla.remote.storage`; null if it has none, or the caller may not describe the cluster."),
 FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(1, 0, i16::MAX).default("null").about("Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage."),
+FieldSchema::new("RemoteStorageWarning", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("What the bucket is not protected from; null without CheckRemoteStorage."),
+FieldSchema::new("Problems", Type::Struct(&EXPLAINED_PROBLEM), 0, i16::MAX).array().tag(3, 0, i16::MAX).about("What the broker knows to be wrong with its storage."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

@@ -70,6 +70,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod manage_faults;
+mod manage_tiers;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -246,6 +247,8 @@ pub static ALL: &[&Schema] = &[
     &list_transactions::LIST_TRANSACTIONS_RESPONSE,
     &manage_faults::MANAGE_FAULTS_REQUEST,
     &manage_faults::MANAGE_FAULTS_RESPONSE,
+    &manage_tiers::MANAGE_TIERS_REQUEST,
+    &manage_tiers::MANAGE_TIERS_RESPONSE,
     &metadata::METADATA_REQUEST,
     &metadata::METADATA_RESPONSE,
     &offset_commit::OFFSET_COMMIT_REQUEST,
@@ -319,6 +322,7 @@ pub static ALL: &[&Schema] = &[
     &records_metadata::TOPIC_TIER_RECORD,
     &records_metadata::PARTITION_TIER_RECORD,
     &records_metadata::RETIRED_TIER_RECORD,
+    &records_metadata::BUCKET_OWNER_RECORD,
     &records_ottla::RAFT_LOG_ENTRY,
     &records_ottla::METADATA_SNAPSHOT_HEADER,
     &records_quorum::QUORUM_STATE_DATA,

@@ -629,3 +629,31 @@ FieldSchema::new("Emptied", Type::Bool, 0, i16::MAX).about("Whether nothing is l
 recode: recode::<crate::generated::records::metadata::RetiredTierRecord>,
 decode: decode::<crate::generated::records::metadata::RetiredTierRecord>,
 };
+
+static MARK_WRITER: StructSchema = StructSchema {
+    name: "MarkWriter",
+    fields: &[
+        FieldSchema::new("Token", Type::Int64, 0, i16::MAX).about("Chosen at random by the process."),
+        FieldSchema::new("Counter", Type::Int64, 0, i16::MAX).about("The highest that it may have written."),
+    ],
+};
+
+pub(super) static BUCKET_OWNER_RECORD: Schema = Schema {
+name: "BucketOwnerRecord",
+kind: Kind::Metadata,
+key: Some(1004),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Ottla only: replaces all that is known of the owner mark in the bucket of tiered storage. It is committed before the mark is written.",
+fields: &[
+FieldSchema::new("Counter", Type::Int64, 0, i16::MAX).about("Rises by one with each of these records."),
+FieldSchema::new("ConfirmedCounter", Type::Int64, 0, i16::MAX).about("The highest counter that is known to have reached the bucket; 0 before the first."),
+FieldSchema::new("BrokerId", Type::Int32, 0, i16::MAX).is("brokerId").about("The broker that has renewed the mark last."),
+FieldSchema::new("Claims", Type::Int64, 0, i16::MAX).about("The number of the last `ottla tier claim`; 0 before the first."),
+FieldSchema::new("MayAdopt", Type::Bool, 0, i16::MAX).about("Set by `recover-quorum`, which may have lost the last of these records: an unknown mark that is not renewed is taken over."),
+FieldSchema::new("DeletionsFromMs", Type::Int64, 0, i16::MAX).about("Nothing is deleted in the bucket before this time, since the cluster may be a clone."),
+FieldSchema::new("Writers", Type::Struct(&MARK_WRITER), 0, i16::MAX).array().about("The last processes that have renewed the mark, the latest first."),
+],
+recode: recode::<crate::generated::records::metadata::BucketOwnerRecord>,
+decode: decode::<crate::generated::records::metadata::BucketOwnerRecord>,
+};

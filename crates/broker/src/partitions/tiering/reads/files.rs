@@ -19,7 +19,7 @@ const NO_BUCKET: &str =
     "this broker has no bucket: set remote.log.storage.system.enable=true and ottla.remote.storage";
 
 pub(super) struct Files {
-    remote: Option<Arc<Remote>>,
+    pub remote: Option<Arc<Remote>>,
     requests: Semaphore,
     manifests: Shelf<(TierId, Stamp), Arc<Manifest>>,
     pages: Shelf<(TierId, Part), Arc<[ObjectEntry]>>,

@@ -198,6 +198,9 @@ impl TieredReads {
 
     fn note_failure(&self, partition: &PartitionKey, error: &TierError) {
         self.metrics.tiered_reads.count_failure(error);
+        if let Some(remote) = &self.files.remote {
+            remote.unreadable.note_failure(partition, error);
+        }
         let mut warnings = self.warnings.lock().expect("no code panics while it holds the gate");
         if let Some(held_back) = warnings.open(Instant::now().into_std()) {
             let held_back = (held_back > 0).then_some(held_back);

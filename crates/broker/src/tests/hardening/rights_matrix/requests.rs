@@ -42,6 +42,7 @@ pub(super) async fn ask(matrix: &mut Matrix<'_>) {
         })
         .await;
     matrix.each(never, |_, _| manage_faults::ManageFaultsRequest::default()).await;
+    matrix.each(never, |_, _| manage_tiers::ManageTiersRequest::default()).await;
     records(matrix).await;
     share_records(matrix).await;
     transactions(matrix).await;
