@@ -297,7 +297,6 @@ mod tests {
             offline_brokers: Vec::new(),
             troubled: Vec::new(),
             nearly_full_budgets,
-            storage_problems,
         };
         assert!(health.is_healthy());
         let expected = [

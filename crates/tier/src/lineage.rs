@@ -43,6 +43,17 @@ impl Lineage {
         Self(ends.map(|end| first_revision(claim_of(end))..=end).collect())
     }
 
+    /// That of the newest history in a listing, or of the one that was the newest before a claim.
+    #[must_use]
+    pub fn newest(names: &[String], before_claim: Option<i64>) -> Self {
+        let revision = |name: &String| match name.strip_prefix("claim-") {
+            Some(numbers) => Some(first_revision(numbers.split_once('.')?.0.parse().ok()?)),
+            None => Some(Stamp::of_file(name)?.revision),
+        };
+        let counts = |revision: &i64| before_claim.is_none_or(|claim| claim_of(*revision) < claim);
+        Self::of(names.iter().filter_map(revision).filter(counts).max().unwrap_or(0), names)
+    }
+
     #[must_use]
     pub fn contains(&self, stamp: Stamp) -> bool {
         self.0.iter().any(|range| range.contains(&stamp.revision))

@@ -189,9 +189,11 @@ async fn switching_off_empties_the_bucket_and_switching_on_begins_anew() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_partitions_cause_no_request_and_a_changed_topic_one() {
-    let (bucket, broker) = started(&[]).await;
+    // At another address, the restarted broker would not look for garbage.
+    let address = ["advertised.listeners=PLAINTEXT://127.0.0.1:1"];
+    let (bucket, broker) = started(&address).await;
     uploaded(&broker, "t", 1).await;
-    until("it has looked for garbage", || async { broker.bucket_requests(&[Operation::List]) > 0 }).await;
+    until("it has looked for garbage", || async { broker.bucket_requests(&[Operation::List]) > 1 }).await;
     let requests = broker.bucket_requests(EVERYTHING);
     assert_eq!(broker.create("empty", 20, &TIERED).await, NONE);
     broker.create_tiered("small", &[]).await;
@@ -213,11 +215,11 @@ async fn idle_partitions_cause_no_request_and_a_changed_topic_one() {
     broker.configure("t", "retention.ms", "88888888").await;
     let files = broker.files.clone();
     broker.stop().await;
-    let broker = bucket.broker(&files, &[]).await;
+    let broker = bucket.broker(&files, &address).await;
     until("the change is made up for", || async { describes("88888888") }).await;
     uploaded(&broker, "other", 1).await;
-    until("it has looked for garbage", || async { broker.bucket_requests(&[Operation::List]) > 0 }).await;
-    assert_eq!(broker.bucket_requests(&[Operation::List]), 1, "only where it has uploaded");
+    until("it has looked for garbage", || async { broker.bucket_requests(&[Operation::List]) > 1 }).await;
+    assert_eq!(broker.bucket_requests(&[Operation::List]), 2, "only where it has uploaded");
     broker.stop().await;
 }
 

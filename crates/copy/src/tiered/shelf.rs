@@ -7,9 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::text::printable;
-use ottla_tier::{
-    Lineage, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath, claim_of,
-};
+use ottla_tier::{Lineage, Schemas, Stamp, Store, StoreError, TierError, TopicDescription, TopicPath};
 
 use super::PARALLEL_MAX;
 use crate::cluster::schemas::StoredSchemas;
@@ -163,11 +161,7 @@ impl<S: Store> Store for Within<S> {
 
     async fn files(&self, directory: &str) -> Result<Vec<String>, StoreError> {
         let mut names = self.store.files(self.name(directory)).await?;
-        let revisions = names.iter().filter_map(|name| Some(Stamp::of_file(name)?.revision));
-        let newest = revisions
-            .filter(|revision| self.before_claim.is_none_or(|claim| claim_of(*revision) < claim))
-            .max();
-        let lineage = Lineage::of(newest.unwrap_or(0), &names);
+        let lineage = Lineage::newest(&names, self.before_claim);
         names.retain(|name| Stamp::of_file(name).is_none_or(|stamp| lineage.contains(stamp)));
         Ok(names)
     }

@@ -3,10 +3,10 @@
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batches;
-use ottla_tier::{Manifest, TierError, claim_of, read_batches, unless_failed};
+use ottla_tier::{Committed, Manifest, TierError, claim_of, read_batches, unless_failed};
 
 use super::round::Running;
-use super::{Host, UpkeepError, due};
+use super::{Host, UpkeepError, due, manifest_stamp};
 
 const COMPARED_BYTES: usize = 4 << 20;
 
@@ -17,8 +17,8 @@ impl<H: Host> Running<'_, H> {
         let uploads = due::upload_end(view, settings, now_ms).is_some();
         let (start, local_start) = (due::upload_start(view), view.local_start);
         match view.tier.uploaded {
-            // Records that had expired before the topic was tiered look the same, so an idle partition does not ask.
-            None if uploads && local_start > start && self.upkeep.upload.is_none() => {
+            // No committed manifest guards a first upload. An idle partition does not ask.
+            None if uploads && self.upkeep.upload.is_none() => {
                 self.adopt_newest(epoch).await?;
             }
             Some(uploaded) if self.upkeep.has_unexplained_gap(view) => {
@@ -62,16 +62,20 @@ impl<H: Host> Running<'_, H> {
     /// Commits the bucket's newest manifest, if that is ahead of the metadata and discards no local record.
     pub(super) async fn adopt_newest(&mut self, epoch: LeaderEpoch) -> Result<bool, UpkeepError> {
         let (known, local_start) = (self.view.tier.uploaded, self.view.local_start);
+        let next_revision = self.next_revision();
         let is_ahead = |newest: &Manifest| match known {
             Some(known) => newest.stamp.revision > known.revision && newest.end() >= known.end,
             // Otherwise it has nothing that has left the disk, and may be a dead leader's attempt.
-            None => newest.log_start < local_start,
+            None => newest.log_start < local_start || newest.stamp.revision > next_revision,
         };
         let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
         let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
         if !self.keeps_local_records(epoch, &newest).await? {
-            let is_overruled = claim_of(newest.stamp.revision) < self.permit.claims;
-            return if is_overruled { Ok(false) } else { Err(UpkeepError::OtherHistory) };
+            if claim_of(newest.stamp.revision) >= self.permit.claims {
+                return Err(UpkeepError::OtherHistory);
+            }
+            self.repair_by_itself(epoch, None).await?;
+            return Ok(due::upload_start(&self.view) >= local_start);
         }
         self.upkeep.upload = None;
         // As it is. A deposed leader gets here, too, once its manifest is swept: if it wrote a successor with each attempt, its old
@@ -101,13 +105,54 @@ impl<H: Host> Running<'_, H> {
         if !fits || self.upkeep.differing == Some(newest.stamp) {
             return Ok(false);
         }
-        let mut from = due::upload_start(view).max(view.local_start);
-        while from < newest.end() {
-            let run = read_batches(self.host.store(), &self.job.path, newest, from, COMPARED_BYTES).await?;
-            let (uploaded, next) =
-                run.map_or((bytes::Bytes::new(), newest.end()), |run| (run.batches, run.next));
+        let is_equal = self.agrees_with(epoch, newest, newest.end()).await?;
+        self.upkeep.differing = (!is_equal).then_some(newest.stamp);
+        Ok(is_equal)
+    }
+
+    /// What this log has in the bucket; `None` if nothing. Snapshots of several volumes are not of one instant: if the metadata knows
+    /// uploads up to offset 100, and the disk begins at 150, then the objects up to 150 were committed, too.
+    pub(super) async fn own_uploads(&self, epoch: LeaderEpoch) -> Result<Option<Committed>, UpkeepError> {
+        let (store, path, view) = (self.host.store(), &self.job.path, &self.view);
+        let log_start = view.tier.log_start;
+        let known = view.tier.uploaded.map(|it| Committed {
+            stamp: manifest_stamp(&it),
+            log_start,
+            end: it.end,
+            end_epoch: it.end_epoch,
+            oldest_ms: it.oldest_ms,
+        });
+        if view.local_start <= due::upload_start(view) {
+            return Ok(known);
+        }
+        let newest = unless_failed(Manifest::newest(store, path).await)?.ok().flatten().unwrap_or_default();
+        let last = newest.find(store, path, view.local_start.plus(-1)).await?;
+        let Some(last) = last.filter(|last| last.start < view.local_start && last.end <= view.end) else {
+            return Ok(known);
+        };
+        let Some(end_epoch) = newest.epoch_at(last.end.plus(-1)) else { return Ok(known) };
+        let (log_start, oldest_ms) = known
+            .map_or((log_start.max(newest.log_start.min(view.local_start)), last.newest_ms), |it| {
+                (log_start, it.oldest_ms)
+            });
+        let longer = Committed { stamp: last.stamp, log_start, end: last.end, end_epoch, oldest_ms };
+        Ok(if self.agrees_with(epoch, &newest, last.end).await? { Some(longer) } else { known })
+    }
+
+    /// Whether the local batches that are not uploaded are those of `manifest`, up to `end`, where one of its objects ends.
+    async fn agrees_with(
+        &self,
+        epoch: LeaderEpoch,
+        manifest: &Manifest,
+        end: Offset,
+    ) -> Result<bool, UpkeepError> {
+        let mut from = due::upload_start(&self.view).max(self.view.local_start);
+        while from < end {
+            let run = read_batches(self.host.store(), &self.job.path, manifest, from, COMPARED_BYTES).await?;
+            let (uploaded, next) = run
+                .filter(|run| run.next <= end)
+                .map_or((bytes::Bytes::new(), end), |run| (run.batches, run.next));
             if !self.has_batches(epoch, from, next, &uploaded).await? {
-                self.upkeep.differing = Some(newest.stamp);
                 return Ok(false);
             }
             from = next;

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::BucketOwnerRecord;
@@ -30,6 +30,7 @@ pub const PERIOD_MS_MIN: i64 = 1000;
 const PERIOD_MS_MAX: i64 = 30_000;
 /// A read of the mark counts for a period and this much more, within which the next read ends.
 const GRACE_MS: i64 = 10_000;
+const PENDING_MS_MAX: i64 = 6 * PERIOD_MS_MAX;
 /// How long a cluster at new addresses deletes nothing.
 const MOVED_MS: i64 = 24 * 3_600_000;
 /// The processes whose late writes are recognized.
@@ -70,6 +71,10 @@ pub struct Ownership {
     /// The metadata's counter and the mark as they were last read, and since when they have been so.
     unchanged: Option<(i64, Option<OwnerMark>, i64)>,
     renewed_ms: Option<i64>,
+    /// The writes of the mark that have failed in a row.
+    failures: u32,
+    /// The last check whose standing was not [`Standing::Pending`], or else the first.
+    decided_ms: Option<i64>,
     is_probed: bool,
     standing: Standing,
 }
@@ -86,6 +91,8 @@ impl Ownership {
             doubted_counter: image.bucket_owner().counter,
             unchanged: None,
             renewed_ms: None,
+            failures: 0,
+            decided_ms: None,
             is_probed: false,
             standing: Standing::Pending,
         }
@@ -110,6 +117,13 @@ impl Ownership {
             Err(UpkeepError::Controller(_)) => Standing::Pending,
             Err(error) => Standing::Failed(error.to_string()),
         };
+        self.decided_ms.take_if(|_| standing != Standing::Pending);
+        let is_overdue = began_ms - *self.decided_ms.get_or_insert(began_ms) > PENDING_MS_MAX;
+        let standing = if is_overdue {
+            Standing::Failed("no broker renews the owner mark".to_owned())
+        } else {
+            standing
+        };
         self.publish(host, standing, began_ms);
     }
 
@@ -123,7 +137,8 @@ impl Ownership {
                 "a claim needs {OTTLA_FEATURE} {BUCKET_OWNER_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`"
             ));
         }
-        if !self.has_uploads(host).await.map_err(|error| error.to_string())? {
+        let is_unmarked = OwnerMark::read(host.store(), &self.cluster_id).await == Ok(None);
+        if is_unmarked && !self.has_uploads(host).await.map_err(|error| error.to_string())? {
             return Err("this location has none of the cluster's uploads: check the mount and ottla.remote.storage. If the bucket is \
                 lost for good, first switch tiering off for all topics".to_owned());
         }
@@ -240,7 +255,9 @@ impl Ownership {
         self.unchanged.take_if(|(counter, before, _)| *counter != owner.counter || before.as_ref() != mark);
         let (.., since_ms) = *self.unchanged.get_or_insert_with(|| (owner.counter, mark.cloned(), now_ms));
         if owner.writers.first().is_some_and(|last| last.token == self.token) {
-            return self.renewed_ms.is_none_or(|renewed_ms| now_ms - renewed_ms >= self.period_ms);
+            // A broker that cannot write leaves the others time to take over.
+            let periods = if self.failures > 1 { 5 } else { 1 };
+            return self.renewed_ms.is_none_or(|renewed_ms| now_ms - renewed_ms >= periods * self.period_ms);
         }
         let period_ms = mark.map_or(0, |mark| mark.period_ms).clamp(self.period_ms, PERIOD_MS_MAX);
         let is_writer_gone =
@@ -264,7 +281,8 @@ impl Ownership {
             if knows(owner, mark) {
                 (next.confirmed_counter, next.may_adopt) = (owner.confirmed_counter.max(mark.counter), false);
             }
-            let own = addresses(&host.image());
+            // A clone's metadata also has the original's brokers, which are fenced there.
+            let own = addresses(host.image().brokers().filter(|broker| !broker.fenced));
             let has_moved = !own.is_empty()
                 && !mark.addresses.is_empty()
                 && !mark.addresses.iter().any(|address| own.contains(address));
@@ -307,10 +325,11 @@ impl Ownership {
             token,
             claims,
             period_ms: self.period_ms,
-            addresses: addresses(&host.image()),
+            addresses: addresses(host.image().brokers()),
         };
         let written = mark.write(host.store(), &self.cluster_id).await;
         self.renewed_ms = Some(host.steady_ms());
+        self.failures = if written.is_ok() { 0 } else { self.failures.saturating_add(1) };
         Ok(written?)
     }
 
@@ -380,8 +399,7 @@ async fn commit(host: &impl OwnerHost, changed: BucketOwnerRecord) -> Result<(),
     host.alter_owner(Some(next)).await.map_err(UpkeepError::Controller)
 }
 
-/// Of the brokers that serve. A clone's metadata also has the original's brokers, until their sessions have expired.
-fn addresses(image: &MetadataImage) -> Vec<String> {
-    let endpoints = image.brokers().filter(|broker| !broker.fenced).flat_map(|broker| &broker.endpoints);
+fn addresses<'a>(brokers: impl Iterator<Item = &'a Arc<BrokerImage>>) -> Vec<String> {
+    let endpoints = brokers.flat_map(|broker| &broker.endpoints);
     endpoints.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port)).collect()
 }

@@ -9,12 +9,12 @@ use std::ops::Range;
 use ottla_partition::PartitionError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_tier::{
-    Added, Committed, Lineage, Manifest, ObjectEntry, Stamp, Survey, TierError, TopicDescription,
-    unless_failed,
+    Added, Committed, Lineage, Manifest, ObjectEntry, Stamp, Store as _, Survey, TierError, TopicDescription,
+    claim_of, unless_failed,
 };
 
 use super::round::Running;
-use super::{Host, Job, Upkeep, UpkeepError, due, manifest_stamp};
+use super::{Host, Job, Upkeep, UpkeepError};
 
 /// How often an inspection begins anew because a round has replaced the manifest meanwhile.
 const ATTEMPTS_MAX: usize = 8;
@@ -109,13 +109,12 @@ impl<H: Host> Running<'_, H> {
         damage: &Damage,
         repairs: bool,
     ) -> Result<Report, UpkeepError> {
-        let (store, path, log_start) = (self.host.store(), &self.job.path, self.view.tier.log_start);
-        let Some(uploaded) = self.view.tier.uploaded else { return Ok(Report::default()) };
-        let (stamp, end, end_epoch, oldest_ms) =
-            (manifest_stamp(&uploaded), uploaded.end, uploaded.end_epoch, uploaded.oldest_ms);
-        let committed = Committed { stamp, log_start, end, end_epoch, oldest_ms };
+        let (store, path) = (self.host.store(), &self.job.path);
+        let Some(committed) = self.own_uploads(epoch).await? else {
+            return Ok(self.inspect_without_uploads(repairs).await?);
+        };
         let survey = Survey::of(store, path, &committed).await?;
-        let is_claimed = due::awaits_claim(&self.view, self.permit);
+        let is_claimed = claim_of(committed.stamp.revision) < self.permit.claims;
         let mut flaws = self.flaws(&survey, damage);
         let needs_manifest = is_claimed || flaws.iter().any(|flaw| flaw.is_repairable);
         let description = unless_failed(TopicDescription::read(store, &path.topic).await)?;
@@ -142,7 +141,7 @@ impl<H: Host> Running<'_, H> {
         }
         if repairs && needs_manifest {
             if is_claimed {
-                Lineage::record(store, path, self.permit.claims, stamp.revision).await?;
+                Lineage::record(store, path, self.permit.claims, committed.stamp.revision).await?;
             }
             self.rebuild(epoch, &committed, &survey, damage).await?;
             if let Some(Flaw { text, .. }) = flaws.iter().min_by_key(|flaw| flaw.is_repairable) {
@@ -157,6 +156,21 @@ impl<H: Host> Running<'_, H> {
         }
         let bytes = survey.objects.iter().map(|object| object.entry.bytes).sum();
         Ok(Report { objects: survey.objects.len(), bytes, other_files: survey.other_files, flaws })
+    }
+
+    /// A claim is recorded here, too: else a restore would take the uploads of another history for this log's.
+    async fn inspect_without_uploads(&self, repairs: bool) -> Result<Report, TierError> {
+        let (store, path, directory) = (self.host.store(), &self.job.path, self.job.path.directory());
+        let names = store.files(&directory).await.map_err(|error| TierError::of_store(&directory, error))?;
+        let other_files = names
+            .iter()
+            .filter_map(|name| Stamp::of_file(name))
+            .filter(|it| it.revision != self.next_revision())
+            .count();
+        if repairs && other_files > 0 && self.permit.claims > 0 {
+            Lineage::record(store, path, self.permit.claims, 0).await?;
+        }
+        Ok(Report { other_files, ..Report::default() })
     }
 
     fn flaws(&self, survey: &Survey, damage: &Damage) -> Vec<Flaw> {

@@ -265,7 +265,7 @@ fn a_lost_page_stops_neither_uploads_nor_retention() {
 fn objects_of_a_dropped_upload_go_after_the_next_commit() {
     let (leader, mut upkeep) = (Leader::new(0, 0), Upkeep::default());
     let stamp = Stamp { revision: 2, epoch: LeaderEpoch(0), nonce: 1 };
-    let left = leader.job.path.manifest(stamp);
+    let left = leader.job.path.file(&format!("{stamp}.1-2.object"));
     leader.store.put(&left, "left".into());
     leader.upload(&mut upkeep);
     assert!(leader.store.names().contains(&left));

@@ -38,12 +38,9 @@ async fn manage(
         CHECK | REPAIR => {
             let (image, index) = (partitions.image(), request.partition_index);
             let found =
-                image.topic_by_name(&request.topic).and_then(|topic| Some((topic.id, topic.tier(index)?)));
-            let (topic_id, tier) =
+                image.topic_by_name(&request.topic).and_then(|topic| topic.tier(index).map(|_| topic.id));
+            let topic_id =
                 found.ok_or((ErrorCode::InvalidRequest, "there is no such tiered partition".to_owned()))?;
-            if tier.uploaded.is_none() {
-                return Ok(ManageTiersResponse::default());
-            }
             let inspection =
                 Inspection { reads_records: request.read_records, repairs: request.operation == REPAIR };
             TierOperation::Inspect((topic_id, index), inspection)

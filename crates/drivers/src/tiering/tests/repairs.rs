@@ -88,6 +88,30 @@ fn a_newer_manifest_with_other_records_is_not_adopted_and_outlasts_a_claim() {
 }
 
 #[test]
+fn a_first_upload_does_not_replace_another_history() {
+    let original = Leader::with_uploads(0, 2);
+    let copy = Leader { store: original.store.clone(), value: b"w", ..Leader::new(0, 0) };
+    copy.close_segment();
+    assert!(matches!(copy.round(), Err(UpkeepError::OtherHistory)));
+    copy.verdict.lock().unwrap().claims = 1;
+    assert_eq!((copy.flaws(REPAIR), copy.named("claim-1.0").len()), (vec![], 1));
+    copy.round().unwrap();
+    assert_eq!([copy.in_bucket(), original.in_bucket()], ["w", "vv"]);
+}
+
+#[test]
+fn a_claim_keeps_what_had_left_the_disk_although_the_metadata_is_older() {
+    for known in [0, 1] {
+        let original = Leader::with_uploads(0, 5);
+        let restored = Leader { store: original.store.clone(), value: b"w", ..Leader::with_uploads(0, 3) };
+        restored.learn(Leader::with_uploads(0, known).tier());
+        restored.verdict.lock().unwrap().claims = 1;
+        restored.upload(&mut Upkeep::default());
+        assert_eq!(restored.in_bucket(), "vvvw");
+    }
+}
+
+#[test]
 fn without_a_permit_nothing_is_uploaded_or_deleted() {
     let leader = Leader::with_uploads(0, 1);
     *leader.verdict.lock().unwrap() = Verdict::default();
