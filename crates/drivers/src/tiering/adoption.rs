@@ -62,11 +62,11 @@ impl<H: Host> Running<'_, H> {
     /// Commits the bucket's newest manifest, if that is ahead of the metadata and discards no local record.
     pub(super) async fn adopt_newest(&mut self, epoch: LeaderEpoch) -> Result<bool, UpkeepError> {
         let (known, local_start) = (self.view.tier.uploaded, self.view.local_start);
-        let next_revision = self.next_revision();
+        let (log_start, next_revision) = (self.view.tier.log_start, self.next_revision());
         let is_ahead = |newest: &Manifest| match known {
             Some(known) => newest.stamp.revision > known.revision && newest.end() >= known.end,
             // Otherwise it has nothing that has left the disk, and may be a dead leader's attempt.
-            None => newest.log_start < local_start || newest.stamp.revision > next_revision,
+            None => newest.log_start.max(log_start) < local_start || newest.stamp.revision > next_revision,
         };
         let newest = Manifest::newest(self.host.store(), &self.job.path).await?;
         let Some(newest) = newest.filter(is_ahead) else { return Ok(false) };
