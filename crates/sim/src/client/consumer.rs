@@ -90,7 +90,7 @@ impl Workload for Consumer {
                 NextAction::after(1000)
             }
             Err(Failure::OutOfRange(start))
-                if start > self.position && history.may_begin_at(self.tp, start) =>
+                if start > self.position && history.may_be_told_start(self.tp, start) =>
             {
                 env.trace.count("consumers at the start");
                 self.move_to(start, true);

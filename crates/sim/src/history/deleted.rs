@@ -21,6 +21,11 @@ impl History {
         start <= upto
     }
 
+    /// The start of a tiered log was checked when it rose, and stays although an unclean election shortens the log.
+    pub(crate) fn may_be_told_start(&self, tp: Tp, start: Offset) -> bool {
+        self.tier(tp).map_or_else(|| self.may_begin_at(tp, start), |tier| start <= tier.log_start)
+    }
+
     /// Checks the local start of a replica, which is the log start unless the partition is tiered.
     pub(super) fn check_start(&mut self, env: &Env, broker: Address, tp: Tp, start: Offset) {
         if let Some(tier) = self.tier(tp) {
