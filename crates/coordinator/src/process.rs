@@ -150,7 +150,7 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
             Arc::new(move || exposition::text(&metrics))
         },
     };
-    let http = http::start(config.http_listener, content).await?;
+    let http = http::start(config.http_listener, content)?;
     if let Some(http) = &http {
         tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
     }

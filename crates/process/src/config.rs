@@ -25,7 +25,7 @@ mod tests;
 #[cfg(test)]
 mod tests_of_sources;
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 pub use error::ConfigError;
@@ -117,17 +117,27 @@ pub fn http_listener(r: &Reader<'_>) -> Result<HttpListener, ConfigError> {
     if text.is_empty() {
         return Ok(HttpListener { address: None, explicit });
     }
-    let text = text.strip_prefix("http://").unwrap_or(&text).to_owned();
-    // Accepts an address with its port, and names that the resolver knows, such as `localhost:9095`.
-    let resolved = std::net::ToSocketAddrs::to_socket_addrs(text.as_str());
-    match resolved.map(listeners::preferred_address) {
-        Ok(Some(address)) => Ok(HttpListener { address: Some(address), explicit }),
-        Ok(None) | Err(_) => Err(r.bad(
+    match http_address(r, text.strip_prefix("http://").unwrap_or(&text)) {
+        Some(address) => Ok(HttpListener { address: Some(address), explicit }),
+        None => Err(r.bad(
             key,
             "not a valid address to listen on",
             "write host:port, for example 127.0.0.1:9095 or 0.0.0.0:9095, or leave it empty to switch HTTP off",
         )),
     }
+}
+
+/// The address to listen on for `host:port`. As in `listeners`, `0.0.0.0` or no host stands for all interfaces, with IPv6.
+#[must_use]
+pub fn http_address(r: &Reader<'_>, text: &str) -> Option<SocketAddr> {
+    let mut address = match text.strip_prefix(':').and_then(|port| port.parse::<u16>().ok()) {
+        Some(port) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
+        None => listeners::preferred_address(text.to_socket_addrs().ok()?)?,
+    };
+    if address.ip() == Ipv4Addr::UNSPECIFIED && !r.settings().prefers_ipv4 {
+        address.set_ip(Ipv6Addr::UNSPECIFIED.into());
+    }
+    Some(address)
 }
 
 /// `ottla.log.format`.

@@ -3,7 +3,7 @@
 mod workers;
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::process::ExitCode;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
@@ -289,12 +289,10 @@ fn addresses(
     Ok((on_this_machine(address), spares.map(on_this_machine).collect()))
 }
 
-/// The loopback address, for a listener on all interfaces.
+/// The loopback address, for a listener on all interfaces. One on `[::]` accepts IPv4 too, and the machine may lack `::1`.
 fn on_this_machine(mut address: SocketAddr) -> SocketAddr {
-    match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(IpAddr::V6(Ipv6Addr::LOCALHOST)),
-        IpAddr::V4(_) | IpAddr::V6(_) => {}
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     address
 }
@@ -385,7 +383,8 @@ mod tests {
                 .map(|(address, _)| address)
         };
         assert_eq!(asked("0.0.0.0:99").unwrap().to_string(), "127.0.0.1:99");
-        assert_eq!(asked("[::]:99").unwrap().to_string(), "[::1]:99");
+        assert_eq!(asked("[::]:99").unwrap().to_string(), "127.0.0.1:99");
+        assert_eq!(asked("[::1]:99").unwrap().to_string(), "[::1]:99");
         assert_eq!(asked("127.0.0.2:99").unwrap().to_string(), "127.0.0.2:99");
         assert!(asked("").unwrap_err().to_string().contains("ottla.http.listener is empty"));
         let given = addresses(&args(Some("127.0.0.1:7")), || panic!("the configuration is not needed"));

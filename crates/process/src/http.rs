@@ -5,6 +5,7 @@ mod limits;
 mod mount;
 mod scrapes;
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use ottla_transport::server::{self, Listener, ListenerOptions};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, JoinSet};
@@ -52,7 +54,7 @@ pub struct HttpServer {
 )]
 pub struct BindError {
     address: SocketAddr,
-    error: std::io::Error,
+    error: io::Error,
 }
 
 /// What the listener serves.
@@ -83,11 +85,11 @@ struct Shared {
 ///
 /// # Errors
 /// The configured address cannot be bound.
-pub async fn start(listener: HttpListener, content: Content) -> Result<Option<HttpServer>, BindError> {
+pub fn start(listener: HttpListener, content: Content) -> Result<Option<HttpServer>, BindError> {
     let Some(address) = listener.address else {
         return Ok(None);
     };
-    let bound = match TcpListener::bind(address).await {
+    let bound = match bind(address) {
         Ok(bound) => bound,
         Err(error) if listener.explicit => return Err(BindError { address, error }),
         Err(error) => {
@@ -101,6 +103,18 @@ pub async fn start(listener: HttpListener, content: Content) -> Result<Option<Ht
     let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mounts.clone()));
     let task = tokio::spawn(serve(limits::LimitedListener::new(bound), routes));
     Ok(Some(HttpServer { address, task, mounts }))
+}
+
+/// Binds a socket on the current runtime, as for Kafka's protocol: `[::]` accepts IPv4 as well, and only that on a system without IPv6.
+///
+/// # Errors
+/// The address is in use, or the system refuses it.
+pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    match Listener::bind(&ListenerOptions::new("HTTP", address)) {
+        Ok(bound) => TcpListener::from_std(bound.into_socket().expect("a bound listener has a socket")),
+        Err(server::BindError::InUse { .. }) => Err(rustix::io::Errno::ADDRINUSE.into()),
+        Err(server::BindError::Io { source, .. }) => Err(source),
+    }
 }
 
 /// Serves HTTP/1 only. `axum::serve` adds HTTP/2 whenever another program of the same build uses it, and then the limit of connections
@@ -248,7 +262,7 @@ mod tests {
     #[tokio::test]
     async fn ready_follows_the_state_and_healthy_does_not() {
         let content = content(String::new);
-        let server = start(anywhere(true), content.clone()).await.unwrap().unwrap();
+        let server = start(anywhere(true), content.clone()).unwrap().unwrap();
         let states = [
             (health::State::Starting, 503, "starting\n"),
             (health::State::Waiting("looking for others".to_owned()), 503, "starting: looking for others\n"),
@@ -270,7 +284,7 @@ mod tests {
 
     #[tokio::test]
     async fn http_2_is_not_served() {
-        let server = start(anywhere(true), content(String::new)).await.unwrap().unwrap();
+        let server = start(anywhere(true), content(String::new)).unwrap().unwrap();
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         let first = timeout(Duration::from_secs(60), stream.read_u8()).await.unwrap();
@@ -280,7 +294,7 @@ mod tests {
 
     #[tokio::test]
     async fn mounted_routes_that_block_do_not_delay_probes() {
-        let server = start(anywhere(true), content(String::new)).await.unwrap().unwrap();
+        let server = start(anywhere(true), content(String::new)).unwrap().unwrap();
         assert!(get(&server, "/more").await.0.starts_with("http/1.1 404"));
         let (release, held) = std::sync::mpsc::channel::<()>();
         let (held, entered) = (Arc::new(std::sync::Mutex::new(held)), Arc::new(tokio::sync::Notify::new()));
@@ -312,7 +326,7 @@ mod tests {
         content.health.set_workers(workers.handle().clone());
         content.health.set_started();
         control.block_on(async {
-            let server = start(anywhere(true), content).await.unwrap().unwrap();
+            let server = start(anywhere(true), content).unwrap().unwrap();
             assert!(get(&server, "/healthz").await.0.starts_with("http/1.1 200"));
             let (release, held) = std::sync::mpsc::channel::<()>();
             let stuck = workers.spawn(async move { held.recv() });
@@ -340,7 +354,7 @@ mod tests {
             }
             "x 1\n# EOF\n".to_owned()
         });
-        let server = Arc::new(start(anywhere(true), content).await.unwrap().unwrap());
+        let server = Arc::new(start(anywhere(true), content).unwrap().unwrap());
         let first = tokio::spawn({
             let server = server.clone();
             async move { get(&server, "/metrics").await }
@@ -357,7 +371,7 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_come_in_the_format_that_is_asked_for() {
-        let server = start(anywhere(true), content(|| "x 1\n# EOF\n".to_owned())).await.unwrap().unwrap();
+        let server = start(anywhere(true), content(|| "x 1\n# EOF\n".to_owned())).unwrap().unwrap();
         for (accept, content_type, text) in [
             ("*/*", "text/plain; version=0.0.4; charset=utf-8", "x 1\n"),
             (
@@ -381,9 +395,26 @@ mod tests {
             assert!(turn > 0, "only the first scrape fails");
             "# EOF\n".to_owned()
         });
-        let server = start(anywhere(true), content).await.unwrap().unwrap();
+        let server = start(anywhere(true), content).unwrap().unwrap();
         assert!(get(&server, "/metrics").await.0.starts_with("http/1.1 500"));
         assert!(get(&server, "/metrics").await.0.starts_with("http/1.1 200"));
+    }
+
+    #[tokio::test]
+    async fn all_interfaces_include_ipv6_and_peers_keep_their_ipv4_address() {
+        use crate::config::{Reader, StaticSettings, http_listener};
+        let has_ipv6 = TcpListener::bind("[::1]:0").await.is_ok();
+        for all in ["0.0.0.0:0", ":0", "[::]:0"] {
+            let settings = StaticSettings::gather(None, [], &[format!("ottla.http.listener={all}")]).unwrap();
+            let address = http_listener(&Reader::new(&settings).unwrap()).unwrap().address.unwrap();
+            let bound = bind(address).unwrap();
+            let port = bound.local_addr().unwrap().port();
+            let mut listener = LimitedListener::new(bound);
+            for host in std::iter::once("127.0.0.1").chain(has_ipv6.then_some("::1")) {
+                let client = TcpStream::connect((host, port)).await.unwrap();
+                assert_eq!(listener.accept().await.1, client.local_addr().unwrap(), "{all}");
+            }
+        }
     }
 
     #[tokio::test]
@@ -391,9 +422,9 @@ mod tests {
         let content = || content(String::new);
         let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Some(taken.local_addr().unwrap());
-        assert!(start(HttpListener { address, explicit: false }, content()).await.unwrap().is_none());
-        let error = start(HttpListener { address, explicit: true }, content()).await.unwrap_err().to_string();
+        assert!(start(HttpListener { address, explicit: false }, content()).unwrap().is_none());
+        let error = start(HttpListener { address, explicit: true }, content()).unwrap_err().to_string();
         assert!(error.contains("ottla.http.listener") && error.contains("in use"), "{error}");
-        assert!(start(HttpListener { address: None, explicit: true }, content()).await.unwrap().is_none());
+        assert!(start(HttpListener { address: None, explicit: true }, content()).unwrap().is_none());
     }
 }

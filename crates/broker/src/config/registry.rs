@@ -1,8 +1,8 @@
 //! The settings of the schema registry.
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 
-use ottla_process::config::Listeners;
+use ottla_process::config::{Listeners, http_address};
 use ottla_registry::Limits;
 use ottla_transport::tls::ClientAuth;
 
@@ -73,8 +73,7 @@ fn address(r: &Reader<'_>, text: &str, security: &Listener) -> Result<SocketAddr
             format!("write only host:port, or name another listener in {SECURITY}"),
         ));
     }
-    let place = if place.starts_with(':') { format!("0.0.0.0{place}") } else { place.to_owned() };
-    place.to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6)).ok_or_else(|| {
+    http_address(r, place).ok_or_else(|| {
         r.bad(LISTENER, "not a valid address to listen on", "write host:port, for example 127.0.0.1:8081")
     })
 }
@@ -87,6 +86,14 @@ mod tests {
         let settings: Vec<String> = settings.split_whitespace().map(str::to_owned).collect();
         let config = StaticSettings::gather(None, [], &settings).and_then(BrokerConfig::from_settings);
         config.map(|config| config.registry).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn all_interfaces_include_ipv6() {
+        for all in ["0.0.0.0:8081", "http://:8081", "[::]:8081"] {
+            let address = read(&format!("ottla.registry.listener={all}")).unwrap().address;
+            assert_eq!(address.unwrap().to_string(), "[::]:8081");
+        }
     }
 
     #[test]

@@ -298,7 +298,7 @@ fn http_listener_and_log_format() {
     let off = config(&["ottla.http.listener="]).http_listener;
     assert_eq!(off, HttpListener { address: None, explicit: true });
     let on = config(&["ottla.http.listener=0.0.0.0:80"]).http_listener;
-    assert_eq!((on.address.unwrap().to_string().as_str(), on.explicit), ("0.0.0.0:80", true));
+    assert_eq!((on.address.unwrap().to_string().as_str(), on.explicit), ("[::]:80", true));
     assert!(error(&["ottla.http.listener=9095"]).contains("write host:port"));
     assert_eq!(config(&["ottla.log.format=json"]).log_format, LogFormat::Json);
     assert!(error(&["ottla.log.format=xml"]).contains("one of"));

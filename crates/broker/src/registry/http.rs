@@ -64,9 +64,9 @@ impl AsRef<[u8]> for ReservedBody {
 
 impl BoundRegistry {
     /// `None` if there is to be no listener. `clients` are the listeners for clients.
-    pub(crate) async fn new(config: &BrokerConfig, clients: &[Listener]) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn new(config: &BrokerConfig, clients: &[Listener]) -> anyhow::Result<Option<Self>> {
         let Some(address) = config.registry.address else { return Ok(None) };
-        let listener = match TcpListener::bind(address).await {
+        let listener = match ottla_process::http::bind(address) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && !config.registry.is_required => {
                 tracing::warn!(%address, "the schema registry has no listener: its address is in use; set ottla.registry.listener to another");
                 return Ok(None);

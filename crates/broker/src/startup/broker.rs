@@ -116,7 +116,7 @@ impl Broker {
         check_key_files(&config.sasl).await?;
         // Ports first: a second broker on the same port ends before it has touched any data.
         let mut bound = BoundListeners::new(&config)?;
-        let registry = BoundRegistry::new(&config, &bound.clients).await?;
+        let registry = BoundRegistry::new(&config, &bound.clients)?;
         let joined = join(&mut config, &files, &mut bound, &shell).await?;
         let config = Arc::new(config);
         let addresses = bound.clients.iter().map(Listener::local_address).collect();

@@ -133,7 +133,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
         health: shell.health.clone(),
         metrics: Arc::new(move || exposition::text(&metrics)),
     };
-    let http = http::start(config.http_listener, content).await?;
+    let http = http::start(config.http_listener, content)?;
     if let Some(http) = &http {
         tracing::info!("http on http://{} (/healthz, /readyz, /in-sync, /metrics)", http.address());
     }

@@ -52,7 +52,9 @@ impl LimitedListener {
     /// The next connection. Cancel-safe.
     pub async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
         // axum's `accept` logs errors, and pauses briefly if descriptors run out.
-        let (stream, address) = axum::serve::Listener::accept(&mut self.listener).await;
+        let (stream, mut address) = axum::serve::Listener::accept(&mut self.listener).await;
+        // A listener on `[::]` sees 10.0.0.1 as ::ffff:10.0.0.1.
+        address.set_ip(address.ip().to_canonical());
         self.last += 1;
         let (place, evicted) = oneshot::channel();
         let mut connections = self.connections.lock();

@@ -470,9 +470,10 @@ fn the_default_port_for_http_gives_way_to_a_listener() {
     };
     let image = "OTTLA_IMAGE_HTTP_LISTENERS=0.0.0.0:9095,0.0.0.0:9195";
     let inside = |variables: &str| http(container.gather(&format!("{image}\n{variables}")));
-    let (usual, moved) = (("0.0.0.0:9095".to_owned(), 0), ("0.0.0.0:9195".to_owned(), 1));
+    let (usual, moved) = (("[::]:9095".to_owned(), 0), ("[::]:9195".to_owned(), 1));
     let taken = "KAFKA_LISTENERS=PLAINTEXT://kafka:9095";
     assert_eq!(inside(""), usual);
+    assert_eq!(inside("KAFKA_OPTS=-Djava.net.preferIPv4Stack=true").0, "0.0.0.0:9095");
     assert_eq!(inside(taken), moved);
     assert_eq!(inside("KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9095"), moved);
     assert_eq!(inside("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9095"), moved);
