@@ -6,7 +6,7 @@ use super::{ConfigError, Reader};
 
 const KEY: &str = "ottla.create.topics";
 
-/// Reads the topics. The controller judges their names and policies.
+/// Reads the topics. The controller judges their names and settings.
 ///
 /// # Errors
 /// The first format error.
@@ -15,7 +15,8 @@ pub(crate) fn read(r: &Reader<'_>) -> Result<Vec<CreatableTopic>, ConfigError> {
     let mut topics: Vec<CreatableTopic> = Vec::new();
     for item in text.split(';').map(str::trim).filter(|item| !item.is_empty()) {
         let topic = topic(item).ok_or_else(|| {
-            let advice = "write NAME:PARTITIONS:REPLICAS, optionally followed by :compact";
+            let advice =
+                "write NAME:PARTITIONS:REPLICAS, optionally followed by :compact or ::KEY=VALUE KEY=VALUE";
             r.bad(KEY, format!("{item} does not describe a topic"), advice)
         })?;
         // The controller refuses a name that a request has twice.
@@ -27,19 +28,26 @@ pub(crate) fn read(r: &Reader<'_>) -> Result<Vec<CreatableTopic>, ConfigError> {
 }
 
 fn topic(item: &str) -> Option<CreatableTopic> {
-    let mut fields = item.splitn(4, ':').map(str::trim);
+    let mut fields = item.splitn(5, ':').map(str::trim);
     let name = fields.next().filter(|name| !name.is_empty())?;
     let mut count = || match fields.next() {
         None | Some("") => Some(-1),
         Some(count) => count.parse::<i32>().ok().filter(|count| *count > 0),
     };
     let (num_partitions, replication_factor) = (count()?, count()?.try_into().ok()?);
-    let policy = fields.next().filter(|policy| !policy.is_empty()).map(|policy| CreatableTopicConfig {
-        name: "cleanup.policy".into(),
-        value: Some(policy.into()),
+    let config = |(name, value): (&str, &str)| CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
         ..Default::default()
-    });
-    let configs = policy.into_iter().collect();
+    };
+    let policy = fields.next().filter(|policy| !policy.is_empty());
+    let mut configs: Vec<_> = policy.map(|policy| config(("cleanup.policy", policy))).into_iter().collect();
+    // Spaces separate them, since values may have commas and colons. The controller refuses a key without a value.
+    let settings = fields.next().unwrap_or_default().split_whitespace();
+    configs.extend(settings.map(|setting| match setting.split_once('=') {
+        Some(pair) => config(pair),
+        None => CreatableTopicConfig { name: setting.into(), value: None, ..Default::default() },
+    }));
     Some(CreatableTopic {
         name: name.into(),
         num_partitions,
@@ -52,6 +60,18 @@ fn topic(item: &str) -> Option<CreatableTopic> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_follow_the_cleanup_policy() {
+        let check = |item: &str, expected: &[(&str, Option<&str>)]| {
+            let configs = topic(item).unwrap().configs;
+            let pairs: Vec<_> = configs.iter().map(|it| (it.name.as_str(), it.value.as_deref())).collect();
+            assert_eq!(pairs, expected);
+        };
+        check("a:1:1:compact, delete", &[("cleanup.policy", Some("compact, delete"))]);
+        check("a:1:1:compact:x=-1", &[("cleanup.policy", Some("compact")), ("x", Some("-1"))]);
+        check("a::::x=0:1,1:2  y= z", &[("x", Some("0:1,1:2")), ("y", Some("")), ("z", None)]);
+    }
 
     #[test]
     fn counts_that_are_left_out_are_the_defaults_and_wrong_ones_are_refused() {

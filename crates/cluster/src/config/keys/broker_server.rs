@@ -125,7 +125,7 @@ pub(super) const BROKER_SERVER: &[Key] = &[
     Key::new("ottla.console.read.only", Boolean, Some("false"), ReadOnly, Any, Honoured("Whether the console refuses every change.")),
     Key::new("ottla.console.ssl.truststore.location", Text, NONE, ReadOnly, Any, Honoured("PEM file with the certificate authorities that the console trusts if its listener has TLS. If unset, those of the system.")),
     Key::new("ottla.console.trusted.proxies", List, Some(""), ReadOnly, Any, Honoured("Addresses or networks (172.17.0.1, 10.0.0.0/24) of proxies, or from which a container's published port is forwarded. The console takes passwords through them if they send X-Forwarded-Proto: https, or if the browser has opened localhost.")),
-    Key::new("ottla.create.topics", Text, NONE, ReadOnly, Any, Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A topic with more replicas than there are brokers is created when enough have joined.")),
+    Key::new("ottla.create.topics", Text, NONE, ReadOnly, Any, Honoured("Topics that a broker creates at each start if they are missing: NAME:PARTITIONS:REPLICAS or NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY, several separated by semicolons. A fifth field has settings, separated by spaces: orders:6:3::retention.ms=86400000 segment.ms=3600000. A topic with more replicas than there are brokers is created when enough have joined.")),
     Key::new(
         "ottla.durability",
         Text,
