@@ -123,7 +123,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/ottla}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion and kind if they are missing, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

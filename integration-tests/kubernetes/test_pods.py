@@ -133,6 +133,8 @@ def test_one_node_becomes_three_and_one_again_with_its_records(namespace, tmp_pa
         anonymous("topic", "list")
     with pytest.raises(CommandError, match="dedicated must stay false"):
         namespace.upgrade("coordinators.dedicated=true")
+    with pytest.raises(CommandError, match="with empty volumes"):
+        namespace.upgrade("fullnameOverride=other")
 
     namespace.upgrade("brokers.replicas=3")
     ottla("produce", "orders", text="second\n")

@@ -1,10 +1,10 @@
-"""What the chart renders, and what the API server says to it."""
+"""What the API server says to the chart. rendered.py has the tests that need none."""
 
 import json
 import re
 
 import pytest
-from namespace import CHART, DEPLOY, EXAMPLES, CommandError, Namespace, run
+from namespace import CHART, DEPLOY, EXAMPLES, Namespace, run
 
 DRY_RUN = ("apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=json")
 
@@ -83,32 +83,3 @@ def test_settings_and_parts_of_pods_arrive_as_they_are_written(namespace):
         "example.com/team/ottla-broker:1.10",
         "/ca",
     )
-
-
-@pytest.mark.parametrize(
-    ("values", "reason"),
-    [
-        ({"tls": {"enabled": True}}, "'enabled' not allowed"),
-        ({"brokers": {"replica": 1}}, "'replica' not allowed"),
-        ({"coordinators": {"replicas": 2}}, "one of 1, 3, 5"),
-        ({"auth": {"users": ["alice"]}}, "auth.secretName is missing"),
-        ({"auth": {"secretName": "users"}}, "auth.superUsers is empty"),
-        ({"auth": {"secretName": "users", "superUsers": ["a;User:b"]}}, "does not match pattern"),
-        ({"external": {"enabled": True, "type": "LoadBalancer"}}, "external.host needs"),
-        ({"external": {"enabled": True, "sourceRanges": ["10.0.0.0/8"]}}, "protects only the type LoadBalancer"),
-        ({"settings": {"listeners": "SSL://:1"}}, "leave out listeners"),
-        ({"settings": {"log.dirs": "/tmp"}}, "leave out log.dirs"),
-        ({"brokers": {"env": [{"name": "KAFKA_NODE_ID", "value": "1"}]}}, "leave out KAFKA_NODE_ID"),
-        ({"settings": {"ssl.client.auth": "required"}}, "use tls.clientCertificates"),
-        ({"settings": {"sasl.enabled.mechanisms": "PLAIN"}}, "no effect without auth.secretName"),
-        ({"settings": {"default.replication.factor": 4}}, "more replicas than there are brokers"),
-        ({"tls": {"clientCertificates": True}}, "needs tls.secretName"),
-        ({"tieredStorage": {"url": "file:///var/lib/ottla/tier"}}, "that all brokers share"),
-        ({"settings": {"log.retention.ms": 2**63 - 1}}, "maximum"),
-        ({"tieredStorage": {"secretName": "bucket"}}, "tieredStorage.url is missing"),
-        ({"topics": [{"name": "a", "partitions": 1, "replicas": 4}]}, "more replicas than there are brokers"),
-    ],
-)
-def test_wrong_values_are_refused(values, reason):
-    with pytest.raises(CommandError, match=reason):
-        render(values)

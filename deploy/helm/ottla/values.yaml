@@ -3,8 +3,14 @@
 image:
   # Where ottla-broker and ottla-coordinator are, such as registry.example.com/team. Empty: the nodes have them.
   registry: ""
-  # Empty: the chart's appVersion.
+  # The brokers' image, below that registry or with its own, such as registry.example.com/team/broker. Empty: ottla-broker.
+  repository: ""
+  # Empty: the chart's appVersion. Put a tag such as "1.0" or "007" in quotes, or YAML changes it.
   tag: ""
+  # sha256:..., which decides instead of the tag.
+  digest: ""
+  # The same for the image of dedicated coordinators.
+  coordinator: {repository: "", digest: ""}
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
@@ -47,10 +53,11 @@ coordinators:
 
 # Keys of server.properties for all nodes, such as `log.retention.hours: 72`. With three brokers or more, default.replication.factor is 3
 # and min.insync.replicas is 2, unless they are set here. With tls or auth, the listeners for clients are named CLIENTS and EXTERNAL.
+# A list is joined as its key demands: most with commas, super.users with semicolons, PEM and JAAS as lines.
 settings: {}
 
-# Created when a broker starts, if they are missing: {name: orders, partitions: 6}, optionally with replicas and cleanupPolicy.
-# A change restarts the brokers, and leaves existing topics as they are.
+# Created when a broker starts, if they are missing: {name: orders, partitions: 6}, optionally with replicas, cleanupPolicy and
+# settings, such as {retention.ms: 86400000}. A change restarts the brokers, and leaves existing topics as they are.
 topics: []
 
 zones:
@@ -63,6 +70,7 @@ disruptionBudget:
   maxUnavailable: 1
 
 # How long a pod must have been in sync before an update takes the next. DNS caches may have its old address for 30 seconds.
+# Kubernetes before 1.34 ignores it for these StatefulSets.
 minReadySeconds: 30
 
 # For clients outside of Kubernetes: a Service for each broker, and one to bootstrap. `{id}` stands for the node id, or for `bootstrap`.
@@ -70,7 +78,7 @@ external:
   enabled: false
   # NodePort or LoadBalancer.
   type: NodePort
-  # The name under which clients reach a broker, such as kafka-{id}.example.com. Empty, with NodePort: the IPv4 address of its machine.
+  # The name under which clients reach a broker, such as kafka-{id}.example.com. Empty, with NodePort: the address of its machine.
   host: ""
   # NodePort: the port to bootstrap. A broker's is this plus its id. Kubernetes picks ports up to 30085 last for other Services.
   nodePort: 30000
@@ -123,6 +131,12 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+
+# Leaves the ids 65532 out of podSecurityContext, so that OpenShift assigns those of the project.
+openshift: false
+
+# Takes the place of the release's name in all names: NAME-broker, NAME-registry. It cannot be changed later, since volumes are found by name.
+fullnameOverride: ""
 
 # Names and selectors without the release's name, as in deploy/kubernetes. Such a release needs a namespace to itself.
 plainNames: false

@@ -1,7 +1,11 @@
 {{/* Templates that differ by component take the root context with `component`: broker or coordinator. */}}
 
+{{- define "ottla.components" -}}
+broker{{ if .Values.coordinators.dedicated }} coordinator{{ end }}
+{{- end }}
+
 {{- define "ottla.prefix" -}}
-{{ if not .Values.plainNames }}{{ .Release.Name }}-{{ end }}
+{{ if not .Values.plainNames }}{{ .Values.fullnameOverride | default .Release.Name }}-{{ end }}
 {{- end }}
 
 {{- define "ottla.name" -}}
@@ -20,5 +24,10 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 
 {{- define "ottla.image" -}}
-{{ with .Values.image.registry }}{{ trimSuffix "/" . }}/{{ end }}ottla-{{ .component }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image }}
+{{- $own := eq .component "broker" | ternary $image ($image.coordinator | default dict) }}
+{{- $tag := or (kindIs "string" $image.tag) (kindIs "invalid" $image.tag) | ternary $image.tag (toJson $image.tag) }}
+{{- with $image.registry }}{{ trimSuffix "/" . }}/{{ end }}
+{{- $own.repository | default (print "ottla-" .component) }}
+{{- with $own.digest }}{{ with $tag }}:{{ . }}{{ end }}@{{ . }}{{ else }}:{{ $tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}

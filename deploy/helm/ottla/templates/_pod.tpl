@@ -17,7 +17,11 @@ spec:
   automountServiceAccountToken: false
   # A service named `kafka` would add its own KAFKA_* variables to ours.
   enableServiceLinks: false
-  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  {{- $security := .Values.podSecurityContext | default dict }}
+  {{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+  {{- if and $.Values.openshift (eq (get $security . | int) 65532) }}{{ $security = omit $security . }}{{ end }}
+  {{- end }}
+  securityContext: {{- toYaml $security | nindent 4 }}
   {{- with .Values.image.pullSecrets }}
   imagePullSecrets:
     {{- range . }}

@@ -61,7 +61,9 @@ replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
 {{- $advertised = printf "%s,BROKERS://%s:9094" $advertised $host }}
 {{- end }}
 {{- if .Values.external.enabled }}
-{{- $host := .Values.external.host | default "$(HOST_IP)" | replace "{id}" "$(KAFKA_NODE_ID)" }}
+{{- /* An IPv6 address needs the brackets, and an IPv4 address may have them. */}}
+{{- $host := .Values.external.host | default "[$(HOST_IP)]" | replace "{id}" "$(KAFKA_NODE_ID)" }}
+{{- if contains ":" $host }}{{ $host = trimAll "[]" $host | printf "[%s]" }}{{ end }}
 {{- $port := empty (include "ottla.hasNodePorts" .) | ternary .Values.external.port (include "ottla.ofNode" "port") }}
 {{- $listeners = print $listeners ",EXTERNAL://0.0.0.0:9096" }}
 {{- $advertised = printf "%s,EXTERNAL://%s:%v" $advertised $host $port }}
@@ -88,13 +90,8 @@ ottla.registry.security.listener: {{ $clients }}
 remote.log.storage.system.enable: true
 ottla.remote.storage: {{ replace "$" "$$" . | quote }}
 {{- end }}
-{{- $replicas := get (.Values.settings | default dict) "default.replication.factor" | default (min 3 .Values.brokers.replicas) }}
-{{- $topics := list }}
-{{- range .Values.topics }}
-{{- $topics = list .name (int .partitions) (int (.replicas | default $replicas)) .cleanupPolicy | compact | join ":" | append $topics }}
-{{- end }}
-{{- with $topics }}
-ottla.create.topics: {{ join ";" . | quote }}
+{{- with include "ottla.topics" . }}
+ottla.create.topics: {{ . | quote }}
 {{- end }}
 {{- end }}
 
@@ -164,6 +161,24 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 (?i)^(KAFKA_(CFG_)?)?((node|broker).id|(metadata.)?log.dirs?|ottla.http.listener)$
 {{- end }}
 
+{{/* The `value` of the setting `key`, as a variable has it. */}}
+{{- define "ottla.settingText" -}}
+{{- $text := .value }}
+{{- if not (kindIs "slice" .value) }}
+{{- /* toJson writes large numbers without an exponent. */}}
+{{- $text = kindIs "string" .value | ternary .value (toJson .value) }}
+{{- else if list "super.users" "ottla.first.users" "ottla.create.topics" | has .key }}
+{{- /* YAML splits [User:CN=anna,OU=shop] at the comma. */}}
+{{- $text = regexReplaceAll `;([\w.]+=)` (join ";" .value) ",${1}" }}
+{{- else if regexMatch `(^|\.)(sasl\.jaas\.config|ssl\.keystore\.(key|certificate\.chain)|ssl\.truststore\.certificates)$` .key }}
+{{- $text = join "\n" .value }}
+{{- else }}
+{{- $text = join "," .value }}
+{{- end }}
+{{- /* Kubernetes would expand $(NAME), and halve $$. */}}
+{{- replace "$" "$$" $text }}
+{{- end }}
+
 {{/* All settings as variables, which `check` and `health` in the container see, too. */}}
 {{- define "ottla.variables" -}}
 {{- $derived := include "ottla.derived" . | fromYaml }}
@@ -173,9 +188,7 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{- if or (hasKey $derived $key) (regexMatch (include "ottla.reserved" .) $key) }}
 {{- fail (printf "settings: leave out %s, which the chart sets" $key) }}
 {{- end }}
-{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
-{{- /* toJson writes large numbers without an exponent. Kubernetes would expand $(NAME), and halve $$. */}}
-{{- $_ := kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | set $all $key }}
+{{- $_ := include "ottla.settingText" (dict "key" $key "value" $value) | set $all $key }}
 {{- end }}
 {{- range $key, $value := $all }}
 - {name: KAFKA_{{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}, value: {{ quote $value }}}

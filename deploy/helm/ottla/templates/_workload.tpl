@@ -38,6 +38,10 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- nindent 4 $labels }}
+  {{- with and $broker (include "ottla.warnings" . | trim) }}
+  {{- /* For tools that only render the chart, and show no notes. */}}
+  annotations: {{- dict "ottla/warnings" . | toYaml | nindent 4 }}
+  {{- end }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ .own.replicas }}
@@ -48,7 +52,10 @@ spec:
     matchLabels: {{- nindent 6 $labels }}
   template: {{- include "ottla.pod" . | nindent 4 }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion and kind if they are missing, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -1,7 +1,54 @@
 {{- /* Values that contradict each other, or the running release. */}}
 {{- $prefix := include "ottla.prefix" . }}
 {{- if not (regexMatch "^([a-z][-a-z0-9]{0,39}-)?$" $prefix) }}
-{{- fail "the release's name must begin with a letter, and have at most 40 letters, digits and dashes, since the pods are named after it" }}
+{{- fail "the release's name, or fullnameOverride, must begin with a letter, and have at most 40 letters, digits and dashes, since the pods are named after it" }}
+{{- else if and .Values.plainNames .Values.fullnameOverride }}
+{{- fail "fullnameOverride contradicts plainNames" }}
+{{- end }}
+
+{{- with .Values.image }}
+{{- if contains "://" (.registry | default "") }}
+{{- fail "image.registry: leave out the scheme, as in registry.example.com/team" }}
+{{- else if and (not (kindIs "string" .tag)) (contains "." (toJson .tag)) }}
+{{- fail (printf "image.tag: put it in quotes, since YAML cannot tell %v from %v0" .tag .tag) }}
+{{- else if and .registry (regexMatch `^[^/]*[.:][^/]*/` (.repository | default "")) }}
+{{- fail "image.repository names a registry already: leave out image.registry" }}
+{{- end }}
+{{- range $key, $value := pick . "repository" "digest" }}
+{{- if and $value $.Values.coordinators.dedicated (not (get ($.Values.image.coordinator | default dict) $key)) }}
+{{- fail (printf "image.coordinator.%s is missing: image.%s is only for the brokers' image" $key $key) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- range $component := include "ottla.components" . | splitList " " }}
+{{- $own := get $.Values (print $component "s") }}
+{{- if not (include "ottla.quantity" $own.storage.size | float64) }}
+{{- fail (printf "%ss.storage.size must be above 0" $component) }}
+{{- end }}
+{{- range $kind, $amounts := $own.resources }}
+{{- range $name, $amount := $amounts }}
+{{- $number := include "ottla.quantity" ($amount | default 0) }}
+{{- $limit := get ($own.resources.limits | default dict) $name }}
+{{- if not $number }}
+{{- fail (printf "%ss.resources.%s.%s: %v is not a quantity such as 500m or 4Gi" $component $kind $name $amount) }}
+{{- else if and $limit (gt (float64 $number) (include "ottla.quantity" $limit | float64)) }}
+{{- fail (printf "%ss.resources.requests.%s is above limits.%s, which is %v" $component $name $name $limit) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $names := list }}
+{{- $paths := list "/var/lib/ottla" }}
+{{- range include "ottla.volumes" (merge (dict "component" $component) $) | fromYamlArray }}
+{{- $names = append $names .name }}
+{{- $paths = append $paths (print "/etc/ottla/" .name) }}
+{{- end }}
+{{- range $own.volumes }}
+{{- if has .name $names }}{{ fail (printf "%ss.volumes: the chart has a volume named %s already" $component .name) }}{{ end }}
+{{- end }}
+{{- range $own.volumeMounts }}
+{{- if has .mountPath $paths }}{{ fail (printf "%ss.volumeMounts: the chart mounts a volume at %s already" $component .mountPath) }}{{ end }}
+{{- end }}
 {{- end }}
 
 {{- with .Values.auth }}
@@ -19,6 +66,10 @@
 {{- fail "external.host needs {id}, as in kafka-{id}.example.com: each broker has a load balancer of its own" }}
 {{- else if and .sourceRanges (ne .type "LoadBalancer") }}
 {{- fail "external.sourceRanges protects only the type LoadBalancer" }}
+{{- else if and .enabled (list "0.0.0.0" "::" "[::]" | has .host) }}
+{{- fail (printf "external.host: clients cannot connect to %s" .host) }}
+{{- else if and (include "ottla.hasNodePorts" $) (gt (add .nodePort $.Values.brokers.replicas) 65535) }}
+{{- fail "external.nodePort plus the number of brokers is above 65535" }}
 {{- end }}
 {{- end }}
 
@@ -62,6 +113,16 @@
 {{- range (first .spec.template.spec.containers).env }}
 {{- if and (eq .name "KAFKA_CONTROLLER_QUORUM_VOTERS") (lt $voters (len (splitList "," .value))) (ne $voters (int $.Values.coordinators.shrunkTo)) }}
 {{- fail (printf "the quorum would shrink to %d, and could lose its majority: first run `ottla cluster remove-voter` for those with the highest ids, then set coordinators.shrunkTo=%d" $voters $voters) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if and .Release.IsUpgrade (not (lookup "apps/v1" "StatefulSet" .Release.Namespace (print $prefix "broker"))) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $ours := eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "ottla" }}
+{{- $release := dig "annotations" "meta.helm.sh/release-name" "" .metadata }}
+{{- if and $ours (eq $release $.Release.Name) (hasSuffix "broker" .metadata.name) }}
+{{- fail (printf "fullnameOverride and plainNames cannot change: %sbroker would replace %s, with empty volumes" $prefix .metadata.name) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -24,9 +24,9 @@ spec:
   selector: {{- nindent 4 $labels }}
   {{- if $number }}
     apps.kubernetes.io/pod-index: {{ quote $id }}
-  # A broker that catches up may lead partitions.
-  publishNotReadyAddresses: true
   {{- end }}
+  # Ready means in sync. All brokers may be catching up at once, and serve meanwhile.
+  publishNotReadyAddresses: true
   ports:
     - name: external
       port: {{ $external.port }}

@@ -7,6 +7,8 @@ metadata:
   labels: {{- nindent 4 $labels }}
 spec:
   selector: {{- nindent 4 $labels }}
+  # Ready means in sync. All brokers may be catching up at once, and serve meanwhile.
+  publishNotReadyAddresses: true
   ports:
     - {name: registry, port: 8081, targetPort: registry}
 {{- end }}

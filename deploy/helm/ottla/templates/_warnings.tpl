@@ -1,0 +1,70 @@
+{{/*
+Values that have no effect, or that work only on an unusual cluster, one on each line. Unlike those in checks.yaml they are not refused:
+turning a switch off must not require removing what is under it. Templates cannot read values.yaml, so its defaults are repeated here.
+*/}}
+{{- define "ottla.warnings" -}}
+{{- $external := .Values.external }}
+{{- if not $external.enabled }}
+{{- $defaults := dict "type" "NodePort" "nodePort" 30000 "port" 9092 "trafficPolicy" "Cluster" }}
+{{- include "ottla.unused" (list "external" $external $defaults "external.enabled") }}
+{{- else if eq $external.type "LoadBalancer" }}
+{{- include "ottla.unused" (list "external" (pick $external "nodePort") (dict "nodePort" 30000) "external.type=NodePort") }}
+{{- else if or (lt (int $external.nodePort) 30000) (gt (add $external.nodePort .Values.brokers.replicas) 32767) }}
+external.nodePort leads to ports outside of 30000 to 32767, which most clusters refuse.
+{{- end }}
+{{- if not .Values.monitoring.enabled }}
+{{- include "ottla.unused" (list "monitoring" .Values.monitoring (dict "alerts" true) "monitoring.enabled") }}
+{{- end }}
+{{- if not .Values.disruptionBudget.enabled }}
+{{- include "ottla.unused" (list "disruptionBudget" .Values.disruptionBudget (dict "maxUnavailable" 1) "disruptionBudget.enabled") }}
+{{- else if not (int .Values.disruptionBudget.maxUnavailable) }}
+disruptionBudget.maxUnavailable is 0, so that no machine with one of these pods can be drained.
+{{- end }}
+{{- if not .Values.coordinators.dedicated }}
+{{- $resources := dict "requests" (dict "cpu" "250m" "memory" "256Mi") "limits" (dict "memory" "1Gi") }}
+{{- $defaults := dict "storage" (dict "size" "4Gi" "className" "") "resources" $resources "antiAffinity" "required" }}
+{{- include "ottla.unused" (list "coordinators" (omit .Values.coordinators "replicas" "shrunkTo") $defaults "coordinators.dedicated") }}
+{{- include "ottla.unused" (list "image.coordinator" .Values.image.coordinator dict "coordinators.dedicated") }}
+{{- end }}
+
+{{- if and .Values.zones.enabled (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}
+zones.enabled needs the pod label topology.kubernetes.io/zone, which Kubernetes sets by default only from 1.35 on.
+{{- end }}
+{{- if gt (get (.Values.settings | default dict) "min.insync.replicas" | int) (int .Values.brokers.replicas) }}
+settings: min.insync.replicas is above brokers.replicas, so that writes are acknowledged by fewer replicas than that.
+{{- end }}
+{{- $names := list }}
+{{- range .Values.topics }}
+{{- $name := replace "." "_" .name }}
+{{- if has $name $names }}
+topics: {{ .name }} collides with an earlier entry, and only that one is created.
+{{- end }}
+{{- $names = append $names $name }}
+{{- end }}
+
+{{- range $component := include "ottla.components" . | splitList " " }}
+{{- $own := get $.Values (print $component "s") }}
+{{- $context := merge (dict "component" $component) $ }}
+{{- range $label, $_ := include "ottla.labels" $context | fromYaml }}
+{{- if hasKey ($own.podLabels | default dict) $label }}
+{{ $component }}s.podLabels: {{ $label }} has no effect, since the chart sets it.
+{{- end }}
+{{- end }}
+{{- $volumes := list "data" }}
+{{- range concat (include "ottla.volumes" $context | fromYamlArray) ($own.volumes | default list) }}{{ $volumes = append $volumes .name }}{{ end }}
+{{- range $own.volumeMounts }}
+{{- if not (has .name $volumes) }}
+{{ $component }}s.volumeMounts: {{ .name }} is not in {{ $component }}s.volumes, so that no pod starts unless a webhook adds it.
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes a list: a path, the values there, their defaults that are not empty, and the switch that is off. */}}
+{{- define "ottla.unused" -}}
+{{- range $key, $value := index . 1 }}
+{{- if and $value (ne (toJson $value) (get (index $ 2) $key | toJson)) }}
+{{ first $ }}.{{ $key }} has no effect without {{ last $ }}.
+{{- end }}
+{{- end }}
+{{- end }}

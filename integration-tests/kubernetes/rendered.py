@@ -1,0 +1,196 @@
+"""What the chart renders, without a cluster. scripts/check-deploy runs this."""
+
+import json
+import unittest
+
+import yaml
+from namespace import CHART, EXAMPLES, CommandError, run
+
+DEDICATED = {"coordinators": {"dedicated": True}}
+EVERYTHING = yaml.safe_load((EXAMPLES / "dedicated.yaml").read_text())
+DIGEST = "sha256:" + "a" * 64
+
+
+def topic(settings, **more):
+    return {"topics": [{"name": "a", "partitions": 1, "settings": settings, **more}]}
+
+
+REFUSED = [
+    ({"tls": {"enabled": True}}, "'enabled' not allowed"),
+    ({"brokers": {"replica": 1}}, "'replica' not allowed"),
+    ({"coordinators": {"replicas": 2}}, "one of 1, 3, 5"),
+    ({"auth": {"users": ["alice"]}}, "auth.secretName is missing"),
+    ({"auth": {"secretName": "users"}}, "auth.superUsers is empty"),
+    ({"auth": {"secretName": "users", "superUsers": ["a;User:b"]}}, "does not match pattern"),
+    ({"external": {"enabled": True, "type": "LoadBalancer"}}, "external.host needs"),
+    ({"external": {"enabled": True, "sourceRanges": ["10.0.0.0/8"]}}, "protects only the type LoadBalancer"),
+    ({"settings": {"listeners": "SSL://:1"}}, "leave out listeners"),
+    ({"settings": {"log.dirs": "/tmp"}}, "leave out log.dirs"),
+    ({"brokers": {"env": [{"name": "KAFKA_NODE_ID", "value": "1"}]}}, "leave out KAFKA_NODE_ID"),
+    ({"settings": {"ssl.client.auth": "required"}}, "use tls.clientCertificates"),
+    ({"settings": {"sasl.enabled.mechanisms": "PLAIN"}}, "no effect without auth.secretName"),
+    ({"settings": {"default.replication.factor": 4}}, "more replicas than there are brokers"),
+    ({"tls": {"clientCertificates": True}}, "needs tls.secretName"),
+    ({"tieredStorage": {"url": "file:///var/lib/ottla/tier"}}, "that all brokers share"),
+    ({"settings": {"log.retention.ms": 2**63 - 1}}, "maximum"),
+    ({"tieredStorage": {"secretName": "bucket"}}, "tieredStorage.url is missing"),
+    ({"topics": [{"name": "a", "partitions": 1, "replicas": 4}]}, "more replicas than there are brokers"),
+    (topic({"log.retention.ms": 1}), "log.retention.ms, which is not a setting of topics"),
+    (topic({"retention.ms": "1;b"}), "a semicolon in retention.ms"),
+    (topic({"cleanup.policy": "delete"}, cleanupPolicy="compact"), "both cleanupPolicy and"),
+    (topic({"remote.storage.enable": True}), "needs tieredStorage.url"),
+    ({"image": {"tag": 1.10}}, "image.tag: put it in quotes"),
+    ({"image": {"registry": "https://example.com"}}, "image.registry: leave out the scheme"),
+    ({"image": {"registry": "example.com", "repository": "example.com/b"}}, "leave out image.registry"),
+    ({"image": {"repository": "broker:1"}}, "image/repository"),
+    ({"image": {"digest": DIGEST}} | DEDICATED, "image.coordinator.digest is missing"),
+    ({"fullnameOverride": "a.b"}, "fullnameOverride, must begin"),
+    ({"fullnameOverride": "a", "plainNames": True}, "contradicts plainNames"),
+    ({"external": {"enabled": True, "nodePort": 65533}}, "above 65535"),
+    ({"external": {"enabled": True, "host": "0.0.0.0"}}, "clients cannot connect"),
+    ({"brokers": {"resources": {"requests": {"memory": "4097Mi"}}}}, "above limits.memory, which is 4Gi"),
+    ({"brokers": {"resources": {"limits": {"cpu": "500m"}}}}, "requests.cpu is above"),
+    ({"brokers": {"resources": {"limits": {"memory": "8GB"}}}}, "8GB is not a quantity"),
+    ({"coordinators": {"dedicated": True, "storage": {"size": "0Gi"}}}, "coordinators.storage.size"),
+    ({"brokers": {"volumes": [{"name": "nodes"}]}}, "a volume named nodes"),
+    ({"brokers": {"volumeMounts": [{"name": "data", "mountPath": "/var/lib/ottla"}]}}, "at /var/lib/ottla already"),
+]
+
+WARNED = [
+    ({"external": {"type": "LoadBalancer"}}, "external.type has no effect without external.enabled"),
+    ({"external": {"annotations": {"a": "b"}}}, "external.annotations has no effect"),
+    ({"external": EVERYTHING["external"] | {"nodePort": 31000}}, "external.nodePort has no effect"),
+    ({"external": {"enabled": True, "nodePort": 32765}}, "outside of 30000 to 32767"),
+    ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels has no effect"),
+    ({"disruptionBudget": {"enabled": False, "maxUnavailable": 2}}, "maxUnavailable has no effect"),
+    ({"disruptionBudget": {"maxUnavailable": 0}}, "can be drained"),
+    ({"coordinators": {"storage": {"size": "1Gi"}}}, "coordinators.storage has no effect"),
+    ({"image": {"coordinator": {"digest": DIGEST}}}, "image.coordinator.digest has no effect"),
+    ({"zones": {"enabled": True}}, "only from 1.35 on"),
+    ({"settings": {"min.insync.replicas": 4}}, "above brokers.replicas"),
+    ({"topics": [{"name": name, "partitions": 1} for name in ("a.b", "a_b")]}, "a_b collides"),
+    ({"brokers": {"podLabels": {"app.kubernetes.io/name": "a"}}}, "name has no effect"),
+    ({"brokers": {"volumeMounts": [{"name": "ca", "mountPath": "/ca"}]}}, "ca is not in brokers.volumes"),
+]
+
+
+def helm(values, *arguments):
+    return run("helm", *arguments, "shop", CHART, "--values=-", text=json.dumps(values))
+
+
+def render(values, kind="StatefulSet", version="1.35.0"):
+    text = helm(values, "template", "--kube-version", version)
+    return [item for item in yaml.safe_load_all(text) if item["kind"] == kind]
+
+
+def pods(values):
+    return [item["spec"]["template"]["spec"] for item in render(values)]
+
+
+def setting(values, key):
+    variables = {it["name"]: it.get("value") for it in pods(values)[0]["containers"][0]["env"]}
+    return variables["KAFKA_" + key.upper().replace(".", "_")]
+
+
+class Chart(unittest.TestCase):
+    def test_wrong_values_are_refused(self):
+        for values, reason in REFUSED:
+            with self.subTest(values), self.assertRaisesRegex(CommandError, reason):
+                render(values)
+
+    def test_doubtful_values_are_named(self):
+        for values, reason in WARNED:
+            with self.subTest(values):
+                [brokers] = render(values, version="1.34.0")
+                [warning] = brokers["metadata"]["annotations"]["ottla/warnings"].splitlines()
+                self.assertIn(reason, warning)
+
+    def test_sound_values_get_no_warning(self):
+        resources = {"requests": {"memory": 2**32, "cpu": "700m"}, "limits": {"cpu": 0.7}}
+        for values in EVERYTHING, {"disruptionBudget": {"enabled": False}, "brokers": {"resources": resources}}:
+            self.assertNotIn("annotations", render(values)[0]["metadata"])
+
+    def test_ipv6_addresses_are_advertised_in_brackets(self):
+        for host, told in ("", "[$(HOST_IP)]"), ("fd00::1", "[fd00::1]"), ("[fd00::1]", "[fd00::1]"), ("a", "a"):
+            values = {"external": {"enabled": True, "host": host}}
+            self.assertIn(f",EXTERNAL://{told}:", setting(values, "advertised.listeners"))
+
+    def test_openshift_assigns_the_ids_that_the_user_has_not_chosen(self):
+        rest = {
+            "runAsNonRoot": True,
+            "fsGroupChangePolicy": "OnRootMismatch",
+            "seccompProfile": {"type": "RuntimeDefault"},
+        }
+        for own in {}, {"fsGroup": 1000680000}:
+            values = DEDICATED | {"openshift": True, "podSecurityContext": own}
+            self.assertEqual([pod["securityContext"] for pod in pods(values)], [rest | own] * 2)
+
+    def test_immutable_fields_are_as_the_api_server_returns_those_of_the_release(self):
+        brokers, coordinators = render(DEDICATED)
+        for item, component, size in (brokers, "broker", "100Gi"), (coordinators, "coordinator", "4Gi"):
+            labels = {"name": "ottla", "instance": "shop", "component": component}
+            claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+            released = {
+                "serviceName": f"shop-{component}",
+                "podManagementPolicy": "Parallel",
+                "selector": {"matchLabels": {f"app.kubernetes.io/{key}": value for key, value in labels.items()}},
+                "volumeClaimTemplates": [
+                    {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim}
+                ],
+            }
+            self.assertEqual({key: item["spec"][key] for key in released}, released)
+
+    def test_all_services_keep_pods_that_are_not_in_sync(self):
+        services = render(EVERYTHING, "Service")
+        self.assertEqual([it["spec"].get("publishNotReadyAddresses") for it in services], [True] * 10)
+
+    def test_lists_are_joined_as_their_key_demands(self):
+        for key, items, text in [
+            ("super.users", ["User:CN=a,O=x", "User:CN=b", "O=y"], "User:CN=a,O=x;User:CN=b,O=y"),
+            ("ottla.first.users", ["SCRAM-SHA-512=[a]", "SCRAM-SHA-512=[b]"], "SCRAM-SHA-512=[a];SCRAM-SHA-512=[b]"),
+            ("ottla.create.topics", ["a:1:1", "b:1:1"], "a:1:1;b:1:1"),
+            ("listener.name.clients.ssl.truststore.certificates", ["a", "b"], "a\nb"),
+            ("ssl.principal.mapping.rules", ["RULE:(.*)/$1/", "DEFAULT"], "RULE:(.*)/$$1/,DEFAULT"),
+        ]:
+            self.assertEqual(setting({"tls": {"secretName": "tls"}, "settings": {key: items}}, key), text)
+
+    def test_images_take_a_repository_a_digest_and_a_numeric_tag(self):
+        other = DIGEST.replace("aa", "bb")
+        for image, names in [
+            ({"tag": 20260101}, ["ottla-broker:20260101", "ottla-coordinator:20260101"]),
+            (
+                {"registry": "r.io", "repository": "b", "tag": 0, "coordinator": {"repository": "c"}},
+                ["r.io/b:0", "r.io/c:0"],
+            ),
+            (
+                {"digest": DIGEST, "coordinator": {"repository": "r.io:5000/c", "digest": other}},
+                [f"ottla-broker@{DIGEST}", f"r.io:5000/c@{other}"],
+            ),
+        ]:
+            self.assertEqual([pod["containers"][0]["image"] for pod in pods(DEDICATED | {"image": image})], names)
+
+    def test_fullname_override_reaches_every_name_and_address(self):
+        for values in {}, EVERYTHING:
+            renamed = helm(values | {"fullnameOverride": "events"}, "template")
+            self.assertEqual(renamed, helm(values, "template").replace("shop-", "events-"))
+
+    def test_topics_take_settings(self):
+        values = topic({"retention.ms": 604800000, "cleanup.policy": ["compact", "delete"], "preallocate": False})
+        values["topics"] += [{"name": "b", "partitions": 2, "cleanupPolicy": "compact"}, {"name": "c", "partitions": 3}]
+        self.assertEqual(
+            setting(values, "ottla.create.topics"),
+            "a:1:3::cleanup.policy=compact,delete preallocate=false retention.ms=604800000;b:2:3:compact;c:3:3",
+        )
+
+    def test_reused_values_of_the_release_lack_the_newer_keys(self):
+        without = {
+            "image": dict.fromkeys(["repository", "digest", "coordinator"]),
+            "openshift": None,
+            "fullnameOverride": None,
+        }
+        for values in {}, DEDICATED:
+            self.assertEqual(render(values | without), render(values))
+
+
+if __name__ == "__main__":
+    unittest.main()
