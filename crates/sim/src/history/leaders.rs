@@ -108,8 +108,10 @@ impl History {
         );
         let held = before.map_or(now.end, |before| before.end);
         producer_batches.add(&self.new_batches(env, (broker, tp), partition, (from, now.end), held));
-        // A follower that has emptied its log learns the producers with the next answer.
-        self.compare_producers(env, broker, tp, partition, &producer_batches, now.start < now.end);
+        // A follower that has emptied its log learns the producers with the next answer. One that has yet to compare its log after an
+        // unclean election may have deleted batches that the history has lost.
+        let knows_deleted = now.start < now.end && !self.may_hold_lost(broker, tp);
+        self.compare_producers(env, broker, tp, partition, &producer_batches, knows_deleted);
         self.producer_batches.insert((broker, tp), producer_batches);
     }
 
