@@ -28,7 +28,7 @@ pub async fn check(options: &ClientOptions, brokers: &[&Broker], limit: Duration
 
 fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {
     let id = broker.id;
-    let step = Check { broker: Some(id), ..Step::Bucket.at(&format!("{}:{}", broker.host, broker.port)) };
+    let step = Check { broker: Some(id), ..Step::Bucket.at(&broker.address()) };
     Some(match (storage.place, storage.problem) {
         (None, None) => return None,
         (Some(place), None) => match storage.warning {
