@@ -44,6 +44,8 @@ pub const SCHEMAS_LEVEL: i16 = 9;
 pub const TIERING_LEVEL: i16 = 9;
 /// From this level on the bucket of tiered storage has an owner mark. A node that does not know its record cannot apply the log.
 pub const BUCKET_OWNER_LEVEL: i16 = 10;
+/// From this level on the GUIDs of schemas cover their rule sets. A broker that does not know it cannot resolve those, and drops rule sets.
+pub const RULE_SETS_LEVEL: i16 = 10;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

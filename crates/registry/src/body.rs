@@ -1,13 +1,15 @@
-//! The bodies of requests. Unknown fields, and so rule sets, are ignored.
+//! The bodies of requests. Unknown fields are ignored.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::config::{self, Config};
 use crate::definition::{Metadata, Reference};
 use crate::lenient::{self, Scalar};
 use crate::limits::BODY_BYTES_MAX;
 use crate::response::{Code, Refusal};
+use crate::rules::RuleSet;
 
 const CONTENT_TYPES: [&str; 4] = [
     crate::CONTENT_TYPE,
@@ -44,6 +46,7 @@ pub(crate) struct Submission {
     #[serde(deserialize_with = "lenient::or_default")]
     pub(crate) references: Vec<Reference>,
     pub(crate) metadata: Option<Metadata>,
+    pub(crate) rule_set: Option<Value>,
     /// A negative one is none.
     #[serde(deserialize_with = "lenient::optional")]
     pub(crate) id: Option<i32>,
@@ -86,6 +89,10 @@ pub(crate) struct ConfigUpdate {
     default_metadata: Update<Metadata>,
     #[serde(deserialize_with = "lenient::present")]
     override_metadata: Update<Metadata>,
+    #[serde(deserialize_with = "lenient::present")]
+    default_rule_set: Update<Value>,
+    #[serde(deserialize_with = "lenient::present")]
+    override_rule_set: Update<Value>,
 }
 
 impl ConfigUpdate {
@@ -96,6 +103,9 @@ impl ConfigUpdate {
             setting.map_err(|error| Code::InvalidLevel.because(format!("invalid compatibility: {error}")))
         }
         let flag = |update: Update<Scalar<bool>>, old| update.map_or(old, |flag| flag.map(|flag| flag.0));
+        let rules = |update: Update<Value>, old| {
+            update.map_or(Ok(old), |json| json.as_ref().map(RuleSet::checked).transpose())
+        };
         Ok(Config {
             alias: self.alias.unwrap_or(old.alias),
             alias_for_deks: self.alias_for_deks.unwrap_or(old.alias_for_deks),
@@ -108,7 +118,8 @@ impl ConfigUpdate {
             compatibility_group: self.compatibility_group.unwrap_or(old.compatibility_group),
             default_metadata: self.default_metadata.unwrap_or(old.default_metadata),
             override_metadata: self.override_metadata.unwrap_or(old.override_metadata),
-            ..old
+            default_rule_set: rules(self.default_rule_set, old.default_rule_set)?,
+            override_rule_set: rules(self.override_rule_set, old.override_rule_set)?,
         })
     }
 }

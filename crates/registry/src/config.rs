@@ -3,9 +3,9 @@
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::definition::Metadata;
+use crate::rules::RuleSet;
 
 /// It is spelled the same in records and answers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,11 +34,10 @@ pub(crate) struct Config {
     pub(crate) default_metadata: Option<Metadata>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) override_metadata: Option<Metadata>,
-    /// Only another registry writes rule sets. They are kept for the way back.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) default_rule_set: Option<Value>,
+    pub(crate) default_rule_set: Option<RuleSet>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) override_rule_set: Option<Value>,
+    pub(crate) override_rule_set: Option<RuleSet>,
 }
 
 impl Config {
@@ -49,7 +48,19 @@ impl Config {
     pub(crate) fn bytes(&self) -> usize {
         let texts = [&self.alias, &self.alias_for_deks, &self.compatibility_group].into_iter().flatten();
         let metadata = [&self.default_metadata, &self.override_metadata].into_iter().flatten();
-        texts.map(String::len).chain(metadata.map(Metadata::bytes)).sum()
+        let rule_sets = self.rule_sets().into_iter().flatten();
+        texts.map(String::len).chain(metadata.map(Metadata::bytes)).chain(rule_sets.map(RuleSet::bytes)).sum()
+    }
+
+    /// The default and the override.
+    pub(crate) fn rule_sets(&self) -> [Option<&RuleSet>; 2] {
+        [self.default_rule_set.as_ref(), self.override_rule_set.as_ref()]
+    }
+
+    pub(crate) fn adds_to_schemas(&self) -> bool {
+        self.default_metadata.is_some()
+            || self.override_metadata.is_some()
+            || self.rule_sets() != [None, None]
     }
 }
 

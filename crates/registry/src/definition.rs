@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_schema::SchemaType;
 use ottla_schema::wire::Guid;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
+use serde::{Deserialize, Serialize, Serializer};
 
-use crate::lenient::{self, Scalar};
+use crate::lenient;
+use crate::rules::RuleSet;
 use crate::subject::{Place, Subject};
 
 /// In place of a version's number.
@@ -39,6 +39,7 @@ impl Version {
             + source.text.len()
             + references.sum::<usize>()
             + source.metadata.as_ref().map_or(0, Metadata::bytes)
+            + source.rule_set.as_ref().map_or(0, RuleSet::bytes)
     }
 
     pub(crate) fn targets(&self) -> impl Iterator<Item = Place> {
@@ -50,13 +51,16 @@ impl Version {
 pub(crate) struct Definition {
     pub(crate) source: Source,
     pub(crate) guid: Guid,
+    /// If it has a rule set: the GUID without that, which Ottla 0.1.0 has given to producers.
+    pub(crate) former_guid: Option<Guid>,
     /// Found at the first comparison, so that a lookup does not parse a subject's versions again.
     pub(crate) fingerprints: OnceLock<Fingerprints>,
 }
 
 impl Definition {
     pub(crate) fn new(source: Source) -> Self {
-        Self { guid: source.guid(), source, fingerprints: OnceLock::new() }
+        let former_guid = source.rule_set.as_ref().map(|_| source.guid_with(None));
+        Self { guid: source.guid(), former_guid, source, fingerprints: OnceLock::new() }
     }
 }
 
@@ -79,18 +83,21 @@ pub(crate) struct Source {
     pub(crate) references: Vec<Reference>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) metadata: Option<Metadata>,
-    /// Only another registry writes one. It is handed on, since clients may encrypt by it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rule_set: Option<Value>,
+    pub(crate) rule_set: Option<RuleSet>,
     #[serde(rename = "schema")]
     pub(crate) text: String,
 }
 
 impl Source {
     pub(crate) fn guid(&self) -> Guid {
+        self.guid_with(self.rule_set.as_ref())
+    }
+
+    fn guid_with(&self, rule_set: Option<&RuleSet>) -> Guid {
         let references = self.references.iter().map(|it| (it.name.as_str(), it.subject.as_str(), it.version));
-        let texts = self.metadata.as_ref().map(|metadata| metadata.texts().map(|text| (text, "")));
-        Guid::of(&self.text, references, texts)
+        let metadata = self.metadata.as_ref().map(|metadata| metadata.texts().collect::<String>());
+        Guid::of(&self.text, references, metadata.into_iter().chain(rule_set.map(RuleSet::hashed)))
     }
 
     pub(crate) fn property(&self, key: &str) -> Option<&str> {
@@ -124,7 +131,7 @@ impl Reference {
 pub(crate) struct Metadata {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "lenient::or_default")]
     pub(crate) tags: BTreeMap<String, BTreeSet<String>>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "properties")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "lenient::texts")]
     pub(crate) properties: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty", deserialize_with = "lenient::or_default")]
     pub(crate) sensitive: BTreeSet<String>,
@@ -153,9 +160,4 @@ impl Metadata {
         let properties = self.properties.iter().flat_map(|(key, value)| [key, value]);
         tags.chain(properties).chain(&self.sensitive).map(String::as_str)
     }
-}
-
-fn properties<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
-    let properties: BTreeMap<String, Scalar<String>> = lenient::or_default(deserializer)?;
-    Ok(properties.into_iter().map(|(key, value)| (key, value.0)).collect())
 }

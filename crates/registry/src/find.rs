@@ -23,7 +23,7 @@ impl Registry {
         let version = match id {
             SchemaId::Id(id) => self.with_id(subject.context(), id).next(),
             SchemaId::Guid(guid) => {
-                self.all_at(self.guids.get_in(&guid, &subject)).next().or_else(|| self.with_guid(guid).next())
+                self.with_guid_in(&subject, guid).next().or_else(|| self.meant_by(guid).next())
             }
         };
         version.map(|version| Found { registry: self, id, version })
@@ -45,7 +45,7 @@ impl Found<'_> {
                 subject.context() == self.version.subject().context()
                     && registry.with_id_in(&subject, id).any(is_live)
             }
-            SchemaId::Guid(guid) => registry.all_at(registry.guids.get_in(&guid, &subject)).any(is_live),
+            SchemaId::Guid(guid) => registry.with_guid_in(&subject, guid).any(is_live),
         }
     }
 

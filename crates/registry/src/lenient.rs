@@ -1,5 +1,6 @@
 //! Fields as Java reads them: a number or truth value may be in quotes, a text need not be, and null is as good as absent.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::marker::PhantomData;
 use std::str::FromStr;
@@ -77,4 +78,11 @@ where
     T: Deserialize<'de>,
 {
     T::deserialize(deserializer).map(Some)
+}
+
+pub(crate) fn texts<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let texts: BTreeMap<String, Scalar<String>> = or_default(deserializer)?;
+    Ok(texts.into_iter().map(|(key, value)| (key, value.0)).collect())
 }

@@ -18,9 +18,11 @@ mod query;
 mod record;
 mod response;
 mod rights;
+mod rules;
 mod spellings;
 mod state;
 mod subject;
+mod unserved;
 
 pub use answer::{Call, Outcome};
 pub use find::Found;
@@ -31,6 +33,7 @@ pub use record::{Record, Unreadable};
 pub use response::Response;
 pub use rights::{Access, AllRights, Resource, Rights};
 pub use state::Registry;
+pub use unserved::{Survey, Unserved};
 
 pub const TOPIC: &str = "_schemas";
 /// The group in which Confluent's registry and Karapace elect their writer.

@@ -6,6 +6,8 @@ pub const BODY_BYTES_MAX: usize = 4 << 20;
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The name of a new subject, with its context.
 pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
+/// A rule set in a request, as it is held in memory.
+pub(crate) const RULE_SET_BYTES_MAX: usize = 1 << 20;
 /// The schemas in one answer.
 pub(crate) const LIST_BYTES_MAX: usize = 64 << 20;
 /// The schemas, each with all that it refers to, that one request may have parsed.

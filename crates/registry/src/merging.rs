@@ -82,5 +82,8 @@ impl Registry {
 
 fn is_same_schema(one: &Version, other: &Version) -> bool {
     let (one, other) = (one.source(), other.source());
-    one.kind == other.kind && one.references == other.references && is_same_text(&one.text, &other.text)
+    one.kind == other.kind
+        && one.references == other.references
+        && one.rule_set == other.rule_set
+        && is_same_text(&one.text, &other.text)
 }

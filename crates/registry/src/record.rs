@@ -6,12 +6,12 @@ use std::sync::Arc;
 use ottla_schema::SchemaType;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::config::{Config, Mode};
 use crate::definition::{Definition, Metadata, Reference, Source, Version};
 use crate::lenient;
 use crate::response::json;
+use crate::rules::RuleSet;
 use crate::subject::{Place, Subject};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ struct StoredSchema {
     #[serde(default, deserialize_with = "lenient::or_default")]
     references: Vec<Reference>,
     metadata: Option<Metadata>,
-    rule_set: Option<Value>,
+    rule_set: Option<RuleSet>,
     schema: String,
     deleted: Option<bool>,
 }

@@ -72,6 +72,7 @@ pub(crate) enum Code {
     Referenced = 42206,
     InvalidSubject = 42208,
     TooLarge = 42209,
+    InvalidRuleSet = 42210,
     ContextNotEmpty = 42211,
 }
 

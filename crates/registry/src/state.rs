@@ -25,7 +25,8 @@ pub struct Registry {
     pub(crate) contexts: RedBlackTreeMapSync<String, Context>,
     pub(crate) configs: RedBlackTreeMapSync<Subject, Config>,
     pub(crate) modes: RedBlackTreeMapSync<Subject, Mode>,
-    pub(crate) guids: Index<Guid>,
+    guids: Index<Guid>,
+    former_guids: Index<Guid>,
     referrers: Index<Place>,
     pub(crate) spellings: Spellings,
     pub(crate) cache: Arc<Cache>,
@@ -130,6 +131,9 @@ impl Registry {
         self.remove_version(&place);
         self.take_id(&place.subject, version.id).ids.insert(version.id, &place);
         self.guids.insert(version.definition.guid, &place);
+        if let Some(guid) = version.definition.former_guid {
+            self.former_guids.insert(guid, &place);
+        }
         version.targets().for_each(|target| self.referrers.insert(target, &place));
         self.schemas += 1;
         self.bytes += version.bytes();
@@ -152,6 +156,9 @@ impl Registry {
         }
         self.context_mut(&place.subject).ids.remove(&version.id, place);
         self.guids.remove(&version.definition.guid, place);
+        if let Some(guid) = &version.definition.former_guid {
+            self.former_guids.remove(guid, place);
+        }
         version.targets().for_each(|target| self.referrers.remove(&target, place));
         self.schemas -= 1;
         self.bytes -= version.bytes();
@@ -262,6 +269,27 @@ impl Registry {
 
     pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Version> {
         self.all_at(self.guids.get(&guid))
+    }
+
+    pub(crate) fn with_former_guid(&self, guid: Guid) -> impl Iterator<Item = &Version> {
+        self.all_at(self.former_guids.get(&guid))
+    }
+
+    /// What a record means by a GUID, the likeliest first: a present GUID goes before a former one, then the default context before others.
+    pub(crate) fn meant_by(&self, guid: Guid) -> impl Iterator<Item = &Version> {
+        [&self.guids, &self.former_guids].into_iter().flat_map(move |index| {
+            let of_default = index.get(&guid).filter(|place| place.subject.context() == DEFAULT_CONTEXT);
+            self.all_at(of_default.chain(index.get(&guid)))
+        })
+    }
+
+    /// By their present or their former GUID.
+    pub(crate) fn with_guid_in<'a>(
+        &'a self,
+        subject: &Subject,
+        guid: Guid,
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+        self.all_at(self.guids.get_in(&guid, subject).chain(self.former_guids.get_in(&guid, subject)))
     }
 
     pub(crate) fn referrers<'a>(&'a self, place: &Place) -> impl Iterator<Item = &'a Version> + use<'a> {

@@ -5,6 +5,7 @@
 //! a record names its schema.
 
 mod avro;
+mod flaw;
 mod json;
 mod json_schema;
 pub mod limits;
@@ -12,4 +13,5 @@ mod protobuf;
 mod schema;
 pub mod wire;
 
+pub use flaw::Flaw;
 pub use schema::{Error, Import, Incompatibility, Policy, Schema, SchemaType};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::limits::{self, Steps};
-use crate::{avro, json_schema, protobuf};
+use crate::{Flaw, avro, json_schema, protobuf};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaType {
@@ -121,6 +121,22 @@ impl Schema {
             Format::Avro(schema) => schema.check_new(),
             Format::Json(schema) => schema.check_new(),
             Format::Protobuf(schema) => schema.check_new(),
+        }
+    }
+
+    /// All that [`Self::check_new`] has against the names and defaults of an Avro schema.
+    pub fn flaws(&self) -> Result<Vec<Flaw>, Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.flaws(),
+            Format::Json(_) | Format::Protobuf(_) => Ok(Vec::new()),
+        }
+    }
+
+    /// A text that is the same for two Protobuf schemas only if each message has the same indexes in both.
+    pub fn message_layout(&self) -> String {
+        match &self.0 {
+            Format::Protobuf(schema) => schema.message_layout(),
+            Format::Avro(_) | Format::Json(_) => String::new(),
         }
     }
 

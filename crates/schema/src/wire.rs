@@ -16,21 +16,18 @@ pub const VALUE_HEADER: &str = "__value_schema_id";
 pub struct Guid(pub [u8; 16]);
 
 impl Guid {
-    /// `references` are names, subjects and versions. `properties` are those of the schema's metadata, if it has any, sorted by key.
+    /// `references` are names, subjects and versions. `parts` are the texts of its metadata and of its rule set, if it has them.
     pub fn of<'a>(
         canonical_text: &str,
         references: impl IntoIterator<Item = (&'a str, &'a str, i32)>,
-        properties: Option<impl IntoIterator<Item = (&'a str, &'a str)>>,
+        parts: impl IntoIterator<Item = String>,
     ) -> Self {
         let mut hash = Md5::new_with_prefix(canonical_text);
         for (name, subject, version) in references {
             hash = hash.chain_update(name).chain_update(subject).chain_update(version.to_be_bytes());
         }
-        if let Some(properties) = properties {
-            hash.update([1]);
-            for (key, value) in properties {
-                hash = hash.chain_update(key).chain_update(value);
-            }
+        for part in parts {
+            hash = hash.chain_update([1]).chain_update(part);
         }
         Self(hash.finalize().into())
     }

@@ -6,11 +6,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ottla_integration_tests::cluster::Node;
 use ottla_integration_tests::program::Program;
 use ottla_integration_tests::release_data::highest_level;
 use ottla_integration_tests::{
-    Broker, BrokerOptions, Cluster, broker, cli, reference_data, wait_until, work_directory,
+    Broker, BrokerOptions, Cluster, broker, cli, http, reference_data, wait_until, work_directory,
 };
+use serde_json::{Value, json};
 
 use crate::cluster::history::{self, History, PARTITIONS, TOPIC};
 use crate::cluster::members::Member;
@@ -154,7 +156,7 @@ fn its_data_and_backups_open_and_it_opens_what_is_added() {
         let record = format!("{turn}\n");
         std::fs::write(place.join("input"), &record).expect("a file");
         run("produce orders --transaction --transactional-id billing input");
-        let epoch = serde_json::from_str::<serde_json::Value>(&run("transaction list -o json"))
+        let epoch = serde_json::from_str::<Value>(&run("transaction list -o json"))
             .expect("one id")["producer_epoch"]
             .as_u64();
         assert!(epoch >= Some(turn as u64), "the id has kept its epoch: {epoch:?}");
@@ -195,7 +197,7 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
     let run = |broker: &Broker, words: &str| ottla(&present, broker, place, words);
     let position = |broker: &Broker, group: &str| {
         let output = command(&present, broker, place, &format!("group describe {group} -o json")).output();
-        let row = serde_json::from_slice::<serde_json::Value>(&output.expect("it starts").stdout);
+        let row = serde_json::from_slice::<Value>(&output.expect("it starts").stdout);
         row.ok()?["committed"].as_i64()
     };
     let source = start(&present, "source");
@@ -236,4 +238,61 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
             "{data}"
         );
     }
+}
+
+#[test]
+fn rule_sets_are_never_dropped_by_its_leader_and_its_guids_still_resolve() {
+    let mut cluster = Cluster::prepare(&[]);
+    let ports = [(); 3].map(|()| broker::free_port());
+    for (node, port) in cluster.brokers.iter_mut().zip(ports) {
+        node.set(&format!("ottla.registry.listener=127.0.0.1:{port}"));
+    }
+    cluster.nodes().for_each(|node| node.use_programs(&broker::released()));
+    let mut cluster = cluster.begin();
+    let ask = |at: usize, method, path: &str, body| {
+        wait_until(WAIT_MAX, "the registry", || {
+            let answer: Value =
+                serde_json::from_str(&http::send(ports[at], method, path, body).ok()?.1).ok()?;
+            (!matches!(answer["error_code"].as_i64(), Some(50001 | 50002 | 50004))).then_some(answer)
+        })
+    };
+    let guid = |at, id: i32| {
+        ask(at, "GET", &format!("/schemas/ids/{id}"), "")["guid"].as_str().expect("a GUID").to_owned()
+    };
+    let rules_of = |at, guid: &str| ask(at, "GET", &format!("/schemas/guids/{guid}"), "")["ruleSet"].clone();
+    let evolve = |at| ask(at, "POST", "/subjects/a/versions", r#"{"schema": "\"long\""}"#);
+    let upgrade = |node: &mut Node| {
+        node.stop();
+        node.use_programs(&broker::programs());
+        node.start();
+        node.wait_in_sync();
+    };
+
+    // With one replica, the leader stays the same.
+    cli::said(&cluster, &["topic", "create", "_schemas", "--partitions", "1", "--replication-factor", "1"]);
+    let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
+    let key = json!({"keytype": "SCHEMA", "subject": "a", "version": 1, "magic": 1});
+    let record = format!("{key}|{}", json!({"id": 1, "schema": "\"int\"", "ruleSet": rules}));
+    cli::said_with(&cluster, &["produce", "_schemas", "--key-separator", "|"], record.as_bytes());
+    let leader = cluster
+        .brokers
+        .iter()
+        .position(|it| has_first_segment(it.directory(), "_schemas", 0))
+        .expect("a replica");
+    let (upgraded, old, given) = ((leader + 1) % 3, (leader + 2) % 3, guid(leader, 1));
+
+    upgrade(&mut cluster.brokers[upgraded]);
+    assert_eq!(guid(upgraded, 1), given);
+    assert_eq!(evolve(upgraded)["error_code"], 50003);
+    assert_eq!(ask(upgraded, "POST", "/subjects/b/versions", r#"{"schema": "\"bytes\""}"#)["id"], 2);
+    let plain = guid(leader, 2);
+    upgrade(&mut cluster.brokers[leader]);
+    assert_eq!([&evolve(old)["id"], &evolve(upgraded)["id"]], [3, 3]);
+    assert_eq!(rules_of(old, &guid(upgraded, 3)), rules);
+
+    cluster.nodes().for_each(upgrade);
+    wait_until(WAIT_MAX, "the level", || finalize(&cluster.bootstrap()).ok());
+    let covering = wait_until(WAIT_MAX, "the new GUID", || Some(guid(old, 1)).filter(|it| *it != given));
+    assert_eq!([&rules_of(old, &given), &rules_of(old, &covering)], [&rules; 2]);
+    assert_eq!(guid(old, 2), plain);
 }

@@ -1,6 +1,8 @@
 //! The schema in a request: parsed, and in the form in which it would be stored.
 
-use ottla_schema::{Error, Schema, SchemaType, limits};
+use std::collections::HashSet;
+
+use ottla_schema::{Error, Flaw, Schema, SchemaType, limits};
 
 use super::Answering;
 use crate::body::Submission;
@@ -9,11 +11,17 @@ use crate::definition::{Metadata, Source, Version};
 use crate::imports::{Imports, Unresolved};
 use crate::response::{Code, Refusal};
 use crate::rights::Access;
+use crate::rules::RuleSet;
 use crate::subject::Subject;
+
+/// The latest versions of a subject whose flaws a new one may keep. To find them can take all the steps that a schema is allowed.
+const PREDECESSORS_MAX: usize = 10;
 
 pub(super) struct Candidate {
     pub(super) source: Source,
     pub(super) schema: Schema,
+    /// Normalizing has given a Protobuf message other indexes than it has in the request.
+    pub(super) has_moved_messages: bool,
 }
 
 impl Answering<'_> {
@@ -47,15 +55,17 @@ impl Answering<'_> {
             kind,
             references: references.clone(),
             metadata: submission.metadata.clone(),
-            rule_set: None,
+            rule_set: submission.rule_set.as_ref().map(RuleSet::checked).transpose()?,
             text: submission.schema.trim_start_matches('\u{feff}').to_owned(),
         };
         let imports =
             Imports::of(self.registry, subject, &references, true).map_err(|it| invalid(it.into()))?;
         self.require_imports(&imports)?;
         let metadata_bytes = source.metadata.as_ref().map_or(0, Metadata::bytes);
-        self.count_parsed(subject, source.text.len() + metadata_bytes + imports.bytes())?;
+        let rule_bytes = source.rule_set.as_ref().map_or(0, RuleSet::bytes);
+        self.count_parsed(subject, source.text.len() + metadata_bytes + rule_bytes + imports.bytes())?;
         let mut schema = imports.parse(&source).map_err(invalid)?;
+        let layout = schema.message_layout();
         if self.query.flag("normalize") || config.normalize == Some(true) {
             source.text = schema.normalized_text();
             source.references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
@@ -64,7 +74,7 @@ impl Answering<'_> {
         } else {
             source.text = schema.canonical_text();
         }
-        Ok(Candidate { source, schema })
+        Ok(Candidate { source, has_moved_messages: schema.message_layout() != layout, schema })
     }
 
     pub(super) fn require_imports(&self, imports: &Imports<'_>) -> Result<(), Refusal> {
@@ -83,9 +93,25 @@ impl Answering<'_> {
             Imports::of(self.registry, subject, &new.source.references, false)
                 .map_err(|it| invalid(it.into()))?;
         }
-        // In Avro this is about defaults, which is what the setting is there to let pass.
-        if is_strict || new.source.kind != SchemaType::Avro {
-            new.schema.check_new().map_err(invalid)?;
+        match new.source.kind {
+            SchemaType::Avro if is_strict => {
+                self.require_inherited(subject, new.schema.flaws().map_err(invalid)?)
+            }
+            // Such names and defaults are what the setting is there to let pass.
+            SchemaType::Avro => Ok(()),
+            SchemaType::Json | SchemaType::Protobuf => new.schema.check_new().map_err(invalid),
+        }
+    }
+
+    /// A schema may keep the flaws that its subject has already. Otherwise what another registry has accepted could not evolve.
+    pub(super) fn require_inherited(&self, subject: &Subject, mut flaws: Vec<Flaw>) -> Result<(), Refusal> {
+        let mut versions = self.registry.versions(subject).rev().take(PREDECESSORS_MAX);
+        while let Some(first) = flaws.first() {
+            let Some(Ok(old)) = versions.next().map(|version| self.parsed(version)) else {
+                return Err(invalid(Error::Invalid(first.reason.clone())));
+            };
+            let known: HashSet<_> = old.schema.and_then(|it| it.flaws()).into_iter().flatten().collect();
+            flaws.retain(|flaw| !known.contains(flaw));
         }
         Ok(())
     }
@@ -95,13 +121,17 @@ pub(super) fn invalid(error: Error) -> Refusal {
     Refusal::of_schema("the schema", error)
 }
 
-/// The metadata of a new version: its own or else that of the `previous` one, between the config's defaults and overrides.
-pub(super) fn inherit(
-    own: Option<&Metadata>,
-    previous: Option<&Version>,
-    config: &Config,
-) -> Option<Metadata> {
-    let specific = own.or_else(|| previous?.source().metadata.as_ref());
+/// A new version has its own metadata or else that of the `previous` one, between the config's defaults and overrides. So it is with rules.
+pub(super) fn inherit(new: &mut Source, previous: Option<&Version>, config: &Config) -> Result<(), Refusal> {
+    let specific = new.metadata.as_ref().or_else(|| previous?.source().metadata.as_ref());
     let layers = [config.default_metadata.as_ref(), specific, config.override_metadata.as_ref()];
-    layers.into_iter().flatten().cloned().reduce(Metadata::merge)
+    new.metadata = layers.into_iter().flatten().cloned().reduce(Metadata::merge);
+
+    let own = new.rule_set.take();
+    let specific = own.as_ref().or_else(|| previous?.source().rule_set.as_ref());
+    let [default, overriding] = config.rule_sets();
+    let mut layers = [default, specific, overriding].into_iter().flatten();
+    new.rule_set =
+        layers.next().map(|first| layers.try_fold(first.clone(), |all, it| all.merge(it))).transpose()?;
+    Ok(())
 }

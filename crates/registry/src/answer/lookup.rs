@@ -19,7 +19,7 @@ pub(super) enum Likeness {
     /// In their layout. In Avro also in the order of properties and aliases, and in whether a type is referred to or spelled out.
     Equivalent,
     /// In all that `normalize` evens out. A registration would make a new version of that, but a producer that only looks its schema up
-    /// would be stopped by another library's printing.
+    /// would be stopped by another library's printing. Protobuf's messages must keep their indexes, by which records name them.
     Normalized,
 }
 
@@ -53,20 +53,23 @@ impl<'a> Answering<'a> {
         let versions = self.registry.versions(subject).rev();
         let versions: Vec<_> = versions.filter(|version| with_deleted || !version.is_deleted).collect();
         let latest = self.registry.live_versions(subject).next_back();
-        let mut metadata = vec![
-            submission.metadata.clone(),
-            candidate::inherit(submission.metadata.as_ref(), latest, &config),
-        ];
-        metadata.dedup();
-        for likeness in [Likeness::Equivalent, Likeness::Normalized] {
-            for metadata in &metadata {
-                candidate.source.metadata.clone_from(metadata);
+        let mut sources = vec![candidate.source.clone(); 2];
+        candidate::inherit(&mut sources[1], latest, &config)?;
+        sources.dedup();
+        // Some serializers count the indexes before normalizing, and others after it.
+        let lenient = (!candidate.has_moved_messages).then_some(Likeness::Normalized);
+        for likeness in std::iter::once(Likeness::Equivalent).chain(lenient) {
+            for source in &sources {
+                candidate.source.clone_from(source);
                 if let Some(version) = self.first_like(&candidate, &versions, likeness)? {
                     return Ok(Some(version));
                 }
             }
         }
-        if candidate.source.kind != SchemaType::Avro {
+        if candidate.source.kind == SchemaType::Avro {
+            let grave = candidate.schema.flaws().into_iter().flatten().filter(|flaw| flaw.is_grave);
+            self.require_inherited(subject, grave.collect())?;
+        } else {
             candidate.schema.check_new().map_err(candidate::invalid)?;
         }
         Ok(None)
@@ -85,6 +88,7 @@ impl<'a> Answering<'a> {
             old.kind == new.kind
                 && (new.references.is_empty() || has_references(old, &new.references, likeness))
                 && has_metadata(version, new)
+                && old.rule_set == new.rule_set
         });
         if let Some(version) = alike.clone().find(|version| version.source().text == new.text) {
             return Ok(Some(version));
@@ -147,7 +151,7 @@ fn has_metadata(version: &Version, new: &Source) -> bool {
 
 fn fingerprint(schema: &Schema, likeness: Likeness) -> Guid {
     let text = match (likeness, schema.kind()) {
-        (Likeness::Normalized, _) => schema.normalized_text(),
+        (Likeness::Normalized, _) => schema.normalized_text() + &schema.message_layout(),
         (Likeness::Equivalent, SchemaType::Json | SchemaType::Protobuf) => schema.canonical_text(),
         (Likeness::Equivalent, SchemaType::Avro) => {
             let resolved = schema.formatted_text("resolved").ok().flatten();

@@ -37,9 +37,8 @@ impl<'a> Answering<'a> {
             }
             _ => self.candidate(subject, submission, &config)?,
         };
-        let adds_metadata = config.default_metadata.is_some() || config.override_metadata.is_some();
         if !submission.is_empty()
-            && !adds_metadata
+            && !config.adds_to_schemas()
             && let Some(known) = self.known(&candidate, &live, id, submission.version)?
         {
             return answer(known, Vec::new());
@@ -48,7 +47,8 @@ impl<'a> Answering<'a> {
         let highest = self.registry.versions(subject).next_back().map_or(0, |version| version.place.version);
         let next = highest.checked_add(1);
         if !mode.imports() {
-            let mut metadata = candidate::inherit(submission.metadata.as_ref(), latest, &config);
+            candidate::inherit(&mut candidate.source, latest, &config)?;
+            let metadata = &mut candidate.source.metadata;
             let is_numbered =
                 metadata.as_ref().is_some_and(|it| it.properties.contains_key(Metadata::VERSION));
             if let Some(next) = next.filter(|_| is_numbered || submission.version != ANY) {
@@ -57,7 +57,6 @@ impl<'a> Answering<'a> {
                     .properties
                     .insert(Metadata::VERSION.to_owned(), next.to_string());
             }
-            candidate.source.metadata = metadata;
         }
         if submission.version == ANY
             && let Some(known) = self.known(&candidate, &live, id, ANY)?
@@ -173,7 +172,7 @@ impl<'a> Answering<'a> {
     }
 }
 
-/// A request without a schema changes only the metadata.
+/// A request without a schema changes only the metadata and the rule set.
 fn with_schema_of(latest: &Version, submission: &Submission) -> Submission {
     let source = latest.source();
     Submission {

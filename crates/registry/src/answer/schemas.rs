@@ -11,7 +11,7 @@ use crate::definition::Version;
 use crate::operation::{Operation, Route};
 use crate::response::{Code, Refusal, Response};
 use crate::state::Registry;
-use crate::subject::{DEFAULT_CONTEXT, Place, Subject};
+use crate::subject::{Place, Subject};
 
 impl Registry {
     /// Whether a success of `operation` counts as a miss: it asks for an id by a subject that names no context and is not known to have
@@ -48,14 +48,15 @@ impl<'a> Answering<'a> {
 
     pub(super) fn guid(&self, guid: Option<Guid>) -> Read {
         let guid = guid.ok_or_else(|| Code::NoSchema.because("that is no GUID"))?;
-        let is_default = |version: &&Version| version.subject().context() == DEFAULT_CONTEXT;
-        let versions = self.registry.with_guid(guid).filter(is_default).chain(self.registry.with_guid(guid));
-        let version = self.first_readable(versions, guid)?;
-        Ok(Response::of(&View { place: None, id: None, deleted: None, ..self.view(version)? }))
+        let view = self.view(self.first_readable(self.registry.meant_by(guid), guid)?)?;
+        Ok(Response::of(&View { place: None, id: None, guid: guid.to_string(), deleted: None, ..view }))
     }
 
     pub(super) fn guid_ids(&self, guid: Option<Guid>) -> Response {
-        let versions = guid.into_iter().flat_map(|guid| self.registry.with_guid(guid));
+        let former =
+            guid.filter(|guid| !self.registry.with_guid(*guid).any(|it| self.may_read(it.subject())));
+        let former = former.into_iter().flat_map(|guid| self.registry.with_former_guid(guid));
+        let versions = guid.into_iter().flat_map(|guid| self.registry.with_guid(guid)).chain(former);
         let readable = versions.filter(|version| self.may_read(version.subject()));
         let ids: BTreeSet<_> = readable.map(|version| (version.subject().context(), version.id)).collect();
         Response::of(&self.query.page(ids.iter().map(|(context, id)| json!({"context": context, "id": id}))))

@@ -7,6 +7,7 @@ use super::{Answering, Read, no_subject, no_version};
 use crate::definition::Version;
 use crate::limits::{LIST_BYTES_MAX, Limit};
 use crate::response::{Code, Refusal, Response};
+use crate::rules::RuleSet;
 use crate::subject::{DEFAULT_CONTEXT, Place, Subject, WILDCARD};
 
 impl<'a> Answering<'a> {
@@ -38,17 +39,23 @@ impl<'a> Answering<'a> {
         let (with_deleted, only_latest) = (self.query.flag("deleted"), self.query.flag("latestOnly"));
         let aliases = if self.query.flag("aliases") { self.aliases(prefix) } else { BTreeMap::new() };
         let subjects: BTreeSet<_> = self.readable_subjects(prefix).chain(aliases.keys()).collect();
-        let versions = self.query.page(subjects.into_iter().flat_map(|subject| {
+        let versions = subjects.into_iter().flat_map(|subject| {
             let versions = self.registry.versions(subject).filter(|it| with_deleted || !it.is_deleted);
             if only_latest { versions.rev().take(1).collect() } else { versions.collect::<Vec<_>>() }
+        });
+        let rule_type = self.query.get("ruleType").filter(|it| !it.is_empty());
+        let versions = self.query.page(versions.filter(|version| {
+            let mut types = version.source().rule_set.iter().flat_map(RuleSet::executors);
+            rule_type.is_none_or(|wanted| types.any(|it| it == wanted))
         }));
         if versions.iter().map(|version| version.bytes()).sum::<usize>() > LIST_BYTES_MAX {
             let message =
                 format!("the list has more than {LIST_BYTES_MAX} bytes; page it with `offset` and `limit`");
             return Err(Refusal::beyond(Limit::Bytes, message));
         }
-        let views =
-            versions.into_iter().map(|it| View { aliases: aliases.get(it.subject()), ..View::of(it) });
+        let views = versions
+            .into_iter()
+            .map(|it| View { aliases: aliases.get(it.subject()), ..View::of(it, self.guid_of(it)) });
         Ok(Response::of(&views.collect::<Vec<_>>()))
     }
 
@@ -150,7 +157,7 @@ mod tests {
             let (place, definition) = (Place::new(&Subject::parse("a"), number), Arc::clone(&definition));
             registry.change(Change::Schema(Version { place, id: 1, is_deleted: false, definition })).unwrap();
         }
-        let call = Call { rights: &AllRights, cluster_id: "", read_only: None };
+        let call = Call { rights: &AllRights, cluster_id: "", read_only: None, gives_former_guids: false };
         let get = |target| registry.answer(&Operation::parse("GET", target, None, b"").unwrap(), &call);
         assert_eq!(get("/schemas").limit, Some(Limit::Bytes));
         assert_eq!(get("/schemas?offset=1000").response.status, 200);

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use ottla_schema::wire::Guid;
 use serde::Serialize;
 
 use super::Answering;
@@ -29,11 +30,11 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn of(version: &'a Version) -> Self {
+    pub(super) fn of(version: &'a Version, guid: Guid) -> Self {
         Self {
             place: Some(&version.place),
             id: Some(version.id),
-            guid: version.definition.guid.to_string(),
+            guid: guid.to_string(),
             source: Cow::Borrowed(version.source()),
             deleted: Some(version.is_deleted),
             max_id: None,
@@ -47,9 +48,21 @@ impl<'a> View<'a> {
 }
 
 impl Answering<'_> {
+    /// A former GUID is given only if it leads to the same rules: records keep it for good.
+    pub(super) fn guid_of(&self, version: &Version) -> Guid {
+        let present = version.definition.guid;
+        let leads_here =
+            |guid: &Guid| self.registry.meant_by(*guid).next().is_none_or(|it| it.definition.guid == present);
+        version
+            .definition
+            .former_guid
+            .filter(|guid| self.call.gives_former_guids && leads_here(guid))
+            .unwrap_or(present)
+    }
+
     /// In the `format` and `referenceFormat` of the query.
     pub(super) fn view<'v>(&self, version: &'v Version) -> Result<View<'v>, Refusal> {
-        let mut view = View::of(version);
+        let mut view = View::of(version, self.guid_of(version));
         if let Some(format) = self.query.format() {
             let invalid = |error| Refusal::of_schema(&version.place, error);
             if format.eq_ignore_ascii_case("resolved") {

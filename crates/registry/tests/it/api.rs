@@ -217,3 +217,21 @@ fn an_answer_by_id_that_unread_records_could_change_is_a_guess() {
         assert_eq!(lagging.guesses(&operation), is_guess, "{target}");
     }
 }
+
+#[test]
+fn a_lookup_finds_another_spelling_only_if_all_message_indexes_stay() {
+    let body = |parts: &[&str]| {
+        let schema = format!("syntax = 'proto3'; message A {{ message B {{ {} }} }}", parts.concat());
+        json!({"schemaType": "PROTOBUF", "schema": schema})
+    };
+    let (map, paid) = ("map<string, string> tags = 1;", "message Paid { int32 b = 2; int32 a = 1; }");
+    let entry = "repeated TagsEntry tags = 1; message TagsEntry { option map_entry = true; string key = 1; string value = 2; }";
+    let mut host = Host::default();
+    host.register("folded", body(&[map, paid]));
+    host.register("spelled", body(&[entry, paid]));
+    for query in ["", "?normalize=true"] {
+        assert_eq!(host.ask(&format!("POST /subjects/folded{query}"), body(&[paid, entry]))["id"], 1);
+        assert_eq!(host.ask(&format!("POST /subjects/folded{query}"), body(&[entry, paid])), 40403);
+        assert_eq!(host.ask(&format!("POST /subjects/spelled{query}"), body(&[map, paid])), 40403);
+    }
+}

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use ottla_registry::{AllRights, Call, Limits, Operation, Outcome, Record, Registry, Rights, Unreadable};
 use serde_json::{Value, json};
 
-pub const ANYBODY: Call<'static> = Call { rights: &AllRights, cluster_id: "cluster", read_only: None };
+pub const ANYBODY: Call<'static> =
+    Call { rights: &AllRights, cluster_id: "cluster", read_only: None, gives_former_guids: false };
 
 #[derive(Default)]
 pub struct Host {
@@ -42,7 +43,9 @@ impl Host {
         let (method, target) = request.split_once(' ').unwrap();
         let operation = match Operation::parse(method, target, content_type, body.as_bytes()) {
             Ok(operation) => operation,
-            Err(response) => return Outcome { response, records: Vec::new(), limit: None },
+            Err(response) => {
+                return Outcome { response, records: Vec::new(), limit: None, writes_rules: false };
+            }
         };
         let outcome = self.registry.answer(&operation, call);
         assert!(

@@ -9,5 +9,6 @@ mod host;
 mod limits;
 mod recorded;
 mod rights;
+mod rules;
 mod takeover;
 mod validation;

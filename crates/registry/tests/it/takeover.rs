@@ -1,6 +1,7 @@
 //! Records of other registries that the recordings do not have.
 
-use ottla_registry::Unreadable;
+use ottla_registry::{Survey, Unreadable, Unserved};
+use ottla_schema::wire::SchemaId;
 use serde_json::json;
 
 use crate::host::{Host, record};
@@ -116,6 +117,12 @@ fn a_rule_set_that_was_found_is_handed_on() {
         .unwrap();
     host.delete("/subjects/a/versions/1");
     assert_eq!(host.compacted().get("/schemas/ids/1")["ruleSet"], rules);
+    for (id, rules) in [(2, rules), (4, json!({"domainRules": "of the future"}))] {
+        let (subject, stored) = (format!("s{id}"), json!({"id": id, "schema": "\"int\"", "ruleSet": rules}));
+        host.found(&key(&subject), Some(&stored.to_string())).unwrap();
+        assert_eq!(host.register(&subject, json!({"schema": "\"long\""})), id + 1);
+        assert_eq!(host.get(&format!("/schemas/ids/{}", id + 1))["ruleSet"], rules);
+    }
 }
 
 #[test]
@@ -134,4 +141,56 @@ fn the_id_of_a_skipped_version_is_not_given_again() {
         host.found(&key, Some(&value)).unwrap_err();
         assert_eq!(host.register("b", record("B", &[])), 8, "{key}");
     }
+}
+
+#[test]
+fn names_and_defaults_that_another_registry_allowed_are_found_decoded_and_kept() {
+    let of_enum = |name, symbol, default| json!({"name": "f", "type": {"type": "enum", "name": name, "symbols": [symbol], "default": default}});
+    for (field, bytes, decoded) in [
+        (json!({"name": "user-id", "type": "int"}), 1, r#"{"user-id":0}"#),
+        (json!({"name": "1 \"größe\"", "type": "int"}), 1, r#"{"1 \"größe\"":0}"#),
+        (json!({"name": "f", "type": "string", "default": null}), 1, r#"{"f":""}"#),
+        (json!({"name": "f", "type": "float", "default": ""}), 4, r#"{"f":0.0}"#),
+        (of_enum("my-db.my-enum", "A", "A"), 1, r#"{"f":"A"}"#),
+        (of_enum("E", "N/A", "N/A"), 1, r#"{"f":"N/A"}"#),
+        (of_enum("E", "A", "B"), 1, r#"{"f":"A"}"#),
+    ] {
+        let text = |fields| json!({"fields": fields, "name": "R", "type": "record"}).to_string();
+        let (mut host, old) = (Host::default(), text(json!([field])));
+        host.found(&key("a"), Some(&value("a", 1, &old))).unwrap();
+        assert_eq!(host.register("a", json!({"schema": old})), 1, "{field}");
+        assert_eq!(host.ask("POST /subjects/a?normalize=true", json!({"schema": old}))["id"], 1, "{field}");
+        let schema = host.registry.find(SchemaId::Id(1), "a").unwrap().schema().unwrap();
+        assert_eq!(schema.decode(&vec![0; bytes]).unwrap(), decoded);
+
+        let grown = |name, default| json!({"schema": text(json!([field, {"name": name, "type": "int", "default": default}]))});
+        assert_eq!(host.ask("POST /subjects/a", grown("more", json!(0))), 40403, "{field}");
+        assert_eq!(host.ask("POST /subjects/a", grown("new-flaw", json!(0))), 42201, "{field}");
+        assert_eq!(host.register("a", grown("new-flaw", json!(0))), 42201, "{field}");
+        assert_eq!(host.register("a", grown("more", json!("0"))), 42201, "{field}");
+        assert_eq!(host.register("a", grown("more", json!(0))), 2, "{field}");
+        assert_eq!(host.register("b", grown("more", json!(0))), 42201, "{field}");
+        host.ask("PUT /config/b", json!({"validateNewSchemas": false}));
+        assert_eq!(host.register("b", grown("more", json!(0))), 2, "{field}");
+    }
+}
+
+#[test]
+fn a_survey_names_what_is_not_served_unless_it_was_deleted() {
+    let mut survey = Survey::default();
+    let encrypted = r#"{"id":1,"schema":"{}","ruleSet":{"encodingRules":[{"type":"ENCRYPT_PAYLOAD"}]}}"#;
+    for (key, value) in [
+        (r#"{"keytype":"ASSOC"}"#, Some("{}")),
+        (r#"{"keytype":"NEW"}"#, Some("{}")),
+        (r#"{"keytype":"NOOP"}"#, None),
+        (&key("a"), Some(encrypted)),
+        (&key("b"), Some(r#"{"id":2,"schemaType":"XML","schema":"<a/>"}"#)),
+        (&key("b"), None),
+    ] {
+        survey.apply(0, Some(key.as_bytes()), value.map(str::as_bytes));
+    }
+    assert_eq!(
+        survey.finish(),
+        [Unserved::Associations, Unserved::EncryptionKeys, Unserved::Records("NEW".to_owned())].into()
+    );
 }

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use super::fault::{Fault, shown};
 use super::java_json;
 use super::model::{Described, Id, Kind, Node};
-use crate::Error;
+use crate::flaw::FLAWS_MAX;
 use crate::json::Json;
 use crate::limits::{STEPS, Steps, deeper};
+use crate::{Error, Flaw};
 
 /// As lax as Java: any string suits an enum or a fixed, and any branch of a union will do.
-pub(super) fn check(nodes: &[Node]) -> Result<(), Error> {
+pub(super) fn flaws(nodes: &[Node]) -> Result<Vec<Flaw>, Error> {
+    let mut flaws = Vec::new();
     let mut check = Check { nodes, steps: Steps::default() };
     for record in nodes {
         let Kind::Record { fields, .. } = &record.kind else { continue };
@@ -25,10 +27,16 @@ pub(super) fn check(nodes: &[Node]) -> Result<(), Error> {
                 )),
                 Err(error) => error.into(),
             };
-            return Err(fault.in_field(&field.name).in_field(record.label()).into());
+            match fault.in_field(&field.name).in_field(record.label()).into() {
+                Error::Invalid(reason) if flaws.len() < FLAWS_MAX => {
+                    flaws.push(Flaw { reason, is_grave: false })
+                }
+                Error::Invalid(_) => return Ok(flaws),
+                limit @ Error::Limit(_) => return Err(limit),
+            }
         }
     }
-    Ok(())
+    Ok(flaws)
 }
 
 struct Check<'a> {
@@ -37,7 +45,7 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    /// The only strings that the parser leaves as the default of a float or double are those for NaN and the infinities.
+    /// The parser has judged the strings that are the default of a float or double.
     fn suits_field(&mut self, id: Id, default: &Json, depth: usize) -> Result<bool, Error> {
         let is_word =
             matches!((&self.nodes[id].kind, default), (Kind::Float | Kind::Double, Json::String(_)));

@@ -13,7 +13,7 @@ mod print;
 mod unions;
 
 use crate::limits::{self, Steps};
-use crate::{Error, Import, Incompatibility};
+use crate::{Error, Flaw, Import, Incompatibility};
 use model::{Id, Kind, Node};
 use print::Form;
 
@@ -24,8 +24,8 @@ pub(crate) struct Schema {
     /// The roots of the imports. Texts only name them, but spell out the other types that they take from there.
     imported: Vec<Id>,
     canonical_text: String,
-    /// Why one of its names is not allowed in a new schema.
-    lax_name: Option<String>,
+    /// Those that the parser has found.
+    flaws: Vec<Flaw>,
 }
 
 impl Schema {
@@ -37,21 +37,22 @@ impl Schema {
             imported.push(parser.document(import.text).map_err(|error| fault::reworded(error, within))?);
         }
         let root = parser.document(text)?;
-        let (nodes, lax_name) = parser.finish();
+        let (nodes, flaws) = parser.finish();
         // A type is printed where it is first used, which can make this text deeper and longer than the one that was read.
         let canonical_text = print::text(&nodes, root, &imported, Form::Canonical)?;
         if canonical_text.len() > limits::SCHEMA_BYTES {
             let (size, limit) = (canonical_text.len(), limits::SCHEMA_BYTES);
             return Err(Error::Limit(format!("its canonical text has {size} bytes, and may have {limit}")));
         }
-        Ok(Self { nodes, root, imported, canonical_text, lax_name })
+        Ok(Self { nodes, root, imported, canonical_text, flaws })
     }
 
     pub(crate) fn check_new(&self) -> Result<(), Error> {
-        match &self.lax_name {
-            Some(reason) => Err(Error::Invalid(reason.clone())),
-            None => defaults::check(&self.nodes),
-        }
+        self.flaws()?.into_iter().next().map_or(Ok(()), |flaw| Err(Error::Invalid(flaw.reason)))
+    }
+
+    pub(crate) fn flaws(&self) -> Result<Vec<Flaw>, Error> {
+        Ok([self.flaws.clone(), defaults::flaws(&self.nodes)?].concat())
     }
 
     pub(crate) fn canonical_text(&self) -> String {

@@ -5,8 +5,9 @@ use std::collections::{HashMap, HashSet};
 use super::fault::{Fault, Short, shown};
 use super::java_json;
 use super::model::{Field, Id, Kind, Name, Named, Node, PRIMITIVES, Properties, primitive};
+use crate::flaw::FLAWS_MAX;
 use crate::json::Json;
-use crate::{Error, limits};
+use crate::{Error, Flaw, limits};
 
 const TYPE_KEYS: &[&str] =
     &["type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "symbols", "size"];
@@ -29,13 +30,13 @@ pub(super) struct Parser {
     /// The names that this document has used before their definition.
     early: Vec<Name>,
     name_bytes: usize,
-    lax_name: Option<String>,
+    flaws: Vec<Flaw>,
 }
 
 impl Parser {
     pub(super) fn new() -> Self {
         let nodes = PRIMITIVES.iter().map(|kind| Node::new(kind.clone(), None, Vec::new())).collect();
-        Self { nodes, names: HashMap::new(), early: Vec::new(), name_bytes: 0, lax_name: None }
+        Self { nodes, names: HashMap::new(), early: Vec::new(), name_bytes: 0, flaws: Vec::new() }
     }
 
     /// It may use the names of the documents before it.
@@ -50,9 +51,8 @@ impl Parser {
         }
     }
 
-    /// Also says why a name is not allowed in a new schema.
-    pub(super) fn finish(self) -> (Vec<Node>, Option<String>) {
-        (self.nodes, self.lax_name)
+    pub(super) fn finish(self) -> (Vec<Node>, Vec<Flaw>) {
+        (self.nodes, self.flaws)
     }
 
     fn node(&mut self, json: &Json, namespace: &str) -> Result<Id, Fault> {
@@ -91,7 +91,7 @@ impl Parser {
         if let Some(&(id, state)) = known(&Name::new(written, "")) {
             // Java's Avro has read this only up to 1.11.
             if state == State::BeingDefined {
-                self.lax_name.get_or_insert_with(|| {
+                self.note(false, || {
                     format!(
                         "{} has no namespace, so that its parts that have one cannot name it",
                         Short(written)
@@ -137,8 +137,11 @@ impl Parser {
         let mut properties = properties(json, TYPE_KEYS);
         let kind = match keyword {
             "enum" => {
-                properties.retain(|(key, _)| key != "default");
-                self.enumeration(json, &what)?
+                let kind = self.enumeration(json, &what)?;
+                // One that is no symbol stays the mere property that it was before Avro 1.9.
+                let is_property = matches!(kind, Kind::Enum { default: None, .. });
+                properties.retain(|(key, value)| key != "default" || is_property && value.as_str().is_some());
+                kind
             }
             "fixed" => fixed(json, &what)?,
             _ => Kind::Record { fields: self.fields(json, &what, &name)?, is_error: keyword == "error" },
@@ -156,7 +159,7 @@ impl Parser {
     fn named(&mut self, json: &Json, keyword: &str, namespace: &str) -> Result<Named, Fault> {
         let namespace = json.get("namespace").and_then(Json::as_str).unwrap_or(namespace);
         let name = self.name(text(json, "name", &format!("each {keyword}"))?, namespace)?;
-        self.check_name(name.short(), "name")?;
+        self.check_name(name.short(), "name");
         if !name.namespace().is_empty() {
             name.namespace().split('.').for_each(|part| self.note_lax_name(part, "part of a namespace"));
         }
@@ -180,7 +183,7 @@ impl Parser {
         let mut fields = Vec::new();
         for json in list(json, "fields", what)? {
             let name = text(json, "name", &format!("each field of {what}"))?;
-            self.check_name(name, "name of a field")?;
+            self.check_name(name, "name of a field");
             fields.push(self.field(json, name, record.namespace()).map_err(|fault| fault.in_field(name))?);
         }
         match repeated(fields.iter().map(|field| field.name.as_str())) {
@@ -200,8 +203,13 @@ impl Parser {
         };
         let default = match (json.get("default"), &self.nodes[node].kind) {
             (Some(default @ Json::String(text)), Kind::Float | Kind::Double) => {
-                let no_number = || Fault::invalid(format!("the default {} is no number", shown(default)));
-                Some(java_json::double(java_json::parse_double(text).ok_or_else(no_number)?))
+                let number = java_json::parse_double(text).map(java_json::double);
+                if number.is_none() {
+                    self.note(true, || {
+                        format!("{}: the default {} is no number", Short(name), shown(default))
+                    });
+                }
+                number.or_else(|| Some(default.clone()))
             }
             (default, _) => default.cloned(),
         };
@@ -214,17 +222,19 @@ impl Parser {
         for json in list(json, "symbols", what)? {
             let no_string = || Fault::invalid(format!("{what} has {} as a symbol", shown(json)));
             let symbol = json.as_str().ok_or_else(no_string)?;
-            self.check_name(symbol, "symbol")?;
+            self.check_name(symbol, "symbol");
             symbols.push(symbol.to_owned());
         }
         if let Some(symbol) = repeated(symbols.iter().map(String::as_str)) {
             return Err(Fault::invalid(format!("{what} has the symbol {} twice", Short(symbol))));
         }
         match json.get("default").and_then(Json::as_str).map(str::to_owned) {
-            Some(default) if !symbols.contains(&default) => Err(Fault::invalid(format!(
-                "the default {} of {what} is none of its symbols",
-                Short(&default)
-            ))),
+            Some(default) if !symbols.contains(&default) => {
+                self.note(true, || {
+                    format!("the default {} of {what} is none of its symbols", Short(&default))
+                });
+                Ok(Kind::Enum { symbols, default: None })
+            }
             default => Ok(Kind::Enum { symbols, default }),
         }
     }
@@ -240,18 +250,23 @@ impl Parser {
         Ok(name)
     }
 
-    /// Stored schemas may have the letters of any language.
-    fn check_name(&mut self, name: &str, what: &str) -> Result<(), Fault> {
-        if !is_identifier(name) {
-            return Err(Fault::invalid(bad_name(name, what)));
+    fn check_name(&mut self, name: &str, what: &str) {
+        if is_identifier(name) {
+            self.note_lax_name(name, what);
+        } else {
+            self.note(true, || bad_name(name, what));
         }
-        self.note_lax_name(name, what);
-        Ok(())
     }
 
     fn note_lax_name(&mut self, name: &str, what: &str) {
-        if self.lax_name.is_none() && !(name.is_ascii() && is_identifier(name)) {
-            self.lax_name = Some(bad_name(name, what));
+        if !(name.is_ascii() && is_identifier(name)) {
+            self.note(false, || bad_name(name, what));
+        }
+    }
+
+    fn note(&mut self, is_grave: bool, reason: impl FnOnce() -> String) {
+        if self.flaws.len() < FLAWS_MAX {
+            self.flaws.push(Flaw { reason: reason(), is_grave });
         }
     }
 

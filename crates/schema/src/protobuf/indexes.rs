@@ -52,6 +52,14 @@ pub(super) fn write(file: &File, name: Option<&str>) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
+/// Each message with its index. A map's entry that is spelled out takes an index, but is no record.
+pub(super) fn layout(messages: &[Arc<Message>]) -> String {
+    let records = messages.iter().enumerate().filter(|(_, message)| message.map_entry().is_none());
+    let each =
+        records.map(|(index, it)| format!("{}={index}({})", it.name, layout(&it.declarations.messages)));
+    each.collect::<Vec<_>>().join(",")
+}
+
 fn path(mut messages: &[Arc<Message>], name: &str) -> Option<Vec<usize>> {
     let step = |part| {
         let index = messages.iter().position(|message| message.name == part)?;

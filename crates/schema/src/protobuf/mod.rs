@@ -107,6 +107,10 @@ impl Schema {
         compatibility::compare(self, writer, steps)
     }
 
+    pub(crate) fn message_layout(&self) -> String {
+        indexes::layout(&self.of_records.declarations.messages)
+    }
+
     pub(crate) fn record_name(&self, body: &[u8]) -> Result<String, Error> {
         Ok(indexes::read(&self.of_records, body)?.0)
     }

@@ -82,7 +82,7 @@ async fn ids_must_be_registered_under_the_topics_subject_whatever_the_codec() {
     assert_eq!(broker.bounds("t").await, (0, 3));
     assert_eq!(broker.shell.metrics.schema_invalid_records.get(), 9);
 
-    let guid = SchemaId::Guid(Guid::of(ORDER, [], None::<[(&str, &str); 0]>));
+    let guid = SchemaId::Guid(Guid::of(ORDER, [], []));
     let mut builder = Builder::new(Compression::None);
     builder.append(now_ms(), Some(b"plain"), None, &[]).unwrap();
     builder.append(now_ms(), None, Some(&guid.frame(b"")), &[]).unwrap();
