@@ -84,9 +84,15 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
         let asked = [args.topic.map(|_| Step::Topic), args.group.map(|_| Step::Group), Some(Step::Clock)];
         checks.extend(asked.into_iter().flatten().map(|step| step.unreached(&addresses[0])));
     }
+    let mut answering = None;
     if let Some(remote) = &settings.registry {
-        checks.push(registry::of_remote(remote, limit).await);
+        let check = registry::of_remote(remote, limit).await;
+        answering = (check.status == Status::Ok).then_some(remote);
+        checks.push(check);
     }
+    let is_routed = !report.has(Step::Advertised, Status::Failed);
+    let cluster = reached.first().filter(|_| is_routed);
+    checks.extend(registry::of_unserved(&options, cluster, answering, limit).await);
     report.section("the cluster", checks)?;
     report.end()
 }

@@ -30,13 +30,14 @@ mod transactions;
 
 pub use ottla_bucket::BucketError;
 use ottla_client_sdk::Client;
-pub use ottla_registry::TOPIC as SCHEMAS_TOPIC;
+pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 
 #[doc(hidden)]
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
 use crate::cluster::schemas::{Handling, StoredSchemas};
+pub use crate::cluster::unserved::unserved;
 use crate::cluster::{ClusterSink, ClusterSource};
 use crate::ends::{Sink, Source};
 pub use crate::error::Error;
@@ -56,8 +57,9 @@ pub async fn migrate(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
-    let notes =
+    let mut notes =
         if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
+    notes.extend(cluster::unserved::notes(source, &options.selection).await);
     notes.iter().for_each(|note| observer.note(note));
     let source = ClusterSource::new(source, &options.selection);
     let mut summary =

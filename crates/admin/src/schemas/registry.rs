@@ -45,6 +45,8 @@ pub struct Version {
     pub version: i32,
     pub id: i32,
     pub guid: Option<String>,
+    #[serde(rename = "ruleSet", default)]
+    pub rule_set: Value,
     #[serde(flatten)]
     pub source: Source,
 }
@@ -92,6 +94,11 @@ impl Registry {
             Err(error) if !error.is_general() => Ok(()),
             reached => reached.map(drop),
         }
+    }
+
+    /// Whether the registry answers this path with a list that is not empty.
+    pub async fn lists_any(&self, path: &str) -> bool {
+        self.get::<Vec<IgnoredAny>>(path).await.is_ok_and(|list| !list.is_empty())
     }
 
     /// Sorted, of all contexts.

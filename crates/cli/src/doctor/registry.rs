@@ -1,9 +1,13 @@
-//! Whether the schema registry that was named answers, and what the broker's own leaves open.
+//! Whether the schema registry that was named answers, what the broker's own leaves open, and what it would not serve.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_admin::lookups::briefly;
 use ottla_admin::schemas::Registry;
+use ottla_client_sdk::{ClientOptions, Operation};
+use ottla_copy::{SCHEMAS_TOPIC, Unserved};
+use tokio::time::timeout;
 
 use super::check::{Check, Step};
 use super::connection::Reached;
@@ -36,4 +40,46 @@ pub async fn of_broker(reached: &Reached, limit: Duration) -> Vec<Check> {
         Step::Registry.at(&reached.address).warning(format!("{}: {}", it.place, it.what)).remedy(it.advice)
     };
     findings::of_registry(broker.id, &settings).into_iter().map(warning).collect()
+}
+
+/// A warning for each thing that the cluster's topics or the named registry have, and Ottla's registry does not serve.
+pub async fn of_unserved(
+    options: &ClientOptions,
+    cluster: Option<&Reached>,
+    remote: Option<&RegistrySettings>,
+    limit: Duration,
+) -> Vec<Check> {
+    let (mut found, mut checks) = (BTreeMap::new(), Vec::new());
+    if let Some(reached) = cluster
+        && may_read_schemas(reached, limit).await
+    {
+        let survey = async { ottla_copy::unserved(&options.clone().connect().await.ok()?).await.ok() };
+        match timeout(limit, survey).await.ok().flatten() {
+            Some(all) => found.extend(all.into_iter().map(|it| (it, reached.address.clone()))),
+            None => checks.push(Step::Registry.at(&reached.address).skipped(format!(
+                "{SCHEMAS_TOPIC} could not be read in time, to find what Ottla's registry does not serve"
+            ))),
+        }
+    }
+    if let Some(Ok(remote)) = remote.map(RegistrySettings::complete) {
+        let remote = remote.within(limit);
+        for (path, what) in Unserved::PATHS {
+            if Registry::remote(&remote).lists_any(path).await {
+                found.insert(what, remote.to_string());
+            }
+        }
+    }
+    checks
+        .extend(found.iter().map(|(it, at)| Step::Registry.at(at).warning(it.problem()).remedy(it.advice())));
+    checks
+}
+
+/// The list comes first, since a question about a hidden topic would be a denial in the audit log.
+async fn may_read_schemas(reached: &Reached, limit: Duration) -> bool {
+    let admin = reached.probe.admin();
+    let topics = briefly(limit, admin.list_topics()).await.unwrap_or_default();
+    topics.iter().any(|topic| topic.name.as_str() == SCHEMAS_TOPIC)
+        && briefly(limit, admin.topic_authorized_operations(SCHEMAS_TOPIC))
+            .await
+            .is_some_and(|allowed| allowed.contains(&Operation::Read))
 }

@@ -7,6 +7,7 @@ use clap::{Args, value_parser};
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::schemas::{Encoder, Part};
 
+use crate::output::remark;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -53,7 +54,14 @@ impl EncodingArgs {
             (Part::Value, &self.schema, self.schema_version, &self.message),
         ] {
             let Some(subject) = subject else { continue };
-            encoders.push((part, Encoder::new(&registry, subject, version, message.as_deref()).await?));
+            let encoder = Encoder::new(&registry, subject, version, message.as_deref()).await?;
+            if encoder.skips_rules {
+                remark(&format!(
+                    "warning: the schema of the {} has rules, which ottla does not run: no field is masked or encrypted",
+                    part.name()
+                ));
+            }
+            encoders.push((part, encoder));
         }
         Ok(Encoding(encoders))
     }

@@ -62,7 +62,7 @@ impl<'a> Row<'a> {
     }
 
     fn of(found: &'a Version) -> Row<'a> {
-        let Version { subject, version, id, guid, source } = found;
+        let Version { subject, version, id, guid, source, .. } = found;
         Row {
             subject: Some(subject),
             version: Some(*version),

@@ -15,6 +15,7 @@ mod settings;
 mod sink;
 mod skipping;
 mod source;
+pub(crate) mod unserved;
 
 pub(crate) use catalog::may_have_transactions;
 pub(crate) use settings::require as require_settings;

@@ -123,12 +123,16 @@ impl StoredSchemas {
 
 /// Takes batches of `_schemas`, and like a broker skips the records that it does not understand.
 pub(crate) fn apply(registry: &mut Registry, batches: &[u8]) {
+    each_record(batches, |offset, key, value| {
+        registry.apply(offset, key, value).ok();
+    });
+}
+
+fn each_record(batches: &[u8], mut take: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>)) {
     for batch in Batches::new(batches).flatten() {
         let Ok(mut records) = batch.records(DecompressLimit::STORED) else { continue };
         while let Ok(Some(record)) = records.next_record() {
-            registry
-                .apply(batch.header().offset_of_delta(record.offset_delta).0, record.key, record.value)
-                .ok();
+            take(batch.header().offset_of_delta(record.offset_delta).0, record.key, record.value);
         }
     }
 }
@@ -147,14 +151,27 @@ async fn read(target: &Client) -> Result<Registry, Error> {
     let id = target.topic(TOPIC).await.map_err(Error::Target)?.id;
     let (brokers, topic) =
         (Brokers::new(target, Side::Target), KnownTopic { name: TOPIC, id, partitions: 1 });
+    read_records(&brokers, topic, |offset, key, value| {
+        registry.apply(offset, key, value).ok();
+    })
+    .await?;
+    Ok(registry)
+}
+
+/// Hands on the offset, key and value of each record in the first partition.
+pub(super) async fn read_records(
+    brokers: &Brokers,
+    topic: KnownTopic<'_>,
+    mut take: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>),
+) -> Result<(), Error> {
     let bounds = brokers.bounds(&[topic]).await?[0][0];
     let mut at = bounds.start;
     while at < bounds.end {
-        let run = fetch::read(&brokers, topic.log(0), at, bounds.end, false).await?;
-        apply(&mut registry, &run.batches);
+        let run = fetch::read(brokers, topic.log(0), at, bounds.end, false).await?;
+        each_record(&run.batches, &mut take);
         at = run.next;
     }
-    Ok(registry)
+    Ok(())
 }
 
 async fn write(target: &Client, records: &[ottla_registry::Record]) -> Result<(), ClientError> {

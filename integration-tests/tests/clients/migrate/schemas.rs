@@ -2,12 +2,13 @@
 
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::cli::said_with;
+use ottla_integration_tests::cli::{run_with, said_with, text};
 use ottla_integration_tests::requests::Topic;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, http, work_directory};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
+use serde_json::json;
 
 use super::{broker, migrate, ottla, produce, words};
 use crate::upgrade::assert_is_protected;
@@ -69,4 +70,35 @@ fn schemas_and_validation_are_migrated_restored_and_taken_back() {
     );
     produce(&back, "_schemas --json", &said_with(&migrated.0, &words("consume _schemas --output json"), b""));
     assert_eq!(schemas(port), registered);
+}
+
+#[test]
+fn a_foreign_registry_goes_on_working_and_what_is_not_served_is_named() {
+    let (source, (target, _)) = (broker(&[]), with_registry());
+    for topic in ["_schemas", "_dek_registry_keys", "_exporter_configs"] {
+        ottla(&source, &format!("topic create {topic} --partitions 1 --config cleanup.policy=compact"));
+    }
+    let schema = json!({"fields": [{"name": "user-id", "type": "int"}], "name": "R", "type": "record"});
+    let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
+    for (key, value) in [
+        (
+            json!({"keytype": "SCHEMA", "subject": "orders-value", "version": 1}),
+            json!({"id": 1, "schema": schema.to_string(), "ruleSet": rules}),
+        ),
+        (json!({"keytype": "ASSOC", "resourceName": "orders"}), json!({})),
+    ] {
+        produce(&source, "_schemas --key-separator |", &format!("{key}|{value}\n"));
+    }
+    produce(&source, "_dek_registry_keys --key-separator |", "name|secret\n");
+    let migration = migrate(&source, &target, "");
+    let doctor = said_with(&target, &["doctor"], b"");
+    for (path, is_used) in [("/associations", true), ("/dek-registry", true), ("/exporters", false)] {
+        assert_eq!([migration.has_note(path), doctor.contains(path)], [is_used; 2], "{path}: {doctor}");
+    }
+
+    ottla(&target, "topic create orders --partitions 1 --config ottla.schema.validation=records");
+    let record = "{\"user-id\":1}\n";
+    let produced = run_with(&target, &words("produce orders --schema orders-value"), record.as_bytes());
+    assert!(text(&produced.stderr).contains("no field is masked"), "{produced:?}");
+    assert_eq!(said_with(&target, &words("consume orders --decode"), b""), record);
 }
