@@ -32,6 +32,7 @@ mod rdkafka_roundtrip;
 mod released;
 mod restart;
 mod rights;
+mod schemas;
 mod sdk;
 mod secrets;
 mod share_groups;
