@@ -390,6 +390,12 @@ impl<'a> Plan<'a> {
             Err(sdk::Error::Topic { code: ErrorCode::InvalidConfig, message, .. }) => {
                 Ok(Some(message.unwrap_or_default()))
             }
+            // The target's topic is compacted and protected, as its registry makes `_schemas`.
+            Err(sdk::Error::Topic { code: ErrorCode::PolicyViolation, message: Some(why), .. })
+                if why.contains("cleanup.policy") =>
+            {
+                Ok(Some(why))
+            }
             Err(error) => Err(error),
         };
         if objection(&settings).await?.is_none() {

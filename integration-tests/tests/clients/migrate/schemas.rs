@@ -76,7 +76,7 @@ fn schemas_and_validation_are_migrated_restored_and_taken_back() {
 fn a_foreign_registry_goes_on_working_and_what_is_not_served_is_named() {
     let (source, (target, _)) = (broker(&[]), with_registry());
     for topic in ["_schemas", "_dek_registry_keys", "_exporter_configs"] {
-        ottla(&source, &format!("topic create {topic} --partitions 1 --config cleanup.policy=compact"));
+        ottla(&source, &format!("topic create {topic} --partitions 1"));
     }
     let schema = json!({"fields": [{"name": "user-id", "type": "int"}], "name": "R", "type": "record"});
     let rules = json!({"domainRules": [{"name": "mask", "type": "CEL_FIELD"}]});
