@@ -200,7 +200,7 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time between two checks for idle connections.
 pub const SWEEP_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How often a muted connection checks whether its client has gone.
+/// How often a connection that is muted, or has a deferred request, checks whether its client has gone.
 pub const HANG_UP_CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 /// A client's limit for a response. The response to a fetch may be somewhat larger than the size that was requested.

@@ -66,13 +66,20 @@ pub(crate) struct Connection<S> {
     service: Arc<dyn Service>,
     reader: FrameReader,
     waiting: WaitingReplies,
+    /// The API key of the requests in `waiting`; `None` if they may have different ones.
+    waiting_key: Option<i16>,
+    /// A request that was read, but may not overlap those in `waiting` ([`Service::may_overlap`]). Nothing is read behind it.
+    deferred: Option<Bytes>,
+    /// The client has hung up behind a deferred request. What it has sent is handled without waiting for replies that nobody reads: it
+    /// takes a produce request with acks=0 for delivered.
+    is_peer_gone: bool,
     writer: ReplyWriter,
     unsent: Unsent,
     yield_policy: YieldPolicy,
     /// The client does not take its replies. As in Kafka, no request is read until it does, so that it cannot use more memory.
     is_stuck: bool,
-    /// Wakes the task while the connection is muted.
-    mute_timer: Option<Pin<Box<Sleep>>>,
+    /// Wakes the task while the connection is muted, or a request is deferred.
+    pause_timer: Option<Pin<Box<Sleep>>>,
     in_flight_max: usize,
     acknowledgements_max: usize,
     /// Set when no more requests are read: the reason with which the connection ends as soon as the replies are sent.
@@ -158,10 +165,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             unsent: Unsent::new(unauthenticated.clone()),
             reader: FrameReader::new(client, memory.clone(), unauthenticated, options.request_bytes_max),
             waiting: WaitingReplies::new(registration.control().task.clone()),
+            waiting_key: None,
+            deferred: None,
+            is_peer_gone: false,
             writer: ReplyWriter::new(memory.clone(), stream_bytes_max),
             yield_policy: YieldPolicy::default(),
             is_stuck: false,
-            mute_timer: None,
+            pause_timer: None,
             in_flight_max: options.in_flight_requests_max.max(1),
             acknowledgements_max: options.in_flight_acknowledgements_max.max(1),
             ending: None,
@@ -201,6 +211,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             }
             match stop {
                 ReadStop::Drained => return Poll::Pending,
+                ReadStop::Held if self.is_deferring() => ready!(self.poll_hang_up(context)),
                 ReadStop::Held if !self.may_read() => ready!(self.poll_mute(context)),
                 ReadStop::Held | ReadStop::TurnOver if work.is_much() => {
                     return self.yield_turn(context);
@@ -210,6 +221,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
         }
     }
 
+    /// Ready when the client may have gone while its request is deferred.
+    fn poll_hang_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.is_peer_gone = has_hung_up(&self.stream);
+        if self.is_peer_gone {
+            return Poll::Ready(());
+        }
+        self.pause_timer.insert(Box::pin(sleep(HANG_UP_CHECK_PERIOD))).as_mut().poll(context)
+    }
+
     /// Ready when the connection's mute may have ended, or its client has gone meanwhile.
     fn poll_mute(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let info = self.registration.info();
@@ -217,7 +237,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             return Poll::Pending;
         }
         if info.unmute_if_due() {
-            self.mute_timer = None;
+            self.pause_timer = None;
             return Poll::Ready(());
         }
         // A client that expects no replies takes its requests for delivered, so they are still handled after it has gone.
@@ -226,7 +246,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             return Poll::Ready(());
         }
         let timer = Box::pin(sleep(info.muted_for().min(HANG_UP_CHECK_PERIOD)));
-        self.mute_timer.insert(timer).as_mut().poll(context)
+        self.pause_timer.insert(timer).as_mut().poll(context)
     }
 
     /// Gives the other connections of the thread their turn, and other threads, too: they may be waiting for this processor, and
@@ -257,6 +277,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
         }
     }
 
+    fn is_deferring(&self) -> bool {
+        self.deferred.is_some() && self.waiting.len() > 0 && !self.is_peer_gone
+    }
+
+    /// Whether the request in `frame` may be handled now. If so, its API key is noted for those behind it.
+    fn admit(&mut self, frame: &[u8]) -> bool {
+        let key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
+        if self.waiting.len() == 0 {
+            self.waiting_key = Some(key);
+            return true;
+        }
+        self.waiting_key.take_if(|earlier| *earlier != key);
+        self.is_peer_gone
+            || self.service.may_overlap(self.registration.info(), key, self.waiting_key.is_some())
+    }
+
     fn may_read(&self) -> bool {
         // A client that has yet to log in gets one reply at a time: many of them must not take much memory with replies that they
         // leave unread.
@@ -264,6 +300,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             || (self.waiting.len() == 0 && self.writer.is_idle());
         is_served
             && !self.is_stuck
+            && !self.is_deferring()
             && !self.registration.info().is_muted()
             && self.ending.is_none()
             && !self.waiting.is_holding()
@@ -289,13 +326,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             if is_much || self.writer.is_full() {
                 return Ok(ReadStop::TurnOver);
             }
-            match self.reader.poll_frame(context, &mut self.stream) {
+            let next = match self.deferred.take() {
+                Some(frame) => Poll::Ready(Ok(Some(frame))),
+                None => self.reader.poll_frame(context, &mut self.stream),
+            };
+            match next {
                 Poll::Pending => {
                     if self.reader.is_within_frame() {
                         acknowledge_now(&self.stream);
                     }
                     return Ok(ReadStop::Drained);
                 }
+                Poll::Ready(Ok(Some(frame))) if !self.admit(&frame) => self.deferred = Some(frame),
                 Poll::Ready(Ok(Some(frame))) => {
                     work.requests += 1;
                     work.request_bytes += frame.len();
@@ -362,13 +404,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
     fn account(&mut self, read: u64, written: u64, work: &PollWork) {
         let unread_bytes = self.unread_bytes();
         self.unsent.charge_to(self.reader.share(), unread_bytes);
+        // A client could keep this memory for as long as it lets its fetch wait.
+        let deferred_bytes = self.deferred.as_ref().map_or(0, Bytes::len);
         self.registration.account(&PollReport {
             bytes_in: self.reader.bytes_read() - read,
             bytes_out: self.writer.bytes_written() - written,
             requests: work.requests,
             waits: (self.waiting.len() > 0 || self.registration.info().is_muted()) && self.writer.is_idle(),
             overdrawn: self.reader.is_overdrawn(),
-            held_bytes: (unread_bytes + self.reader.unfinished_bytes()) as u64,
+            held_bytes: (unread_bytes + self.reader.unfinished_bytes() + deferred_bytes) as u64,
             is_greedy: self.reader.share().is_greedy(),
         });
     }

@@ -50,6 +50,12 @@ pub trait Service: Send + Sync + 'static {
     /// When the last slice of `frame` is dropped, its buffer returns to a pool, and no longer counts as memory for requests.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply;
 
+    /// Whether a request with the API key `key` may be handled while earlier ones of its connection are unanswered. If not, it and all
+    /// behind it wait for those replies. `is_same_api` says that all requests since the last moment without unanswered ones have that key.
+    fn may_overlap(&self, _connection: &ConnectionInfo, _key: i16, _is_same_api: bool) -> bool {
+        true
+    }
+
     /// A connection was admitted; no frame of it has been handled yet.
     fn opened(&self, _connection: &Arc<ConnectionInfo>) {}
 

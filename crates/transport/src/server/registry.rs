@@ -58,7 +58,7 @@ pub(crate) struct ConnectionControl {
     class: ConnectionClass,
     /// A TLS handshake is in progress.
     shakes_hands: AtomicBool,
-    /// Bytes of an unfinished request and of replies that the client has not taken.
+    /// Bytes of an unfinished or deferred request and of replies that the client has not taken.
     held_bytes: AtomicU64,
     /// Its client has taken more than half of the memory budget.
     is_greedy: AtomicBool,
@@ -485,7 +485,7 @@ pub(crate) struct PollReport {
     pub(crate) waits: bool,
     /// It has the right to exceed the memory for requests.
     pub(crate) overdrawn: bool,
-    /// Bytes of an unfinished request and of replies that the client has not taken.
+    /// Bytes of an unfinished or deferred request and of replies that the client has not taken.
     pub(crate) held_bytes: u64,
     /// Its client has taken more than half of the memory budget.
     pub(crate) is_greedy: bool,

@@ -13,8 +13,8 @@ use std::sync::Arc;
 pub enum Reply {
     /// The complete reply.
     Ready(ReplyFrame),
-    /// The reply comes later. Meanwhile, further requests of the connection are read and handled. The future is polled on the
-    /// connection's task, immediately and then whenever it was woken. It is dropped when the connection ends.
+    /// The reply comes later. Meanwhile, further requests of the connection are handled if the service lets them overlap. The future is
+    /// polled on the connection's task, immediately and then whenever it was woken. It is dropped when the connection ends.
     Later(LaterReply),
     /// Like [`Reply::Later`], for a client that waits until there is something new (a fetch). A shutdown does not wait for such a
     /// reply, and closes the connection.

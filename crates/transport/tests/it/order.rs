@@ -1,8 +1,8 @@
-//! Replies leave in the order of their requests; what waits does not hold up what follows.
+//! Replies leave in the order of their requests; what waits does not hold up what follows, unless the service says so.
 
-use crate::support::{echo, serve, until};
+use crate::support::{echo, serve, serve_by, until};
 use bytes::Bytes;
-use ottla_transport::server::{Answer, Reply, ReplyFrame, ServerOptions};
+use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, ServerOptions, Service};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -304,4 +304,58 @@ async fn a_thousand_pipelined_frames_of_many_sizes_come_back_in_order() {
     drop(sender.await.unwrap());
     until("all memory is given back", || server.stats.request_bytes_now() == 0).await;
     assert_eq!(server.stats.bytes_in(), server.stats.bytes_out());
+}
+
+/// Lets only requests overlap that begin with the same two bytes. Those that begin with `w` wait for their gate.
+#[derive(Default)]
+struct Ordered {
+    gates: Gates,
+    handled: AtomicUsize,
+    deferred: AtomicUsize,
+}
+
+impl Service for Ordered {
+    fn call(&self, _connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {
+        self.handled.fetch_add(1, Ordering::SeqCst);
+        if frame[0] == b'w' { Reply::long_poll(gated(&self.gates, frame)) } else { Reply::bytes(frame) }
+    }
+
+    fn may_overlap(&self, _connection: &ConnectionInfo, _key: i16, is_same_api: bool) -> bool {
+        self.deferred.fetch_add(usize::from(!is_same_api), Ordering::SeqCst);
+        is_same_api
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_may_not_overlap_waits_for_all_earlier_replies() {
+    let service = Arc::new(Ordered::default());
+    let server = serve_by(ServerOptions::default(), None, service.clone(), Arc::default());
+    let mut connection = server.connect().await;
+    let names = ["wait 1", "wait 2", "other", "last"];
+    for name in names {
+        connection.send_frame(name.as_bytes()).await.unwrap();
+    }
+    until("the third is deferred", || service.deferred.load(Ordering::SeqCst) == 1).await;
+    for name in names {
+        if name.starts_with('w') {
+            assert_eq!(service.handled.load(Ordering::SeqCst), 2);
+            open(&service.gates, name);
+        }
+        assert_eq!(connection.receive().await.unwrap().as_deref(), Some(name.as_bytes()));
+    }
+}
+
+#[tokio::test]
+async fn a_hang_up_behind_a_deferred_request_is_noticed_and_loses_no_request() {
+    let service = Arc::new(Ordered::default());
+    let server = serve_by(ServerOptions::default(), None, service.clone(), Arc::default());
+    let mut connection = server.connect().await;
+    for name in ["wait", "other", "last"] {
+        connection.send_frame(name.as_bytes()).await.unwrap();
+    }
+    until("the second is deferred", || service.deferred.load(Ordering::SeqCst) == 1).await;
+    drop(connection);
+    until("the wait is given up", || service.gates.lock().unwrap().values().all(oneshot::Sender::is_closed))
+        .await;
+    assert_eq!(service.handled.load(Ordering::SeqCst), 3);
 }
