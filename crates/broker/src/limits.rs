@@ -214,6 +214,9 @@ pub(crate) const SHARE_STATE_SWEEP_PERIOD: Duration = Duration::from_secs(300);
 /// How long a request waits for another broker, from the time that it is queued. Above [`MARKER_COMMIT_MAX`].
 pub(crate) const PEER_ANSWER_MAX: Duration = Duration::from_secs(8);
 
+/// With so many log directories chosen for replicas that are not here, no more are remembered for partitions that do not exist.
+pub(crate) const PREFERRED_DIRECTORIES_MAX: usize = 50_000;
+
 /// Items that wait for one connection to another broker. More fail at once, and are retried.
 pub(crate) const PEER_QUEUE_MAX: usize = 10_000;
 

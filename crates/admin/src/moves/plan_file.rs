@@ -189,7 +189,12 @@ pub(super) fn aim_at_directory(
     let place = one.place();
     let of_broker = || directories.all.iter().filter(|directory| directory.broker == broker);
     let plain = |path: &'_ str| path.trim_end_matches(['/', '\\']).to_owned();
-    let Some(target) = of_broker().find(|directory| plain(&directory.path) == plain(path)) else {
+    // Brokers describe absolute paths. A relative one, as in `log.dirs`, names the only directory that ends with it.
+    let ending = format!("/{}", plain(path).trim_start_matches("./"));
+    let mut endings = of_broker().filter(|directory| plain(&directory.path).ends_with(&ending));
+    let relative = endings.next().filter(|_| endings.next().is_none());
+    let Some(target) = of_broker().find(|directory| plain(&directory.path) == plain(path)).or(relative)
+    else {
         let paths: Vec<&str> = of_broker().map(|directory| directory.path.as_str()).collect();
         if paths.is_empty() {
             return Err(PlanError::Invalid(format!(
@@ -254,6 +259,7 @@ mod tests {
         assert_eq!(moved, Move::new(&TopicPartition::new("t", 0), vec![1, 3], vec![2, 3]));
         assert!(!one(r#""replicas":[1,3],"log_dirs":["/a","any"]"#).changes_anything());
         assert_eq!(one(r#""replicas":[2,1],"log_dirs":["any","/b/"]"#).log_dirs, ["any", "/b"]);
+        assert_eq!(one(r#""replicas":[2,1],"log_dirs":["any","./b"]"#).log_dirs, ["any", "/b"]);
         assert!(moves("{\"partitions\": []}\r\n\r\n").unwrap().is_empty());
         let written = serde_json::to_string(&PlanFile::of(&[moved])).unwrap();
         assert_eq!(written, plan(r#""replicas":[2,3],"log_dirs":["any","any"]"#));

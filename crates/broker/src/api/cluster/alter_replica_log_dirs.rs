@@ -1,6 +1,9 @@
 //! AlterReplicaLogDirs: requests and cancels moves of replicas between log directories, and chooses the directories of replicas that are
 //! yet to come. The rollback file of `kafka-reassign-partitions` names the directory of every replica.
 
+use std::path::Path;
+
+use ottla_cluster::controller::validate_topic_name;
 use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::PartitionKey;
@@ -10,8 +13,10 @@ use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirsResponse,
 };
 
+use super::describe_log_dirs::absolute;
 use crate::api::request::Context;
 use crate::api::state::State;
+use crate::limits::PREFERRED_DIRECTORIES_MAX;
 
 /// Answers AlterReplicaLogDirs when it is the client's turn, since a look at the directories may wait for a disk.
 pub(crate) async fn handle(
@@ -25,10 +30,11 @@ pub(crate) async fn handle(
 
 fn alter(state: &State, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let (image, directories): (_, Vec<_>) = (state.image(), state.partitions.logs.directories().collect());
+    let paths: Vec<_> = directories.iter().map(|directory| absolute(&directory.path)).collect();
     let mut first_refusal = None;
     let response = respond(request, |path, topic, index| {
-        let place = directories.iter().position(|directory| directory.path.as_os_str() == path);
-        match place {
+        let named = absolute(Path::new(path));
+        match paths.iter().position(|own| *own == named) {
             None => ErrorCode::LogDirNotFound,
             Some(place) if directories[place].failed => ErrorCode::KafkaStorageError,
             Some(place) => assign(state, &image, topic, index, place).unwrap_or_else(|(code, why)| {
@@ -52,6 +58,14 @@ fn assign(
     place: usize,
 ) -> Result<ErrorCode, (ErrorCode, String)> {
     let Some(topic) = image.topic_by_name(topic).filter(|topic| topic.partition(index).is_some()) else {
+        let may_come = index >= 0 && validate_topic_name(topic).is_ok();
+        if may_come && !state.partitions.logs.prefer_before_creation(topic, index, place) {
+            let why = format!(
+                "the directories of {PREFERRED_DIRECTORIES_MAX} absent replicas are remembered: create the partition first"
+            );
+            return Err((ErrorCode::PolicyViolation, why));
+        }
+        // Kafka answers so, too, although it remembers the choice.
         return Ok(ErrorCode::UnknownTopicOrPartition);
     };
     let (logs, key) =

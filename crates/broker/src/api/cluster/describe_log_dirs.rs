@@ -1,6 +1,7 @@
 //! DescribeLogDirs: lists the partitions in each log directory and their sizes, and the copies of those that are being moved there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::{Path, PathBuf};
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_log_dirs::{
@@ -20,6 +21,12 @@ pub(crate) async fn handle(context: Context, request: DescribeLogDirsRequest) ->
     let work = move || describe(&describing, &request);
     let results = state.work_queues.descriptions.run_blocking(client, work).await;
     DescribeLogDirsResponse { results, ..Default::default() }
+}
+
+/// A log directory as clients see it: `./data/` is `/srv/data` for a broker that runs in `/srv`. Links are not followed, since the disk may
+/// have failed.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).as_deref().unwrap_or(path).components().collect()
 }
 
 /// Indexes of the requested partitions, by topic; `None` for all.
@@ -83,7 +90,7 @@ fn describe(state: &State, request: &DescribeLogDirsRequest) -> Vec<DescribeLogD
         .enumerate()
         .map(|(i, directory)| DescribeLogDirsResult {
             error_code: if directory.failed { ErrorCode::KafkaStorageError.code() } else { 0 },
-            log_dir: directory.path.display().to_string().into(),
+            log_dir: absolute(&directory.path).display().to_string().into(),
             topics: by_dir
                 .remove(&i)
                 .unwrap_or_default()

@@ -17,6 +17,7 @@ use super::{Logs, name_of};
 use crate::disks::directories::AbsentDirectory;
 use crate::disks::lock;
 use crate::disks::slow::Turns;
+use crate::limits::PREFERRED_DIRECTORIES_MAX;
 
 /// Where the partitions are, by the index of their directory.
 #[derive(Default)]
@@ -24,7 +25,7 @@ pub(super) struct Places {
     /// Directory of each partition that has one or got one assigned.
     pub of: HashMap<TopicPartition, usize>,
     /// The directories for replicas that are not here, in case they come: by topic and index.
-    preferred: HashMap<String, HashMap<i32, usize>>,
+    preferred: BTreeMap<(String, i32), usize>,
     /// Sizes that were requested of logs while they were not open, kept until they are.
     pub closed_sizes: HashMap<PartitionKey, u64>,
     /// Directories with a second log of a partition, until it is known which one is valid.
@@ -179,13 +180,26 @@ impl Logs {
     /// Chooses the directory for a replica that is not here, in case it comes before the process ends.
     pub(crate) fn prefer(&self, key: &PartitionKey, place: usize) {
         if self.directories.len() > 1 {
-            lock(&self.places).preferred.entry(key.topic.to_string()).or_default().insert(key.index, place);
+            lock(&self.places).preferred.insert((key.topic.to_string(), key.index), place);
         }
+    }
+
+    /// [`Logs::prefer`] for a partition that does not exist yet. Returns false if too many choices are remembered.
+    #[must_use]
+    pub(crate) fn prefer_before_creation(&self, topic: &str, index: i32, place: usize) -> bool {
+        let (mut places, name) = (lock(&self.places), (topic.to_owned(), index));
+        let has_room =
+            places.preferred.len() < PREFERRED_DIRECTORIES_MAX || places.preferred.contains_key(&name);
+        if has_room && self.directories.len() > 1 {
+            places.preferred.insert(name, place);
+        }
+        has_room
     }
 
     /// Forgets the directories that were chosen for the replicas of a deleted topic.
     pub(crate) fn forget_preferences(&self, topic: &str) {
-        lock(&self.places).preferred.remove(topic);
+        let all = (topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX);
+        lock(&self.places).preferred.extract_if(all, |_, _| true).for_each(drop);
     }
 
     /// The directory for a partition: the one it has, otherwise a healthy one, if possible with space: the preferred one, or else that
@@ -200,8 +214,7 @@ impl Logs {
         if let Some(&place) = places.of.get(name) {
             return place;
         }
-        let preferred =
-            places.preferred.get_mut(&*name.topic).and_then(|topic| topic.remove(&name.partition));
+        let preferred = places.preferred.remove(&(String::from(&*name.topic), name.partition));
         let healthy =
             (0..self.directories.len()).filter(|&i| self.directories[i].directory.fenced().is_none());
         let rank = |&i: &usize| {
@@ -279,6 +292,17 @@ mod tests {
             let there = partitions.map(|path| files.exists(path).unwrap());
             assert_eq!(there, [known == 0, known == 1], "the other is set aside");
         }
+    }
+
+    #[test]
+    fn choices_for_partitions_that_do_not_exist_are_limited() {
+        let logs = fixtures::logs(&FaultyFiles::new(), &[("/a", Uuid([5; 16])), ("/b", Uuid([6; 16]))], &[]);
+        assert!(
+            (0..).take(PREFERRED_DIRECTORIES_MAX).all(|index| logs.prefer_before_creation("t", index, 0))
+        );
+        assert_eq!(["t", "u"].map(|topic| logs.prefer_before_creation(topic, 0, 1)), [true, false]);
+        logs.forget_preferences("t");
+        assert!(logs.prefer_before_creation("u", 0, 1));
     }
 
     #[test]

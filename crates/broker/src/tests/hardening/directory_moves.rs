@@ -158,3 +158,28 @@ async fn a_move_into_a_full_or_failing_directory_is_given_up_and_nothing_goes_of
     settles(&broker, &["/b"]).await;
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_is_chosen_before_its_topic_exists_is_remembered() {
+    let broker = TestBroker::start_with(&FaultyFiles::new(), &SETTINGS).await;
+    assert_eq!(move_to(&broker.client, "/c").await, code(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("t", batch(1), -1).await.0, NONE);
+    assert_eq!(shown(&broker).await, ["/c"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_described_as_absolute_and_named_either_way() {
+    let absolute = std::env::current_dir().unwrap().join("data").display().to_string();
+    let broker = TestBroker::start_with(&FaultyFiles::new(), &[&format!("log.dirs={absolute}/")]).await;
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    assert_eq!(shown(&broker).await, [absolute.as_str()]);
+    for path in [absolute.as_str(), "data", "./data/"] {
+        assert_eq!(move_to(&broker.client, path).await, NONE, "{path}");
+    }
+    for path in ["/data", ""] {
+        assert_eq!(move_to(&broker.client, path).await, code(ErrorCode::LogDirNotFound), "{path}");
+    }
+    broker.stop().await;
+}
