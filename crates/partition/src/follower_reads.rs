@@ -65,15 +65,7 @@ impl Partition {
     /// Checks that this follower may serve a consumer that knows the leader epoch `asked`, and returns the current one.
     pub(crate) fn check_following(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
         let following = inner.replica.following().filter(|_| inner.replica.has_all_committed());
-        let current = following.ok_or(PartitionError::NotLeader)?.epoch;
-        if asked == LeaderEpoch::NONE || asked == current {
-            Ok(current)
-        } else if asked < current {
-            Err(PartitionError::FencedEpoch { asked, current })
-        } else {
-            // After UNKNOWN_LEADER_EPOCH, Java would ask this follower again, which may be cut off together with its former leader.
-            Err(PartitionError::NotLeader)
-        }
+        Self::check_leader_epoch(asked, following.ok_or(PartitionError::NotLeader)?.epoch)
     }
 
     /// What this follower answers if `read` is the result of reading its log at `from`.

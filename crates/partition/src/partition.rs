@@ -454,6 +454,13 @@ impl Partition {
     /// Checks the leader epoch of a request, and returns the current one. -1 from a client matches any.
     pub(crate) fn check_leader(inner: &Inner, asked: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
         let current = inner.replica.leadership().ok_or(PartitionError::NotLeader)?.epoch;
+        Self::check_leader_epoch(asked, current)
+    }
+
+    pub(crate) fn check_leader_epoch(
+        asked: LeaderEpoch,
+        current: LeaderEpoch,
+    ) -> Result<LeaderEpoch, PartitionError> {
         if asked == LeaderEpoch::NONE || asked == current {
             Ok(current)
         } else if asked < current {

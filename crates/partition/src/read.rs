@@ -90,6 +90,15 @@ pub struct Bounds {
     pub is_settled: bool,
 }
 
+/// Where a consumer's records part from the log (KIP-595).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Divergence {
+    /// The log's highest epoch that is not above that of the consumer's last record.
+    pub epoch: LeaderEpoch,
+    /// Where that epoch ends in the log.
+    pub end: Offset,
+}
+
 /// Limits of one read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimits {
@@ -358,7 +367,13 @@ impl Partition {
     /// Checks that this replica may answer, and returns the current leader epoch.
     fn check_source(inner: &Inner, source: ReadFrom) -> Result<LeaderEpoch, PartitionError> {
         match source {
-            ReadFrom::Leader(asked) => Self::check_serving(inner, asked),
+            ReadFrom::Leader(asked) => Self::check_serving(inner, asked).or_else(|refusal| {
+                // As in Kafka, a follower objects to the epoch first: that tells the client whose metadata is old (KIP-320).
+                if let Some(following) = inner.replica.following() {
+                    Self::check_leader_epoch(asked, following.epoch)?;
+                }
+                Err(refusal)
+            }),
             ReadFrom::Follower(asked) => Self::check_following(inner, asked),
             ReadFrom::AnyReplica => {
                 let led = inner.replica.leadership().map(|leadership| leadership.epoch);
@@ -390,14 +405,50 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
         let mut inner = self.lock();
-        let current = Self::check_serving(&inner, asked_epoch)?;
-        let log = self.log(&mut inner, now_ms)?;
-        let end = log.end_offset();
-        if epoch == current {
-            return Ok(Some((current, end)));
+        let current = Self::check_source(&inner, asked_epoch.into())?;
+        Ok(end_of_epoch_in(self.log(&mut inner, now_ms)?, epoch, current))
+    }
+
+    /// Compares the log with a consumer whose last record before `from` has `last_epoch`. If epoch 3 ends at offset 10, a consumer at 12
+    /// with that epoch has read two records that the log lacks. It gets that end, and a read without records.
+    ///
+    /// # Errors
+    /// As [`Partition::read`]. An epoch that is newer than the leader's is out of range.
+    pub fn find_divergence(
+        &self,
+        from: Offset,
+        last_epoch: LeaderEpoch,
+        source: ReadFrom,
+        now_ms: i64,
+    ) -> Result<Option<(Divergence, Read)>, PartitionError> {
+        let mut inner = self.lock();
+        let current = Self::check_source(&inner, source)?;
+        let (log, replica) = self.log_and_replica(&mut inner, now_ms)?;
+        let (log_start_offset, high_watermark) = (log.log_start_offset(), replica.high_watermark());
+        let is_follower = matches!(source, ReadFrom::Follower(_));
+        // The read refuses these offsets. A follower may just be behind the consumer.
+        if from < log_start_offset || is_follower && from > high_watermark {
+            return Ok(None);
         }
-        let found = log.epochs().end_offset_for(epoch, end);
-        Ok(found.map(|found| (found.epoch, found.end_offset)))
+        let (epoch, end) = match end_of_epoch_in(log, last_epoch, current) {
+            Some((epoch, end)) if epoch == last_epoch && from <= end => return Ok(None),
+            Some(found) => found,
+            None if is_follower => return Err(PartitionError::NotLeader),
+            None => {
+                let (asked, start, end) = (from, log_start_offset, high_watermark);
+                return Err(PartitionError::OffsetOutOfRange { asked, start, end });
+            }
+        };
+        let read = Read {
+            slice: None,
+            has_more: false,
+            lacks_acknowledged: false,
+            high_watermark,
+            last_stable_offset: log.last_stable_offset(high_watermark),
+            log_start_offset,
+            aborted: Vec::new(),
+        };
+        Ok(Some((Divergence { epoch, end }, read)))
     }
 
     /// Raises the log's start to `offset`, or to the high watermark for -1 (DeleteRecords). Returns the new start.
@@ -442,4 +493,11 @@ impl Partition {
         }
         Ok(to)
     }
+}
+
+fn end_of_epoch_in(log: &Log, epoch: LeaderEpoch, current: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    if epoch == current {
+        return Some((current, log.end_offset()));
+    }
+    log.epochs().end_offset_for(epoch, log.end_offset()).map(|found| (found.epoch, found.end_offset))
 }

@@ -265,14 +265,16 @@ impl Partition {
         })
     }
 
-    /// The producers that this leader knows, by id. Those of copied batches are left out: no coordinator here knows them, so that their
+    /// The producers that this replica knows, by id. Those of copied batches are left out: no coordinator here knows them, so that their
     /// transactions would seem to hang.
     ///
     /// # Errors
-    /// Not the leader, a failed log.
+    /// Neither the leader nor a follower that has all that is committed, a failed log.
     pub fn active_producers(self: &Arc<Self>, now_ms: i64) -> Result<Vec<ProducerView>, PartitionError> {
         let mut inner = self.lock();
-        Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        if !inner.replica.has_all_committed() {
+            Self::check_serving(&inner, LeaderEpoch::NONE)?;
+        }
         let log = self.log(&mut inner, now_ms)?;
         Ok(if log.is_below_mark() { Vec::new() } else { log.producers().iter().collect() })
     }

@@ -324,7 +324,7 @@ fn replica_verification(tools: &mut Tools, cluster: &Cluster) {
     }
 
     let stored = requests::records(&leader.fetch(&topic, 0, 12));
-    assert_eq!(follower.fetch(&topic, 0, 12).error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(follower.fetch(&topic, 0, 10).error_code, ErrorCode::NotLeaderOrFollower.code());
     let request = FetchRequest { replica_id: -2, ..requests::fetch_request(&topic, 0, 0, 12) };
     wait_until(WAIT_MAX, "the follower's records", || {
         let reply: FetchResponse = follower.ask(&request, 12);

@@ -156,13 +156,15 @@ fn a_second_signal_ends_it_at_once() {
     let mut all = Vec::new();
     for (api_key, version, body) in [(1i16, 4i16, &fetch[..]), (16, 0, &[])] {
         let mut frame = [api_key.to_be_bytes(), version.to_be_bytes()].concat();
-        let (correlation_id, no_client_id) = (7i32, -1i16);
+        let correlation_id = 7i32;
         frame.extend(correlation_id.to_be_bytes());
-        frame.extend(no_client_id.to_be_bytes());
+        wire::string(&mut frame, "broker-9-test");
         frame.extend(body);
         all.extend(u32::try_from(frame.len()).expect("small").to_be_bytes());
         all.extend(frame);
     }
+    // Only a broker's requests are carried out behind a waiting fetch, and its first request says that it is one.
+    let mut connection = Connection::open(broker.address());
     connection.send_bytes(&all);
     // Requests are taken in order: once the second one is counted, the fetch waits.
     wait_until(Duration::from_secs(30), "the request behind the fetch", || {

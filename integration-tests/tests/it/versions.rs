@@ -532,7 +532,7 @@ fn api_versions_too_new_is_answered_in_version_0() {
     assert_eq!(reply.error_code, 0, "the connection goes on");
 }
 
-/// Pipelined requests are answered in order, even if an earlier one waits and a later one is ready.
+/// Pipelined requests take effect and are answered in order, even if an earlier one waits.
 #[test]
 fn replies_leave_in_order() {
     let broker = Broker::start_default();
@@ -540,12 +540,12 @@ fn replies_leave_in_order() {
     let topic = connection.create_topic("order", 1, &[]);
     let waiting = connection.send_typed(&requests::fetch_request(&topic, 0, 0, 12), 12);
     let versions = connection.send_typed(&ApiVersionsRequest::default(), 0);
-    let batch = Batch::of(&[b"wakes the fetch"], T0).encode();
+    let batch = Batch::of(&[b"behind the fetch"], T0).encode();
     let produced = connection.send_typed(&requests::produce_request(&topic, &batch, -1, 9), 9);
     let fetched: ottla_protocol::generated::fetch::FetchResponse = connection.reply_to(waiting, 12);
     assert!(
-        !requests::records(&fetched.responses[0].partitions[0]).is_empty(),
-        "the fetch that waited first saw what came behind it"
+        requests::records(&fetched.responses[0].partitions[0]).is_empty(),
+        "a fetch does not see what is sent behind it"
     );
     let _: ApiVersionsResponse = connection.reply_to(versions, 0);
     let _: ottla_protocol::generated::produce::ProduceResponse = connection.reply_to(produced, 9);

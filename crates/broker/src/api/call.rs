@@ -20,12 +20,15 @@ use crate::handler_response::HandlerResponse;
 use crate::limits::RESPONSE_ERRORS_MAX;
 use crate::observations::errors::Occurrence;
 use crate::observations::recent::{Sender, cut};
+use crate::security::authorization::Right;
 
 /// One request on its way to its reply.
 pub(crate) struct Call {
     pub key: ApiKey,
     /// Version of the request and of its reply.
     pub version: i16,
+    /// The rights in the API's row; none until that is found.
+    pub rights: &'static [Right],
     correlation_id: i32,
     pub received: Instant,
     pub connection: Arc<ConnectionInfo>,
@@ -70,6 +73,7 @@ impl Call {
         Self {
             key,
             version: header.request_api_version,
+            rights: &[],
             correlation_id: header.correlation_id,
             received,
             client_id: (!connection.set_client_id(client_id)).then(|| client_id.into()),

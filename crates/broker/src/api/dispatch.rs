@@ -16,7 +16,7 @@ use crate::api::metering;
 use crate::api::request::{RawRequest, STALE};
 use crate::api::security::sasl_authenticate;
 use crate::api::state::State;
-use crate::api::table::{self, Observed, takes_long};
+use crate::api::table::{self, Observed, Overlaps, takes_long};
 use crate::limits::{DECODED_BYTES_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::observations::errors::Occurrence;
 use crate::observations::recent::{Sender, cut};
@@ -120,6 +120,7 @@ impl Dispatch {
         let (api, (oldest, newest)) = table::find(key)
             .zip(key.served_versions())
             .ok_or_else(|| unsupported(format!("{} is not supported", key.name())))?;
+        call.rights = api.rights;
         let meter = metering::meter(&self.state, connection, key, api.quota, header.client_id.as_deref());
         call.meter.clone_from(&meter);
         if (0..oldest).contains(&version) {
@@ -139,7 +140,7 @@ impl Dispatch {
             self.state.observations.request(connection, header.client_id.as_deref(), is_producer);
         }
         let client_id = header.client_id.as_ref();
-        let raw = RawRequest { state: &self.state, call, connection, client_id, rights: api.rights, reader };
+        let raw = RawRequest { state: &self.state, call, connection, client_id, reader };
         let served = match meter {
             None => (api.serve)(raw),
             Some(meter) => metering::serve(meter, api.quota, frame_bytes, || (api.serve)(raw)),
@@ -187,6 +188,16 @@ impl Service for Dispatch {
         self.state.authorization.closed(connection);
         self.state.share_partitions.closed(connection);
         self.state.observations.closed(connection.id());
+    }
+
+    fn may_overlap(&self, connection: &ConnectionInfo, key: i16, is_same_api: bool) -> bool {
+        let Some(key) = ApiKey::from_i16(key) else { return false };
+        let may_client = table::find(key).is_some_and(|api| match api.overlaps {
+            Overlaps::NoApi => false,
+            Overlaps::SameApi => is_same_api,
+            Overlaps::AnyApi => true,
+        });
+        may_client || metering::is_from_broker(&self.state, connection, key, Some(connection.client_id()))
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {

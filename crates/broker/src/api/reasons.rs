@@ -4,13 +4,17 @@ use std::borrow::Cow;
 
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::controller::protection_text;
+use ottla_protocol::generated::create_topics::CreatableTopicResult;
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::wire::{ResponseError, Subject};
+use ottla_transport::server::ConnectionInfo;
 
 use crate::api::call::Call;
-use crate::api::table;
-use crate::limits::{ERROR_PATIENCE_MS, MISSING_TOPIC_PATIENCE_MS};
+use crate::api::state::State;
+use crate::limits::{ERROR_PATIENCE_MS, MISSING_TOPIC_PATIENCE_MS, RESPONSE_ERRORS_MAX};
 use crate::metrics::refusals::BudgetKind;
+use crate::observations::errors::Occurrence;
+use crate::observations::recent::Sender;
 use crate::security::authorization::refusal;
 
 /// What is remembered of a request that is served worse for lack of room, and gets no error code.
@@ -108,15 +112,38 @@ pub(super) fn reason<'a>(call: &Call, code: ErrorCode, error: &ResponseError<'a>
     let kinds =
         [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
     let denied = kinds.into_iter().find(|kind| refusal(*kind) == (code, message.unwrap_or(refusal(*kind).1)));
-    match (denied.and_then(|kind| missing_right(call.key, kind)), message) {
+    match (denied.and_then(|kind| missing_right(call, kind)), message) {
         (Some(text), _) => text.into(),
         (None, Some(text)) => text.into(),
         (None, None) => explain(call, code, &error.subject).map_or(code.description().into(), Cow::from),
     }
 }
 
-fn missing_right(api: ApiKey, kind: ResourceType) -> Option<String> {
-    let (_, operation) = table::find(api)?.rights.iter().find(|(of, _)| *of == kind)?;
+/// Remembers why topics were not created for a request whose response only says that they are missing.
+pub(super) fn remember_refused(
+    state: &State,
+    connection: &ConnectionInfo,
+    api: ApiKey,
+    results: &[CreatableTopicResult],
+) {
+    let is_missing = |result: &&CreatableTopicResult| {
+        ![0, ErrorCode::TopicAlreadyExists.code()].contains(&result.error_code)
+    };
+    for result in results.iter().filter(is_missing).take(RESPONSE_ERRORS_MAX) {
+        let code = ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let subject = Subject { topic: &result.name, ..Subject::default() };
+        let why = result.error_message.as_deref().unwrap_or(code.description());
+        let reason = format!("the topic does not exist, and could not be created: {why}");
+        let patience_ms = patience_ms(api, code, &subject).unwrap_or(0);
+        let occurrence =
+            Occurrence { subject, patience_ms, ..Occurrence::new(Some(api), code.name(), &reason) };
+        state.errors.note(Sender::of(connection), occurrence);
+    }
+}
+
+fn missing_right(call: &Call, kind: ResourceType) -> Option<String> {
+    let api = call.key;
+    let (_, operation) = call.rights.iter().find(|(of, _)| *of == kind)?;
     let or_create = if api == ApiKey::Metadata { ", and Create to have a missing one created" } else { "" };
     Some(format!("the user lacks a right: {} needs {operation:?} on the {kind:?}{or_create}", api.name()))
 }

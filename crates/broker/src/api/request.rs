@@ -14,15 +14,17 @@ use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 use crate::admission::quotas::Meter;
 use crate::api::call::Call;
 use crate::api::guard::{Guarded, Verdict};
+use crate::api::reasons::remember_refused;
 use crate::api::state::State;
-use crate::api::topics::create_topics::remember_refused;
 use crate::handler_response::HandlerResponse;
 use crate::membership::controller_client::ControllerClient;
-use crate::security::authorization::Right;
 use crate::shards;
 
 /// Why [`RawRequest::check_not_stale`] closes a connection.
 pub(crate) const STALE: &str = "this broker is isolated, and its metadata is out of date";
+
+/// The way from a request to its API's handler.
+pub(crate) type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
 
 /// What a handler gets beside its request.
 #[derive(Clone)]
@@ -51,8 +53,6 @@ pub(crate) struct RawRequest<'a> {
     pub call: Call,
     pub connection: &'a Arc<ConnectionInfo>,
     pub client_id: Option<&'a Str>,
-    /// The rights in the API's row.
-    pub rights: &'static [Right],
     pub reader: Reader,
 }
 
@@ -73,11 +73,11 @@ impl RawRequest<'_> {
         image: &Arc<MetadataImage>,
         handle: impl FnOnce(Q) -> HandlerResponse<Q::Response>,
     ) -> Result<Reply, String> {
-        let Self { state, mut call, connection, reader, rights, .. } = self;
+        let Self { state, mut call, connection, reader, .. } = self;
         let mut request: Q = decode(reader, call.version)?;
         request.normalize(call.version);
         call.set_subject(request.about());
-        let access = state.authorization.access(connection, call.key, rights, || image.clone());
+        let access = state.authorization.access(connection, call.key, call.rights, || image.clone());
         let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));
         let rest = match verdict {
             Verdict::Refused(response) => return Ok(call.reply(&response)),
@@ -155,14 +155,6 @@ impl RawRequest<'_> {
     pub(crate) fn context(&self) -> Context {
         let (version, meter) = (self.call.version, self.call.meter.clone());
         Context { state: self.state.clone(), connection: self.connection.clone(), version, meter }
-    }
-}
-
-/// Holds back the connection's next requests, so that many that are sent together cannot use much memory, such as for large responses.
-pub(crate) fn hold_next_requests(reply: Reply) -> Reply {
-    match reply {
-        Reply::Later(future) => Reply::hold(future),
-        other => other,
     }
 }
 

@@ -14,8 +14,7 @@ use ottla_protocol::generated::write_share_group_state::WriteShareGroupStateRequ
 use ottla_protocol::ids::Uuid;
 
 use crate::api::guard::{Guarded, Verdict, refusal};
-use crate::api::request::Context;
-use crate::api::table::Serve;
+use crate::api::request::{Context, Serve};
 use crate::handler_response::HandlerResponse;
 use crate::security::authorization::Access;
 use crate::share::state_messages::{ByTopic, StateRequest};

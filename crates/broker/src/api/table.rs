@@ -1,5 +1,5 @@
-//! One row for each API: the rights that it needs, whether it takes long, its handler, and where it differs from most. The rights are those
-//! of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md` shows the same table.
+//! One row for each API: the rights that it needs, whether it takes long, its handler, and where it differs from most, as in what it may
+//! overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols"); `docs/security.md` shows them.
 
 use ottla_cluster::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
@@ -22,12 +22,13 @@ use ottla_protocol::wire::Reader;
 use ottla_transport::server::Reply;
 
 use super::call::Call;
-use super::request::{RawRequest, hold_next_requests};
+use super::request::Serve;
 use super::{cluster, faults, groups, records, security, share_groups, share_state, topics, transactions};
 use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUEST_BYTES_INLINE_MAX};
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
 use Observed::{AsProducer, Nothing};
+use Overlaps::{AnyApi, NoApi, SameApi};
 
 pub(crate) struct Api {
     key: ApiKey,
@@ -39,6 +40,7 @@ pub(crate) struct Api {
     /// The quota that it may be charged to, besides that of request time.
     pub quota: QuotaKind,
     pub observed: Observed,
+    pub overlaps: Overlaps,
     /// Answers a version that is not served. With `None` the connection is closed.
     pub unsupported: Unsupported,
 }
@@ -50,6 +52,10 @@ impl Api {
 
     const fn observed(self, observed: Observed) -> Self {
         Self { observed, ..self }
+    }
+
+    const fn overlaps(self, overlaps: Overlaps) -> Self {
+        Self { overlaps, ..self }
     }
 
     const fn unsupported(self, unsupported: Unsupported) -> Self {
@@ -68,7 +74,17 @@ pub(crate) enum Observed {
 
 type Unsupported = fn(&Call, &mut Reader) -> Option<Result<Reply, String>>;
 
-pub(crate) type Serve = fn(RawRequest<'_>) -> Result<Reply, String>;
+/// Behind which unanswered requests of its connection a client's request is carried out. Behind all others it waits, as every request does
+/// in Kafka. Otherwise ListOffsets behind a waiting Fetch could find the end at 5, and be answered after that Fetch has delivered offset 5.
+///
+/// The requests of other brokers always overlap: a follower ends the wait of its Fetch with the next one, and `peers` pipelines.
+#[derive(Clone, Copy)]
+pub(crate) enum Overlaps {
+    NoApi,
+    /// The handler has to keep the order of their effects.
+    SameApi,
+    AnyApi,
+}
 
 /// When a request may occupy a thread for long, and has to wait for its client's turn on another thread than its connection's.
 #[derive(Clone, Copy)]
@@ -86,24 +102,26 @@ const LARGE: Long = Above(REQUEST_BYTES_INLINE_MAX);
 
 const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
     let (quota, observed) = (QuotaKind::ControllerMutation, Observed::AsClient);
-    Api { key, rights, long, serve, quota, observed, unsupported: |_, _| None }
+    Api { key, rights, long, serve, quota, observed, overlaps: NoApi, unsupported: |_, _| None }
 }
 
 /// The most frequent ones come first.
 #[rustfmt::skip]
 const TABLE: &[Api] = &[
-    // Batches of records have limits of their own.
+    // Batches of records have limits of their own. Requests overlap so that they share a sync; each has appended before the next begins.
     row(ApiKey::Produce, &[(Topic, Write), (TransactionalId, Write)], Never, records::produce::serve)
-        .quota(QuotaKind::Produce).observed(Nothing).unsupported(produce_too_old),
+        .quota(QuotaKind::Produce).observed(Nothing).overlaps(SameApi).unsupported(produce_too_old),
     row(ApiKey::Fetch, &[(Topic, Read), (Cluster, ClusterAction)], Never, records::fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
     row(ApiKey::ShareFetch, &[(Group, Read), (Topic, Read)], LARGE, records::share_fetch::serve).quota(QuotaKind::Fetch).observed(Nothing),
     row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], LARGE, records::share_acknowledge::serve),
-    // It must not wait, because it releases acknowledgements.
-    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve).observed(Nothing),
+    // It must not wait, because it releases acknowledgements. Followers send it behind their waiting Fetch.
+    row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Never, records::report_durable::serve).observed(Nothing).overlaps(AnyApi),
     row(ApiKey::ListOffsets, &[(Topic, Describe)], LARGE, records::list_offsets::serve),
     row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)],
         IfLargeOrManyPartitions, topics::metadata::serve),
-    row(ApiKey::OffsetCommit, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_commit::handle)),
+    // Asynchronous commits overlap so that they share a sync; the group stores them in the order of their arrival.
+    row(ApiKey::OffsetCommit, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::offset_commit::handle))
+        .overlaps(SameApi),
     // Every consumer requests the offsets of its partitions. The handler recognizes short requests for all offsets of a group.
     row(ApiKey::OffsetFetch, &[(Group, Describe), (Topic, Describe)], Above(OFFSET_FETCH_BYTES_INLINE_MAX), groups::offset_fetch::serve),
     row(ApiKey::FindCoordinator, &[(Group, Describe), (TransactionalId, Describe), (Cluster, ClusterAction)],
@@ -145,10 +163,8 @@ const TABLE: &[Api] = &[
         Always, |raw| raw.now(topics::describe_configs::handle)),
     row(ApiKey::AlterConfigs, &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)],
         LARGE, |raw| raw.forward::<AlterConfigsRequest>()),
-    row(ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)],
-        LARGE, |raw| raw.later(cluster::alter_replica_log_dirs::handle).map(hold_next_requests)),
-    row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)],
-        LARGE, |raw| raw.later(cluster::describe_log_dirs::handle).map(hold_next_requests)),
+    row(ApiKey::AlterReplicaLogDirs, &[(Cluster, Alter)], LARGE, |raw| raw.later(cluster::alter_replica_log_dirs::handle)),
+    row(ApiKey::DescribeLogDirs, &[(Cluster, Describe)], LARGE, |raw| raw.later(cluster::describe_log_dirs::handle)),
     row(ApiKey::SaslAuthenticate, &[], LARGE, security::sasl_authenticate::serve),
     row(ApiKey::CreatePartitions, &[(Topic, Alter)], LARGE, |raw| raw.later(topics::create_partitions::handle)),
     row(ApiKey::DeleteGroups, &[(Group, Delete)], LARGE, |raw| raw.via_group(groups::delete_groups::handle)),
@@ -174,8 +190,9 @@ const TABLE: &[Api] = &[
     row(ApiKey::ListTransactions, &[(TransactionalId, Describe)], Always, |raw| raw.respond(transactions::list_transactions::handle)),
     row(ApiKey::ListConfigResources, &[(Cluster, DescribeConfigs)], Always, |raw| raw.now(topics::list_config_resources::handle)),
     row(ApiKey::DescribeTopicPartitions, &[(Topic, Describe)], Always, |raw| raw.now(topics::describe_topic_partitions::handle)),
-    row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()),
-    row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()),
+    // Voters change in pairs: the first request waits for the second, which may come on the same connection.
+    row(ApiKey::AddRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<AddRaftVoterRequest>()).overlaps(AnyApi),
+    row(ApiKey::RemoveRaftVoter, &[(Cluster, Alter)], LARGE, |raw| raw.forward::<RemoveRaftVoterRequest>()).overlaps(AnyApi),
     row(ApiKey::ShareGroupHeartbeat, &[(Group, Read), (Topic, Describe)],
         LARGE, |raw| raw.via_group(share_groups::share_group_heartbeat::handle)),
     row(ApiKey::ShareGroupDescribe, &[(Group, Describe), (Topic, Describe)],
@@ -206,11 +223,13 @@ const TABLE: &[Api] = &[
         (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),
     row(ApiKey::ManageFaults, &[(Cluster, Alter), (Cluster, ClusterAction)], LARGE, faults::serve),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], LARGE, cluster::reach_broker::serve),
-    // As with Produce, its time is that of a checksum and a write.
+    // As with Produce, its time is that of a checksum and a write, and it overlaps to share syncs. Each request names its own offset.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
-    row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve),
+    row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve).overlaps(AnyApi),
     row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.later(topics::alter_copies::handle)),
-    row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle)),
+    // A copy commits for many groups at once, which overlap like OffsetCommit.
+    row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle))
+        .overlaps(SameApi),
 ];
 
 fn produce_too_old(call: &Call, reader: &mut Reader) -> Option<Result<Reply, String>> {

@@ -150,9 +150,7 @@ impl FollowerSession {
 
     /// The connection has failed: consumers have to read elsewhere until the leader answers again.
     pub fn handle_leader_lost(&self) {
-        if !self.rack.is_empty() {
-            self.followed.values().for_each(|entry| entry.partition.handle_leader_lost());
-        }
+        self.followed.values().for_each(|entry| entry.partition.handle_leader_lost());
     }
 
     /// Fetches this partition from now on, or starts over with it.

@@ -48,7 +48,7 @@ impl View {
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let (state, image, version) = (raw.state, raw.state.image(), raw.call.version);
-    let access = state.authorization.access(raw.connection, raw.call.key, raw.rights, || image.clone());
+    let access = state.authorization.access(raw.connection, raw.call.key, raw.call.rights, || image.clone());
     let restricted = access.as_ref().filter(|access| !access.sees_cluster(Operation::Describe));
     let view = View { own_only: restricted.map(|access| access.principal().to_string()), access };
     raw.respond(|_, request| {

@@ -19,7 +19,7 @@ use crate::faults::{self, EVENT, refusal};
 use crate::handler_response::HandlerResponse;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, mut call, connection, reader, rights, .. } = raw;
+    let RawRequest { state, mut call, connection, reader, .. } = raw;
     let mut request: ManageFaultsRequest = decode(reader, call.version)?;
     if request.forwarded {
         if !state.authorization.may_replicate(connection, call.key, || state.image()) {
@@ -30,7 +30,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         call.is_probe = true;
     }
     // Also of brokers: anybody with ClusterAction can mark a request as forwarded.
-    if let Some(access) = state.authorization.access(connection, call.key, rights, || state.image())
+    if let Some(access) = state.authorization.access(connection, call.key, call.rights, || state.image())
         && let Verdict::Refused(mut response) = request.guard(&access, call.version)
     {
         if request.forwarded {

@@ -27,7 +27,7 @@ use crate::shards::groups::unexpected_reply;
 type Response = ConsumerGroupHeartbeatResponse;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
-    let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.rights);
+    let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.call.rights);
     raw.respond(|context, request: ConsumerGroupHeartbeatRequest| {
         let state = &context.state;
         state.observations.group(context.connection.id(), &request.group_id);

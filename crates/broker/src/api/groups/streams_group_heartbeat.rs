@@ -26,7 +26,7 @@ use crate::shards;
 use crate::shards::groups::unexpected_reply;
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
-    let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.rights);
+    let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.call.rights);
     raw.respond(|context, request: StreamsGroupHeartbeatRequest| {
         if let Err(why) = context.state.groups.check_type(&context.state.image(), "streams") {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));

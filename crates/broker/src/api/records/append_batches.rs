@@ -63,10 +63,10 @@ struct PendingCopy {
 }
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, call, connection, reader, rights, .. } = raw;
+    let RawRequest { state, call, connection, reader, .. } = raw;
     let mut request: AppendBatchesRequest = decode(reader, call.version)?;
     let image = state.image();
-    let access = state.authorization.access(connection, call.key, rights, || image.clone());
+    let access = state.authorization.access(connection, call.key, call.rights, || image.clone());
     if let Some(Verdict::Refused(response)) = access.map(|access| request.guard(&access, call.version)) {
         return Ok(call.reply(&response));
     }

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use ottla_cluster::acl::ResourceType;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::PendingCommit;
-use ottla_partition::read::{Read, ReadFrom, ReadLimits};
+use ottla_partition::read::{Divergence, Read, ReadFrom, ReadLimits};
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError, PartitionKey};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{
-    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse,
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
@@ -30,10 +30,11 @@ use crate::api::reasons::LIMIT_REACHED;
 use crate::api::records::fetch_sessions::{
     FetchPlan, FetchTarget, NO_ROOM_FOR_SESSION, NO_ROOM_TO_WAIT, Session, SessionRequest, TopicRef,
 };
-use crate::api::records::replica_selector::ReplicaSelector;
+use crate::api::records::replica_selector::{ReplicaSelector, answers_as_follower};
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
+use crate::clock::now_ms;
 use crate::limits::{FETCH_SAMPLE_PERIOD, FETCH_SYNC_WAIT_MAX, RESPONSE_ERRORS_MAX};
 use crate::observations::FetchSample;
 use crate::partitions::reading::{Awaited, LogReader, ReadPass};
@@ -78,7 +79,7 @@ struct Fetch {
     limits: Limits,
     /// Whether the request has [`DEBUGGING_REPLICA_ID`].
     is_debugging: bool,
-    /// `None` if only leaders answer.
+    /// `None` if no leader sends this client to a follower.
     selector: Option<ReplicaSelector>,
     received: Instant,
     /// Whether its positions are to be noted in any case.
@@ -110,10 +111,12 @@ struct ReadRound {
     unsynced: Vec<Arc<Partition>>,
     /// Some error has to be returned immediately.
     failed: bool,
-    /// An offset is out of range on a partition that another broker might lead.
+    /// An offset is out of range, or the client diverges, on a partition that another broker might lead.
     is_leader_uncertain: bool,
     /// The followers that the client shall read from instead, by index in `parts`. It is told immediately.
     preferred: BTreeMap<usize, BrokerId>,
+    /// Where the client's records part from the logs, by index in `parts`. It is told immediately.
+    diverging: BTreeMap<usize, Divergence>,
     /// Indexes of the parts that were read as a follower.
     followed: BTreeSet<usize>,
     /// What those parts wait for whose records are in the bucket, by index.
@@ -123,6 +126,9 @@ struct ReadRound {
 impl ReadRound {
     /// Makes clients look for the leader instead of resetting their offsets.
     fn redirect_to_leader(&mut self) {
+        for at in std::mem::take(&mut self.diverging).into_keys() {
+            (self.parts[at], self.failed) = (Err(ErrorCode::NotLeaderOrFollower), true);
+        }
         for part in &mut self.parts {
             if let Err(code @ ErrorCode::OffsetOutOfRange) = part {
                 *code = ErrorCode::NotLeaderOrFollower;
@@ -134,7 +140,7 @@ impl ReadRound {
 /// Handles Fetch. Only brokers may fetch as followers. A consumer's rights are checked when its partitions are looked up, since the request
 /// does not name those that its session remembers.
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, mut call, connection, client_id, reader, rights } = raw;
+    let RawRequest { state, mut call, connection, client_id, reader } = raw;
     let mut request: FetchRequest = decode(reader, call.version)?;
     if request.replica_id >= 0 {
         // In old versions, followers sent their id here, without their broker epoch. Ottla's brokers never do.
@@ -159,7 +165,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     if let Some(left) = state.authentication.time_left(connection) {
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(left.as_millis()).unwrap_or(i32::MAX));
     }
-    let access = state.authorization.access(connection, ApiKey::Fetch, rights, || state.image());
+    let access = state.authorization.access(connection, ApiKey::Fetch, call.rights, || state.image());
     Ok(match handle(state, connection, client_id, &request, call.version, access) {
         Ok(mut fetch) => {
             let has_sessions = state.config.max_incremental_fetch_session_cache_slots > 0;
@@ -281,6 +287,7 @@ fn fetch_target(topic: TopicRef, partition: &FetchPartition) -> FetchTarget {
         offset: Offset(partition.fetch_offset),
         max_bytes: as_bytes(partition.partition_max_bytes),
         epoch: LeaderEpoch(partition.current_leader_epoch),
+        last_epoch: LeaderEpoch(partition.last_fetched_epoch),
         told: None,
     }
 }
@@ -331,7 +338,7 @@ impl Fetch {
             let is_first_wait = deadline.is_none();
             self.sample(state, &round, is_first_wait);
             let Limits { min_bytes, max_wait, .. } = self.limits;
-            let is_urgent = !round.preferred.is_empty() || round.failed;
+            let is_urgent = !round.preferred.is_empty() || !round.diverging.is_empty() || round.failed;
             let is_over = round.bytes >= min_bytes || self.wanted.is_empty() || max_wait.is_zero();
             // Even a client that demands no bytes, or no wait, gets no empty response before the bucket has had its time.
             let (is_ready, received) =
@@ -427,6 +434,7 @@ impl Fetch {
             failed: false,
             is_leader_uncertain: false,
             preferred: BTreeMap::new(),
+            diverging: BTreeMap::new(),
             followed: BTreeSet::new(),
             awaited: BTreeMap::new(),
         };
@@ -436,13 +444,6 @@ impl Fetch {
         });
         let (mut unreadable, mut aborted_bytes, mut reasons) = (0, 0, Vec::new());
         for (wanted, found) in self.wanted.iter().zip(&self.found) {
-            let source = match (selection, found) {
-                (Some((_, image)), Ok(partition)) => {
-                    ReplicaSelector::source(state, image, partition, wanted.epoch)
-                }
-                _ if self.is_debugging => ReadFrom::AnyReplica,
-                _ => wanted.epoch.into(),
-            };
             let preferred = match found {
                 Ok(partition) if !candidates.is_empty() => {
                     partition.preferred_replica(wanted.offset, &candidates)
@@ -455,7 +456,7 @@ impl Fetch {
             let at_least_one_batch = round.bytes == 0 && preferred.is_none() && !round.is_withheld;
             let limits = ReadLimits { max_bytes: wanted.max_bytes.min(left), at_least_one_batch };
             let part = match found {
-                Ok(partition) => self.reader(partition, source).read(pass, wanted.offset, limits).map_err(|error| {
+                Ok(partition) => self.read_part(call, pass, (wanted, partition), limits, &mut round).map_err(|error| {
                     tracing::debug!(partition = %partition.key(), %error, "a fetch is refused");
                     let is_beyond = matches!(&error, PartitionError::OffsetOutOfRange { asked, start, .. } if asked >= start);
                     round.is_leader_uncertain |= is_beyond && !self.is_debugging && !partition.is_led_alone();
@@ -466,10 +467,6 @@ impl Fetch {
                 }),
                 Err(code) => Err(*code),
             };
-            let part = part.map(|(read, awaited)| {
-                round.awaited.extend(awaited.map(|awaited| (round.parts.len(), awaited)));
-                read
-            });
             match &part {
                 Ok(read) => {
                     round.bytes += read.slice.as_ref().map_or(0, LogSlice::len_bytes);
@@ -484,8 +481,6 @@ impl Fetch {
                     }
                     if let Some(preferred) = preferred {
                         round.preferred.insert(round.parts.len(), preferred);
-                    } else if matches!(source, ReadFrom::Follower(_)) {
-                        round.followed.insert(round.parts.len());
                     }
                 }
                 Err(code) if is_lasting(*code) => unreadable += 1,
@@ -498,6 +493,48 @@ impl Fetch {
         let is_news = unreadable > *self.unreadable.get_or_insert(unreadable);
         round.failed |= is_news || unreadable > 0 && unreadable == self.wanted.len();
         round
+    }
+
+    /// Reads the next part of `round`. A replica is asked as the leader first, so that a leader's reads pay nothing for those of followers.
+    fn read_part(
+        &self,
+        call: &Call,
+        pass: &ReadPass<'_>,
+        (wanted, partition): (&FetchTarget, &Arc<Partition>),
+        limits: ReadLimits,
+        round: &mut ReadRound,
+    ) -> Result<Read, PartitionError> {
+        let (state, at) = (&*call.state, round.parts.len());
+        let mut read_from = |source: ReadFrom| -> Result<Read, PartitionError> {
+            if wanted.last_epoch > LeaderEpoch::NONE
+                && let Some((divergence, read)) =
+                    partition.find_divergence(wanted.offset, wanted.last_epoch, source, now_ms())?
+            {
+                // Like OFFSET_OUT_OF_RANGE, this moves the client back, which is wrong if another broker leads by now.
+                if matches!(source, ReadFrom::Leader(_)) {
+                    state.controller.check_ends(partition).map_err(|_deposed| PartitionError::NotLeader)?;
+                    round.is_leader_uncertain |= !partition.is_led_alone();
+                }
+                round.diverging.insert(at, divergence);
+                return Ok(read);
+            }
+            let (read, awaited) = self.reader(partition, source).read(pass, wanted.offset, limits)?;
+            round.awaited.extend(awaited.map(|awaited| (at, awaited)));
+            Ok(read)
+        };
+        match read_from(if self.is_debugging { ReadFrom::AnyReplica } else { wanted.epoch.into() }) {
+            Err(PartitionError::NotLeader) if answers_as_follower(state, call.version, partition) => {
+                round.followed.insert(at);
+                read_from(ReadFrom::Follower(wanted.epoch))
+            }
+            // After UNKNOWN_LEADER_EPOCH, Java would ask its preferred follower again, which may be cut off with its former leader.
+            Err(PartitionError::UnknownEpoch { .. })
+                if self.selector.is_some() && partition.following().is_some() =>
+            {
+                Err(PartitionError::NotLeader)
+            }
+            read => read,
+        }
     }
 
     /// Tells why the bucket gives nothing, but only in a response without records. That has waited, so the client retries at a slow pace,
@@ -591,9 +628,17 @@ impl Fetch {
             let (mut data, slice, bounds) = answer(wanted, part, self.limits.read_committed);
             let preferred = round.preferred.get(&at);
             data.preferred_read_replica = preferred.map_or(-1, |id| id.0);
+            let diverging = round.diverging.get(&at);
+            if let Some(Divergence { epoch, end }) = diverging {
+                data.diverging_epoch =
+                    EpochEndOffset { epoch: epoch.0, end_offset: end.0, ..Default::default() };
+            }
             let has_records = data.records.size_bytes() > 0;
-            let has_news =
-                data.error_code != 0 || has_records || preferred.is_some() || wanted.told != Some(bounds);
+            let has_news = data.error_code != 0
+                || has_records
+                || preferred.is_some()
+                || diverging.is_some()
+                || wanted.told != Some(bounds);
             if !self.full && !has_news {
                 continue;
             }

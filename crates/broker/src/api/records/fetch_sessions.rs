@@ -46,6 +46,8 @@ pub(crate) struct FetchTarget {
     pub max_bytes: usize,
     /// Leader epoch that the client knows, -1 for none.
     pub epoch: LeaderEpoch,
+    /// Leader epoch of the client's last record, -1 if it does not want that compared with the log.
+    pub last_epoch: LeaderEpoch,
     /// Log start offset and high watermark in the session's last response; `None` before the first.
     pub told: Option<(Offset, Offset)>,
 }
@@ -410,6 +412,7 @@ mod tests {
             offset: Offset(offset),
             max_bytes: 1,
             epoch: LeaderEpoch::NONE,
+            last_epoch: LeaderEpoch::NONE,
             told: None,
         }
     }

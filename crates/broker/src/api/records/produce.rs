@@ -135,7 +135,7 @@ pub(crate) struct DeferredProduce {
 }
 
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
-    let RawRequest { state, mut call, connection, reader, rights, client_id } = raw;
+    let RawRequest { state, mut call, connection, reader, client_id } = raw;
     let mut request: ProduceRequest = decode(reader, call.version)?;
     call.set_subject(request.subject());
     if let Some(format) = produce_old::old_format(&request) {
@@ -143,7 +143,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         state.old_clients.name(connection, client_id.map(|id| id.as_str()), sent);
     }
     let image = state.image();
-    let access = state.authorization.access(connection, ApiKey::Produce, rights, || image.clone());
+    let access = state.authorization.access(connection, ApiKey::Produce, call.rights, || image.clone());
     let verdict = access.map_or(Verdict::Allowed, |access| request.guard(&access, call.version));
     let rest = match verdict {
         Verdict::Allowed => None,

@@ -67,7 +67,7 @@ pub(super) struct Requester {
 impl Requester {
     pub(super) fn new(raw: &RawRequest<'_>) -> Self {
         let (state, connection, image) = (raw.state.clone(), raw.connection.clone(), raw.state.image());
-        let access = state.authorization.access(&connection, raw.call.key, raw.rights, || image.clone());
+        let access = state.authorization.access(&connection, raw.call.key, raw.call.rights, || image.clone());
         Self { state, connection, image, access }
     }
 

@@ -1,21 +1,16 @@
 //! CreateTopics, and the topics that other requests create on the way. They exist on this broker when the response is sent.
 
 use ottla_cluster::controller::OFFSETS_TOPIC;
+use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::wire::{Str, Subject};
-use ottla_transport::server::ConnectionInfo;
+use ottla_protocol::wire::Str;
 
 use super::mutations::{EXCEEDED, EXCEEDED_TEXT, Mutations};
 use crate::api::guard::take_out;
-use crate::api::reasons;
+use crate::api::reasons::remember_refused;
 use crate::api::request::Context;
-use crate::api::state::State;
-use crate::limits::RESPONSE_ERRORS_MAX;
-use crate::observations::errors::Occurrence;
-use crate::observations::recent::Sender;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;
@@ -47,28 +42,6 @@ pub(super) async fn auto_create(context: &Context, mut names: Vec<Str>) {
         results.extend(decided);
     }
     remember_refused(&context.state, &context.connection, ApiKey::Metadata, &results);
-}
-
-/// Remembers why topics were not created for a request whose response only says that they are missing.
-pub(crate) fn remember_refused(
-    state: &State,
-    connection: &ConnectionInfo,
-    api: ApiKey,
-    results: &[CreatableTopicResult],
-) {
-    let is_missing = |result: &&CreatableTopicResult| {
-        ![0, ErrorCode::TopicAlreadyExists.code()].contains(&result.error_code)
-    };
-    for result in results.iter().filter(is_missing).take(RESPONSE_ERRORS_MAX) {
-        let code = ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let subject = Subject { topic: &result.name, ..Subject::default() };
-        let why = result.error_message.as_deref().unwrap_or(code.description());
-        let reason = format!("the topic does not exist, and could not be created: {why}");
-        let patience_ms = reasons::patience_ms(api, code, &subject).unwrap_or(0);
-        let occurrence =
-            Occurrence { subject, patience_ms, ..Occurrence::new(Some(api), code.name(), &reason) };
-        state.errors.note(Sender::of(connection), occurrence);
-    }
 }
 
 fn throttled(name: Str) -> CreatableTopicResult {

@@ -207,7 +207,7 @@ async fn who_asks_by_time_after_a_start_keeps_no_producer_waiting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_waits_for_its_least_bytes_only_where_there_is_no_more() {
-    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    let broker = TestBroker::start(&FaultyFiles::new()).await.overlapping().await;
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
     let one = batch_of(&[(crate::clock::now_ms(), &"v".repeat(100_000))], Compression::None);
     for offset in 0..3 {
@@ -237,7 +237,7 @@ async fn a_fetch_waits_for_its_least_bytes_only_where_there_is_no_more() {
 /// Clients that keep a deleted topic among others ask for all of them again at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_waits_also_where_one_of_its_topics_is_gone() {
-    let broker = TestBroker::start(&FaultyFiles::new()).await;
+    let broker = TestBroker::start(&FaultyFiles::new()).await.overlapping().await;
     assert_eq!(broker.create("idle", 1, &[]).await, NONE);
     let fetch = async |topics: &[&str], max_wait_ms| {
         let partitions = || vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
@@ -305,7 +305,7 @@ async fn who_waits_for_the_disk_holds_no_memory_of_requests() {
 }
 
 /// The value of a counter or gauge.
-fn measured(broker: &TestBroker, name: &str) -> u64 {
+pub(super) fn measured(broker: &TestBroker, name: &str) -> u64 {
     let text = exposition::text(&broker.shell.metrics);
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.and_then(|value| value.parse().ok()).expect("a series without labels")
@@ -313,7 +313,7 @@ fn measured(broker: &TestBroker, name: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_for_records_holds_no_memory_of_requests() {
-    let broker = Arc::new(TestBroker::start(&FaultyFiles::new()).await);
+    let broker = Arc::new(TestBroker::start(&FaultyFiles::new()).await.overlapping().await);
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
     let received = measured(&broker, "ottla_network_received_bytes_total");
     let consumer = broker.clone();

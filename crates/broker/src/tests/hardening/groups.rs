@@ -235,25 +235,19 @@ async fn who_asks_behind_a_commit_is_told_of_it() {
     assert_eq!(broker.create("t", 1, &[]).await, NONE);
     assert_eq!(broker.commit("g", "t", 1).await, NONE);
     let other = Client::connect(broker.broker.addresses()[0]).await.unwrap();
-    let request = DescribeGroupsRequest { groups: vec!["behind".into()], ..Default::default() };
-    let is_known = async || {
-        let described: DescribeGroupsResponse = other.call(&request, 5).await.unwrap();
-        described.groups[0].group_state == "Empty"
-    };
     let all = OffsetFetchRequestGroup { group_id: "g".into(), topics: None, ..Default::default() };
     let of_all = OffsetFetchRequest { groups: vec![all], ..Default::default() };
     gated.close(Gate::Sync, LOG_OF_G);
     let told_to_others = async {
-        until("what comes behind both is handled", is_known).await;
+        until("the commit's sync", || async { gated.is_reached() }).await;
         let fetched: OffsetFetchResponse = other.call(&of_all, 8).await.unwrap();
         gated.open();
         fetched.groups[0].topics[0].partitions[0].committed_offset
     };
-    let (committed, fetched, _, told) = tokio::join!(
+    let (committed, fetched, told) = tokio::join!(
         biased;
         broker.commit("g", "t", 2),
         broker.committed("g", "t"),
-        new_member(&broker, "behind"),
         told_to_others,
     );
     assert_eq!((committed, fetched), (NONE, 2));

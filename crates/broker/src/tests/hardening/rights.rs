@@ -28,11 +28,12 @@ use ottla_protocol::generated::produce::{
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::sasl::{SaslLogin, SaslMechanism, ScramMechanism};
-use ottla_protocol::wire::{Message as _, Records};
+use ottla_protocol::wire::Records;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_transport::client::{Client, ClientOptions};
 
+use crate::tests::hardening::bounds::measured;
 use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, until};
 
 /// The open listener is for the tests themselves, whose client may do everything.
@@ -538,15 +539,13 @@ async fn wait_for_records(client: &Client, topic: &str) -> i16 {
 async fn who_waits_for_records_gets_none_once_the_right_is_gone() {
     let broker = started(&[]).await;
     broker.create("orders", 1, &[]).await;
-    broker.create("other", 1, &[]).await;
     let alice = log_in(&broker, "alice").await;
     allow(&broker, "alice", Operation::Read, ResourceType::Topic, "orders").await;
-    allow(&broker, "alice", Operation::Write, ResourceType::Topic, "other").await;
+    // A request's bytes are counted when it has been handled.
+    let received = || measured(&broker, "ottla_network_received_bytes_total");
+    let before = received();
     let revoke = async {
-        // A connection's requests are taken in their order: when this one has come, the other waits.
-        let body = unanswered("other").encode(12).unwrap();
-        alice.send_one_way(ApiKey::Produce, 12, &body).await.unwrap();
-        until("the record", || async { broker.bounds("other").await == (0, 1) }).await;
+        until("the fetch waits", || async { received() > before }).await;
         disallow(&broker, "alice").await;
         broker.produce("orders", batch(1), -1).await;
     };

@@ -40,7 +40,7 @@ use ottla_protocol::wire::Records;
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_test_support::TimedOut;
-use ottla_transport::client::{Client, ClientError};
+use ottla_transport::client::{Client, ClientError, ClientOptions};
 use tokio::runtime::Runtime;
 
 /// Whoever waits longer has waited for nothing.
@@ -152,6 +152,13 @@ impl TestBroker {
     pub async fn refusal(files: &FaultyFiles, overrides: &[&str]) -> String {
         let started = Broker::start_on(config(overrides), shell(), files.shared()).await;
         format!("{:#}", started.map(|_| ()).unwrap_err())
+    }
+
+    /// Connects anew as another broker does, whose requests overlap: one behind a Fetch is carried out when that waits for certain.
+    pub async fn overlapping(self) -> TestBroker {
+        let options = ClientOptions { client_id: Some("broker-9-test".to_owned()), ..Default::default() };
+        let client = Client::connect_with(self.broker.addresses()[0], options).await.unwrap();
+        TestBroker { client, ..self }
     }
 
     pub async fn stop(self) {

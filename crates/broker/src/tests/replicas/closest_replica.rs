@@ -4,11 +4,15 @@ use ottla_cluster::controller::TRANSACTIONS_TOPIC;
 use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::transactions::TransactionVersion;
 use ottla_protocol::generated::ErrorCode::{
-    self, FencedLeaderEpoch, NotLeaderOrFollower, OffsetNotAvailable, OffsetOutOfRange,
+    self, FencedLeaderEpoch, NotLeaderOrFollower, OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch,
+};
+use ottla_protocol::generated::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
 use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
+use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::Batches;
 use ottla_test_support::{InTime as _, TimedOut};
 use tokio::task::JoinHandle;
@@ -17,7 +21,9 @@ use tokio::time::{Instant, timeout};
 use crate::api::records::fetch::READ_COMMITTED;
 use crate::partitions::maintenance;
 use crate::tests::replicas::cluster::Cluster;
-use crate::tests::replicas::support::{DEADLINE, batch, pause, produce, produce_until_acknowledged, until};
+use crate::tests::replicas::support::{
+    DEADLINE, batch, batch_of, pause, produce, produce_until_acknowledged, until,
+};
 use crate::tests::replicas::transactions::{catch_up, fence_the_dead, init};
 use crate::tests::transactions::known;
 
@@ -239,7 +245,7 @@ async fn a_leader_names_no_follower_that_would_not_answer() {
         until_got(&cluster, 1, &request(rack, 0), Records(vec![0])).await;
     }
     assert_eq!(cluster.metadata.isr("t").len(), 3, "one is silent, and one has no selector");
-    assert_eq!(ask(&cluster, 3, &request("r3", 0)).await, Refused(NotLeaderOrFollower));
+    until_got(&cluster, 3, &request("r3", 0), Records(vec![0])).await;
     cluster.stop().await;
 }
 
@@ -255,5 +261,87 @@ async fn below_the_start_of_its_leader_a_follower_says_out_of_range() {
     .await;
     until_got(&cluster, 2, &request("r2", 0), Refused(OffsetOutOfRange)).await;
     assert_eq!(ask(&cluster, 2, &request("r2", 1)).await, Records(vec![]));
+    cluster.stop().await;
+}
+
+/// Without a selector, followers learn of a high watermark when their wait is over.
+const NO_SELECTOR: &[&str] = &[NO_LAG, "replica.fetch.wait.max.ms=20"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_selector_a_follower_answers_until_it_loses_its_leader() {
+    let mut cluster = started(NO_SELECTOR).await;
+    let wait = waiting(&cluster, 2, 1).await;
+    produce_until_acknowledged(&cluster, "t", batch_of(&["b".to_owned()], ProducerId(7), 0, 0), 1).await;
+    assert_eq!(wait.await.unwrap(), Records(vec![1]));
+    let client = cluster.nodes[&2].client().await;
+    let producers = async || {
+        let topics =
+            vec![TopicRequest { name: "t".into(), partition_indexes: vec![0], ..Default::default() }];
+        let request = DescribeProducersRequest { topics, ..Default::default() };
+        let response: DescribeProducersResponse = client.call(&request, 0).await.unwrap();
+        let answer = &response.topics[0].partitions[0];
+        (known(answer.error_code), answer.active_producers.first().map(|it| it.producer_id))
+    };
+    assert_eq!(producers().await, (ErrorCode::None, Some(7)));
+
+    let wait = waiting(&cluster, 2, 2).await;
+    cluster.kill(1).await;
+    assert_eq!(wait.await.unwrap(), Refused(NotLeaderOrFollower));
+    assert_eq!(producers().await, (NotLeaderOrFollower, None));
+    cluster.stop().await;
+}
+
+/// Broker 2 leads and broker 3 follows. Offset 0 has epoch 0, and offset 1 the current epoch, which is returned.
+async fn after_an_election() -> (Cluster, i32) {
+    let mut cluster = started(NO_SELECTOR).await;
+    cluster.kill(1).await;
+    fence_the_dead(&cluster).await;
+    produce_until_acknowledged(&cluster, "t", batch(&["b".to_owned()]), 1).await;
+    until_got(&cluster, 3, &request("", 1), Records(vec![1])).await;
+    let epoch = cluster.metadata.partition("t").leader_epoch.0;
+    (cluster, epoch)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_checks_the_leader_epoch_first() {
+    let (cluster, epoch) = after_an_election().await;
+    for (version, current) in [(10, NotLeaderOrFollower), (11, ErrorCode::None)] {
+        for (asked, expected) in
+            [(epoch - 1, FencedLeaderEpoch), (epoch, current), (epoch + 1, UnknownLeaderEpoch)]
+        {
+            let mut request = request("", 0);
+            request.topics[0].partitions[0].current_leader_epoch = asked;
+            let response = respond(&cluster, 3, &request, version).await;
+            assert_eq!(known(response.responses[0].partitions[0].error_code), expected, "{version}, {asked}");
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_is_told_at_once_where_its_last_epoch_diverges() {
+    let (cluster, epoch) = after_an_election().await;
+    for (id, offset, last_epoch, expected, diverging) in [
+        (2, 1, 0, Records(vec![1]), (-1, -1)),
+        (2, 2, 0, Records(vec![]), (0, 1)),
+        (2, 50, epoch, Records(vec![]), (epoch, 2)),
+        (2, 1, epoch + 1, Refused(OffsetOutOfRange), (-1, -1)),
+        (3, 1, 0, Records(vec![1]), (-1, -1)),
+        (3, 2, 0, Records(vec![]), (0, 1)),
+        (3, 50, epoch, Refused(OffsetNotAvailable), (-1, -1)),
+        (3, 1, epoch + 1, Refused(NotLeaderOrFollower), (-1, -1)),
+    ] {
+        let mut request = FetchRequest { session_epoch: 0, ..patient(request("", offset)) };
+        request.topics[0].partitions[0].last_fetched_epoch = last_epoch;
+        // The second request names nothing: its session remembers the epoch.
+        for _ in 0..2 {
+            let response = respond(&cluster, id, &request, 12).await;
+            let data = &response.responses[0].partitions[0];
+            let told = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+            assert_eq!((&got(data), told), (&expected, diverging), "{id}, {offset}, {last_epoch}");
+            (request.session_id, request.session_epoch, request.topics) =
+                (response.session_id, 1, Vec::new());
+        }
+    }
     cluster.stop().await;
 }

@@ -15,6 +15,7 @@ mod leaders;
 mod lifecycle;
 mod registry;
 mod replication;
+mod request_order;
 mod settings;
 mod shards;
 mod share_fetch;
