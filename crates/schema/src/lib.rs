@@ -5,13 +5,16 @@
 //! a record names its schema.
 
 mod avro;
+mod fault;
 mod flaw;
 mod json;
 mod json_schema;
 pub mod limits;
+mod number;
 mod protobuf;
 mod schema;
 pub mod wire;
 
+pub use avro::without_comments;
 pub use flaw::Flaw;
 pub use schema::{Error, Import, Incompatibility, Policy, Schema, SchemaType};

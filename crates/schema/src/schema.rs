@@ -140,6 +140,14 @@ impl Schema {
         }
     }
 
+    /// What protoc demands of numbers, names and types. Registries do not, and for the other formats there is nothing to add.
+    pub fn check_compiles(&self) -> Result<(), Error> {
+        match &self.0 {
+            Format::Avro(_) | Format::Json(_) => Ok(()),
+            Format::Protobuf(schema) => schema.check_compiles(),
+        }
+    }
+
     /// The text that the registry stores.
     pub fn canonical_text(&self) -> String {
         match &self.0 {

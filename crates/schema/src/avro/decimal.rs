@@ -1,11 +1,16 @@
-//! The logical type `decimal`, whose bytes are shown and taken as the number that they are, up to 128 bits.
+//! The logical type `decimal`, whose bytes are shown and taken as the number that they are.
+
+use num_bigint::{BigInt, Sign};
 
 use super::fault::{Fault, Short};
 use super::model::Kind;
 use crate::json::Json;
+use crate::number::Digits;
 
-/// With more digits after the point, a decimal is shown as bytes.
-const SHOWN_SCALE_MAX: usize = 100;
+/// The digits of a value, whatever its type allows: converting them takes quadratic time. A longer one is shown and taken as bytes.
+const DIGITS_MAX: usize = 20_000;
+/// The key of an object around bytes that [look like text](looks_like_text).
+pub(super) const RAW: &str = "raw";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Decimal {
@@ -34,48 +39,55 @@ impl Decimal {
     /// The number that `bytes` are, unless it has more digits than it may or than can be shown.
     pub(super) fn number(self, bytes: &[u8]) -> Option<String> {
         let bytes = shortest(bytes);
-        let mut wide = [sign_byte(*bytes.first()?); 16];
-        wide[16_usize.checked_sub(bytes.len())?..].copy_from_slice(bytes);
-        let unscaled = i128::from_be_bytes(wide);
-        let digits = unscaled.unsigned_abs().to_string();
-        if digits.len() > self.precision || self.scale > SHOWN_SCALE_MAX {
+        if bytes.is_empty() || bytes.len() > DIGITS_MAX / 2 || self.scale > DIGITS_MAX {
+            return None;
+        }
+        let unscaled = BigInt::from_signed_bytes_be(bytes);
+        let digits = unscaled.magnitude().to_string();
+        if digits.len() > self.precision.min(DIGITS_MAX) {
             return None;
         }
         let digits = format!("{digits:0>width$}", width = self.scale + 1);
         let (whole, fraction) = digits.split_at(digits.len() - self.scale);
-        let (sign, point) = (if unscaled < 0 { "-" } else { "" }, if fraction.is_empty() { "" } else { "." });
+        let (sign, point) = (
+            if unscaled.sign() == Sign::Minus { "-" } else { "" },
+            if fraction.is_empty() { "" } else { "." },
+        );
         Some(format!("{sign}{whole}{point}{fraction}"))
     }
 
     /// The bytes of a JSON number, which is never rounded: `size` of them, or as few as can be.
     pub(super) fn bytes(self, number: &str, size: Option<usize>) -> Result<Vec<u8>, Fault> {
         let too_many = |what: String| Fault::invalid(format!("{} has more than {what}", Short(number)));
-        let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all_digits = [whole.trim_start_matches('-'), fraction].concat();
-        let without_end = all_digits.trim_end_matches('0');
-        let digits = without_end.trim_start_matches('0');
-        let mut unscaled = 0;
+        let Digits { is_negative, significant: digits, exponent } =
+            Digits::parse(number).ok_or_else(|| Fault::invalid("it is no number"))?;
+        let mut unscaled = BigInt::ZERO;
         if !digits.is_empty() {
-            let far = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
-            let added = self.scale + all_digits.len() - without_end.len();
-            let zeros = i64::from(exponent.parse().unwrap_or(far)) + added as i64 - fraction.len() as i64;
-            let zeros = usize::try_from(zeros)
+            let zeros = usize::try_from(exponent + self.scale as i64)
                 .map_err(|_| too_many(format!("{} digits after the point", self.scale)))?;
             if digits.len() + zeros > self.precision {
                 return Err(too_many(format!("{} digits before the point", self.precision - self.scale)));
             }
-            let sign = if whole.starts_with('-') { "-" } else { "" };
-            let signed = format!("{sign}{digits}").parse::<i128>().ok();
-            unscaled = signed
-                .and_then(|signed| signed.checked_mul(10_i128.checked_pow(zeros.try_into().ok()?)?))
-                .ok_or_else(|| too_many("128 bits, and must be given as bytes".to_owned()))?;
+            if digits.len() + zeros > DIGITS_MAX {
+                return Err(too_many(format!("{DIGITS_MAX} digits, and must be given as bytes")));
+            }
+            unscaled =
+                digits.parse::<BigInt>().expect("they are digits") * BigInt::from(10).pow(zeros as u32);
         }
-        let wide = unscaled.to_be_bytes();
-        let mut bytes = vec![sign_byte(wide[0]); size.unwrap_or(0).saturating_sub(shortest(&wide).len())];
-        bytes.extend(shortest(&wide));
+        let least = if is_negative { -unscaled } else { unscaled }.to_signed_bytes_be();
+        let mut bytes = vec![sign_byte(least[0]); size.unwrap_or(0).saturating_sub(least.len())];
+        bytes.extend(least);
         Ok(bytes)
     }
+}
+
+/// Avro's own JSON has a decimal's bytes in a string. Read like that, `"100"`, `"12,50"`, `"£5"` or `"n/a"` would be some other number.
+pub(super) fn looks_like_text(bytes: &[u8]) -> bool {
+    let is_printable = |byte: &u8| matches!(byte, b' '..=b'~');
+    // In Latin-1, these are the no-break space and the signs of currencies.
+    let is_of_amount = |byte: &u8| is_printable(byte) || matches!(byte, 0xa0 | 0xa2..=0xa5);
+    bytes.iter().all(is_printable)
+        || (bytes.iter().any(u8::is_ascii_digit) && bytes.trim_ascii().iter().all(is_of_amount))
 }
 
 fn sign_byte(first: u8) -> u8 {

@@ -2,6 +2,7 @@
 
 use std::fmt::{Debug, Display, Write as _};
 
+use super::decimal::{RAW, looks_like_text};
 use super::fault::Fault;
 use super::model::{Field, Id, Kind, Node};
 use super::unions::{Shapes, named_branch};
@@ -144,6 +145,11 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
         if branches.iter().any(|other| *other != id && shapes.overlap(Shapes::of_type(&nodes[*other]))) {
             return true;
         }
+        if let Some(decimal) = nodes[id].decimal {
+            let size = if let Kind::Fixed(size) = nodes[id].kind { Ok(size) } else { ahead.size() };
+            let bytes = size.and_then(|size| ahead.take(size));
+            return bytes.is_ok_and(|bytes| looks_like_text(bytes) && decimal.number(bytes).is_none());
+        }
         let first_key = match &nodes[id].kind {
             Kind::Float => return ahead.array().is_ok_and(|bytes| !f32::from_le_bytes(bytes).is_finite()),
             Kind::Double => return ahead.array().is_ok_and(|bytes| !f64::from_le_bytes(bytes).is_finite()),
@@ -164,7 +170,6 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
         }
     }
 
-    /// In Avro's JSON, each byte is the character with its number.
     fn bytes(&mut self, node: &Node, size: usize) -> Result<(), Fault> {
         let bytes = self.input.take(size)?;
         if !PRINTS {
@@ -173,6 +178,16 @@ impl<const PRINTS: bool> Reader<'_, PRINTS> {
         if let Some(number) = node.decimal.and_then(|decimal| decimal.number(bytes)) {
             return self.print(number);
         }
+        if node.decimal.is_some() && looks_like_text(bytes) {
+            self.print(format_args!("{{{}:", Quoted(RAW)))?;
+            self.characters(bytes)?;
+            return self.print('}');
+        }
+        self.characters(bytes)
+    }
+
+    /// In Avro's JSON, each byte is the character with its number.
+    fn characters(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         self.print('"')?;
         for &byte in bytes {
             match byte {

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::decimal::{RAW, looks_like_text};
 use super::fault::{Fault, Short, listed, shown};
 use super::model::{Described, Field, Id, Kind, Node};
 use super::unions::{Shapes, named_branch};
@@ -9,6 +10,7 @@ use super::{Schema, java_json, steps_for};
 use crate::Error;
 use crate::json::Json;
 use crate::limits::{STEPS, deeper};
+use crate::number::{self, Digits, Rounding};
 
 /// Defaults can make a record much longer than its JSON.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -16,12 +18,14 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 const STEPS_PER_BYTE: usize = 20;
 /// The cost of a branch that was tried in vain.
 const FAULT_STEPS: usize = 10;
+/// Programs print a double with up to this many digits, also where fewer would do.
+const DOUBLE_DIGITS: usize = 17;
 
 pub(super) fn write(schema: &Schema, json: &str) -> Result<Vec<u8>, Error> {
     let value = Json::parse(json)?;
     let steps_left = STEPS as usize + STEPS_PER_BYTE * json.len();
     let mut writer = Writer { nodes: &schema.nodes, body: Vec::new(), steps_left };
-    let place = Place { depth: 0, is_default: false };
+    let place = Place { depth: 0, is_default: false, rounding: Rounding::Fractions };
     if schema.is_bare_bytes() {
         return Ok(writer.bytes(schema.root, &value, place)?);
     }
@@ -34,6 +38,7 @@ struct Place {
     depth: usize,
     /// A default has no wrappers, and may have keys that its record lacks.
     is_default: bool,
+    rounding: Rounding,
 }
 
 impl Place {
@@ -90,12 +95,10 @@ impl Writer<'_> {
             (Kind::Int, Json::Number(text)) => self.long(text.parse::<i32>().map_err(|_| unfit())?.into()),
             (Kind::Long, Json::Number(text)) => self.long(text.parse().map_err(|_| unfit())?),
             (Kind::Float, Json::Number(text)) => {
-                let number = text.parse::<f32>().ok().filter(|number| number.is_finite());
-                self.put(&number.ok_or_else(unfit)?.to_le_bytes())
+                self.put(&number::float::<f32>(text, place.rounding)?.to_le_bytes())
             }
             (Kind::Double, Json::Number(text)) => {
-                let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
-                self.put(&number.ok_or_else(unfit)?.to_le_bytes())
+                self.put(&number::float::<f64>(text, place.rounding)?.to_le_bytes())
             }
             (Kind::Float, Json::String(word)) => {
                 self.put(&(java_json::non_finite_value(word).ok_or_else(unfit)? as f32).to_le_bytes())
@@ -130,17 +133,21 @@ impl Writer<'_> {
             (Json::Number(number), Some(decimal)) => {
                 decimal.bytes(number, if let Kind::Fixed(size) = node.kind { Some(size) } else { None })
             }
-            // As bytes, which Avro's own JSON makes of it, this would silently be another number.
-            (Json::String(text), Some(_))
-                if !place.is_default && text.contains('.') && text.parse::<f64>().is_ok() =>
-            {
-                Err(Fault::invalid(format!("write the decimal {} without quotes", Short(text))))
-            }
-            (Json::String(text), _) => text
-                .chars()
-                .map(u8::try_from)
-                .collect::<Result<_, _>>()
-                .map_err(|_| Fault::invalid("bytes are written as the characters \\u0000 to \\u00FF")),
+            (Json::String(text), Some(_)) if !place.is_default => match characters(text) {
+                Ok(bytes) if !looks_like_text(&bytes) => Ok(bytes),
+                _ if Digits::parse(text).is_some() => {
+                    Err(Fault::invalid(format!("write the decimal {} without quotes", Short(text))))
+                }
+                _ => Err(Fault::invalid(format!(
+                    "{} is no decimal: write a number, such as 12.5",
+                    shown(value)
+                ))),
+            },
+            (Json::String(text), _) => characters(text),
+            (Json::Object(members), Some(_)) => match &members[..] {
+                [(key, Json::String(text))] if key == RAW => characters(text),
+                _ => Err(unfit(self.nodes, id, value)),
+            },
             _ => Err(unfit(self.nodes, id, value)),
         }
     }
@@ -159,7 +166,11 @@ impl Writer<'_> {
         for (field, value) in fields.iter().zip(values) {
             let written = match (value, &field.default) {
                 (Some(value), _) => self.value(field.node, value, place),
-                (None, Some(default)) => self.value(field.node, default, Place { is_default: true, ..place }),
+                (None, Some(default)) => self.value(
+                    field.node,
+                    default,
+                    Place { is_default: true, rounding: Rounding::Always, ..place },
+                ),
                 (None, None) => Err(Fault::invalid("it is missing, and has no default")),
             };
             written.map_err(|fault| fault.in_field(&field.name))?;
@@ -167,7 +178,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Takes the branch that a wrapper names, or else the first that the value fits. The fault is that of the branch that got furthest.
+    /// Takes the branch that a wrapper names, or else the first that keeps the value as it is. The fault is that of the branch
+    /// that got furthest.
     fn union(&mut self, id: Id, branches: &[Id], value: &Json, place: Place) -> Result<(), Fault> {
         let nodes = self.nodes;
         self.spend(branches.len() / 8)?;
@@ -185,13 +197,30 @@ impl Writer<'_> {
         let takes_word =
             |index: &usize| is_word && matches!(nodes[branches[*index]].kind, Kind::Float | Kind::Double);
         let bare = (0..branches.len()).filter(has_shape).chain((0..branches.len()).filter(takes_word));
+        let has_choice = place.rounding == Rounding::Fractions && bare.clone().nth(1).is_some();
+        let exact = bare
+            .clone()
+            .filter(|_| has_choice)
+            .map(|index| (index, value, Place { rounding: Rounding::Never, ..place }));
+        let rounded = bare.filter(|index| match value {
+            Json::Number(text) if has_choice => {
+                matches!(nodes[branches[*index]].kind, Kind::Double)
+                    && Digits::parse(text).is_some_and(|it| it.significant.len() <= DOUBLE_DIGITS)
+            }
+            _ => true,
+        });
+        let wrapped = wrapped.into_iter().map(|(index, inner)| (index, inner, place));
         let (size_before, mut furthest) = (self.body.len(), None::<Fault>);
-        for (index, value) in wrapped.into_iter().chain(bare.map(|index| (index, value))) {
+        for (index, value, place) in wrapped.chain(exact).chain(rounded.map(|index| (index, value, place))) {
             self.long(index as i64)?;
             match self.value(branches[index], value, place) {
                 Err(fault) if !fault.is_limit() => {
                     self.spend(FAULT_STEPS + fault.depth())?;
                     self.body.truncate(size_before);
+                    // An object gets a second try, whose fault is the one to mend.
+                    if has_choice && place.rounding == Rounding::Never && matches!(value, Json::Object(_)) {
+                        continue;
+                    }
                     furthest = furthest.filter(|furthest| furthest.depth() >= fault.depth()).or(Some(fault));
                 }
                 outcome => return outcome,
@@ -239,6 +268,11 @@ impl Writer<'_> {
         })?;
         Ok(())
     }
+}
+
+fn characters(text: &str) -> Result<Vec<u8>, Fault> {
+    let bytes: Result<_, _> = text.chars().map(u8::try_from).collect();
+    bytes.map_err(|_| Fault::invalid("bytes are written as the characters \\u0000 to \\u00FF"))
 }
 
 fn unfit(nodes: &[Node], id: Id, value: &Json) -> Fault {

@@ -5,15 +5,21 @@ use std::cmp::Ordering;
 
 use crate::Error;
 use crate::json::Json;
+pub(super) use crate::number::non_finite_word;
 
 pub(super) fn parse(text: &str) -> Result<Json, Error> {
-    let mut json = Json::parse(&without_comments(text))?;
+    let mut json = Json::parse(&blank_comments(text, false))?;
     respell(&mut json);
     Ok(json)
 }
 
-/// Comments become spaces, so that errors keep their line and column. One after the end of the schema stays: Java refuses it.
-fn without_comments(text: &str) -> Cow<'_, str> {
+/// JSON with spaces in the place of its `//` and `/* */` comments, so that errors keep their line and column.
+pub fn without_comments(text: &str) -> Cow<'_, str> {
+    blank_comments(text, true)
+}
+
+/// Java refuses a comment after the end of the schema.
+fn blank_comments(text: &str, after_end: bool) -> Cow<'_, str> {
     let mut blanked: Option<Vec<u8>> = None;
     let (bytes, mut position, mut depth, mut is_quoted) = (text.as_bytes(), 0, 0_i64, false);
     while let Some(&byte) = bytes.get(position) {
@@ -37,7 +43,7 @@ fn without_comments(text: &str) -> Cow<'_, str> {
             }
             _ => {}
         }
-        if matches!(byte, b'"' | b'}' | b']') && depth == 0 && !is_quoted {
+        if matches!(byte, b'"' | b'}' | b']') && depth == 0 && !is_quoted && !after_end {
             break;
         }
     }
@@ -74,14 +80,6 @@ pub(super) fn double(value: f64) -> Json {
 /// What a reader of doubles makes of this float's shortest spelling.
 pub(super) fn float(value: f32) -> Json {
     double(format!("{value:e}").parse().unwrap_or(f64::NAN))
-}
-
-pub(super) fn non_finite_word(value: f64) -> Option<&'static str> {
-    match value {
-        f64::INFINITY => Some("Infinity"),
-        f64::NEG_INFINITY => Some("-Infinity"),
-        _ => value.is_nan().then_some("NaN"),
-    }
 }
 
 pub(super) fn non_finite_value(word: &str) -> Option<f64> {

@@ -5,7 +5,6 @@ mod decimal;
 mod decode;
 mod defaults;
 mod encode;
-mod fault;
 mod java_json;
 mod model;
 mod parse;
@@ -13,7 +12,8 @@ mod print;
 mod unions;
 
 use crate::limits::{self, Steps};
-use crate::{Error, Flaw, Import, Incompatibility};
+use crate::{Error, Flaw, Import, Incompatibility, fault};
+pub use java_json::without_comments;
 use model::{Id, Kind, Node};
 use print::Form;
 

@@ -13,7 +13,7 @@ use super::model::{
     ObjectRules, Others, PatternId, StringRules, Type, Types,
 };
 use super::pattern::{self, Pattern};
-use super::{excerpt, value};
+use super::{excerpt, record, value};
 use crate::Error;
 use crate::json::Json;
 
@@ -432,7 +432,8 @@ impl<'a> Loader<'a> {
 fn number(json: &Json) -> Option<Number> {
     let Json::Number(text) = json else { return None };
     // What is too large for a float is beyond every record too.
-    text.parse().ok().or_else(|| Number::from_f64(if text.starts_with('-') { f64::MIN } else { f64::MAX }))
+    let number = record::parse(text.as_bytes()).ok().and_then(|value| value.as_number().cloned());
+    number.or_else(|| Number::from_f64(if text.starts_with('-') { f64::MIN } else { f64::MAX }))
 }
 
 fn names_in(json: &Json) -> Option<BTreeSet<String>> {
@@ -442,7 +443,7 @@ fn names_in(json: &Json) -> Option<BTreeSet<String>> {
 
 fn key(json: &Json) -> String {
     let text = json.to_string();
-    serde_json::from_str(&text).map_or(text, |value| value::key(&value))
+    record::parse(text.as_bytes()).map_or(text, |value| value::key(&value))
 }
 
 fn fingerprint(json: &Json, known: &mut HashMap<usize, u64>) -> Option<u64> {

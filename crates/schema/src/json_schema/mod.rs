@@ -7,6 +7,7 @@ mod format;
 mod load;
 mod model;
 mod pattern;
+mod record;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -47,7 +48,9 @@ impl Schema {
     }
 
     pub(crate) fn check_new(&self) -> Result<(), Error> {
-        self.model()?.flaw.clone().map_or(Ok(()), Err)
+        let model = self.model()?;
+        model.flaw.clone().map_or(Ok(()), Err)?;
+        model.patterns.iter().try_for_each(pattern::Pattern::check_compiles)
     }
 
     pub(crate) fn canonical_text(&self) -> String {

@@ -1,15 +1,24 @@
 //! Patterns, which Confluent reads as Java does. They are translated at once, which tells whether they are well formed and what they
-//! will cost, and compiled when first used. What only Java understands is accepted in a schema, and is an error when it is to be applied.
+//! will cost, and compiled when first used. What only Java understands is refused in a new schema. In a stored one it is an error when it
+//! is to be applied.
 
 use std::sync::OnceLock;
 
-use fancy_regex::{Regex, RegexBuilder};
+use fancy_regex::{Expr, Regex, RegexBuilder};
 
 use super::excerpt;
 use crate::Error;
 
 /// The states of the automata of all patterns of a schema. `.{0,1000}` has 8,000.
-pub(super) const SIZE_MAX: usize = 400_000;
+pub(super) const SIZE_MAX: usize = 800_000;
+/// An automaton has a copy of a class for each count of `{1,255}`. Above this size, counting while backtracking is preferred.
+const UNROLLED_SIZE_MAX: usize = 10_000;
+/// In such a pattern, smaller repetitions than this are still copied.
+const COUNTED_SIZE_MIN: usize = 2000;
+/// And so are those that must match more often than this.
+const COUNTED_MIN_MAX: usize = 1000;
+/// Wrapping nested groups so that they are counted takes quadratic time.
+const COUNTED_SOURCE_BYTES_MAX: usize = 10_000;
 /// What even the smallest compiled pattern holds, counted as states.
 const BASE_SIZE: usize = 100;
 /// To ignore case in a class beyond ASCII, all its characters are visited.
@@ -17,7 +26,7 @@ const FOLDING_SIZE: usize = 5000;
 const BYTES_PER_STATE_MAX: usize = 400;
 const CACHE_BYTES_MAX: usize = 2 << 20;
 /// A match does not tell how often it went back. So it is tried with each of these limits, and pays for what it may use.
-const BACKTRACKS: [usize; 3] = [100, 10_000, 1_000_000];
+const BACKTRACKS: [usize; 6] = [100, 1000, 10_000, 100_000, 1_000_000, 10_000_000];
 
 #[derive(Debug)]
 pub(super) struct Pattern {
@@ -25,6 +34,7 @@ pub(super) struct Pattern {
     translated: String,
     cost: Cost,
     backtracks: bool,
+    reach: Reach,
     affordable: bool,
     compiled: [OnceLock<Option<Box<Regex>>>; BACKTRACKS.len()],
 }
@@ -32,22 +42,45 @@ pub(super) struct Pattern {
 impl Pattern {
     /// The error continues "the pattern ...".
     pub(super) fn new(source: &str, size_left: &mut usize) -> Result<Self, &'static str> {
-        let mut translator = Translator { rest: &unquote(source), ..Translator::default() };
+        let mut pattern = Self::translate(source, false)?;
+        // Without an anchor, counting starts again at each character.
+        if source.len() <= COUNTED_SOURCE_BYTES_MAX
+            && pattern.size() > UNROLLED_SIZE_MAX
+            && (source.starts_with('^') || pattern.total_size() > *size_left / 2)
+        {
+            pattern = std::cmp::min_by_key(pattern, Self::translate(source, true)?, Self::total_size);
+        }
+        pattern.affordable =
+            size_left.checked_sub(pattern.total_size()).map(|left| *size_left = left).is_some();
+        Ok(pattern)
+    }
+
+    fn translate(source: &str, counts: bool) -> Result<Self, &'static str> {
+        let mut translator = Translator { rest: &unquote(source), counts, ..Translator::default() };
         let mut cost = translator.pattern()?;
         // A search keeps the ends of each group for each state.
         cost.size = (cost.size.saturating_mul(4 + translator.groups) / 4)
             .saturating_add(translator.overhead + BASE_SIZE);
-        let Translator { out: translated, backtracks, .. } = translator;
-        let size = cost.size.saturating_mul(if backtracks { BACKTRACKS.len() } else { 1 });
-        let affordable = size_left.checked_sub(size).map(|left| *size_left = left).is_some();
+        let Translator { out: translated, backtracks, reach, .. } = translator;
         Ok(Self {
             source: source.to_owned(),
             translated,
             cost,
             backtracks,
-            affordable,
+            reach,
+            affordable: false,
             compiled: Default::default(),
         })
+    }
+
+    /// With all the forms in which it may be compiled.
+    fn total_size(&self) -> usize {
+        self.size().saturating_mul(if self.backtracks { BACKTRACKS.len() } else { 1 })
+    }
+
+    pub(super) fn check_compiles(&self) -> Result<(), Error> {
+        self.check_size()?;
+        self.regex(0).map(drop)
     }
 
     pub(super) fn check_size(&self) -> Result<(), Error> {
@@ -72,31 +105,60 @@ impl Pattern {
         mut pay: impl FnMut(usize) -> Result<(), Error>,
     ) -> Result<bool, Error> {
         self.check_size()?;
-        let failure = |reason| format!("the pattern \"{}\" {reason}", excerpt(&self.source));
         let at_once = self.cost.positions.min(self.cost.width + text.len());
         let pass = 1 + (text.len() + 1).saturating_mul(at_once + 4) / 64;
-        for (limit, compiled) in BACKTRACKS.into_iter().zip(&self.compiled) {
-            let backtracking =
-                if self.backtracks { limit.saturating_mul(1 + text.len() / 256) / 4 } else { 0 };
-            pay(pass.saturating_add(backtracking))?;
-            let regex = compiled.get_or_init(|| {
-                let mut builder = RegexBuilder::new(&self.translated);
-                builder.backtrack_limit(limit).delegate_size_limit(self.size() * BYTES_PER_STATE_MAX);
-                // The cache of each thread would grow to megabytes, for each pattern.
-                builder
-                    .delegate_dfa_size_limit(CACHE_BYTES_MAX.min(self.size() * BYTES_PER_STATE_MAX))
-                    .build()
-                    .ok()
-                    .map(Box::new)
-            });
-            let regex =
-                regex.as_ref().ok_or_else(|| Error::Invalid(failure("uses syntax that is not supported")))?;
-            if let Ok(found) = regex.is_match(text) {
+        let Reach { scanned, counted } = self.reach;
+        let backtrack =
+            1 + text.len().min(scanned.max(self.cost.positions)) / 256 + text.len().min(counted) / 4;
+        for (attempt, limit) in BACKTRACKS.into_iter().enumerate() {
+            let backtracking = if self.backtracks { limit.saturating_mul(backtrack) / 4 } else { 0 };
+            pay(pass.saturating_add(backtracking))
+                .map_err(|error| Error::Limit(self.failure(&format!("is too costly here: {error}"))))?;
+            if let Ok(found) = self.regex(attempt)?.is_match(text) {
                 return Ok(found);
             }
         }
-        Err(Error::Limit(failure("takes too many steps")))
+        Err(Error::Limit(self.failure("takes too many steps")))
     }
+
+    fn regex(&self, attempt: usize) -> Result<&Regex, Error> {
+        let regex = self.compiled[attempt].get_or_init(|| {
+            let (mut builder, bytes) =
+                (RegexBuilder::new(&self.translated), self.size() * BYTES_PER_STATE_MAX);
+            builder.backtrack_limit(BACKTRACKS[attempt]).delegate_size_limit(bytes);
+            // The cache of each thread would grow to megabytes, for each pattern.
+            builder.delegate_dfa_size_limit(CACHE_BYTES_MAX.min(bytes)).build().ok().map(Box::new)
+        });
+        regex.as_deref().ok_or_else(|| Error::Invalid(self.failure("uses syntax that is not supported")))
+    }
+
+    fn failure(&self, reason: &str) -> String {
+        format!("the pattern \"{}\" {reason}", excerpt(&self.source))
+    }
+}
+
+/// How many characters a match may read and give up again for the price of going back once.
+#[derive(Clone, Copy, Debug, Default)]
+struct Reach {
+    /// By an automaton or a back reference.
+    scanned: usize,
+    /// One by one, which is much slower.
+    counted: usize,
+}
+
+struct Repetition {
+    min: usize,
+    max: Option<usize>,
+    is_possessive: bool,
+}
+
+/// A group that is not closed yet.
+struct Open {
+    before: Cost,
+    start: Option<usize>,
+    /// The lookarounds and atomic groups before it.
+    atomics: usize,
+    was_atomic: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -136,6 +198,12 @@ struct Translator<'a> {
     rest: &'a str,
     out: String,
     backtracks: bool,
+    /// Whether large repetitions are counted.
+    counts: bool,
+    reach: Reach,
+    /// The lookarounds and atomic groups so far, and whether it is within one.
+    atomics: usize,
+    is_atomic: bool,
     /// Whether case may be ignored.
     folds: bool,
     groups: usize,
@@ -148,16 +216,20 @@ impl<'a> Translator<'a> {
         let (mut total, mut outer) = (Cost::default(), Vec::new());
         // What a repetition would repeat.
         let mut last: Option<Cost> = None;
+        // Where that begins in the output, and the count of `atomics` before it.
+        let (mut start, mut atomics) = (None, 0);
         while let Some(character) = self.next() {
             if matches!(character, '*' | '+' | '?' | '{') {
-                let (mut repeated, more) =
-                    (last.ok_or("repeats nothing")?, self.repetition(character)?.saturating_sub(1));
+                let mut repeated = last.ok_or("repeats nothing")?;
+                let more =
+                    self.repeat(character, repeated, start.take(), self.atomics > atomics)?.saturating_sub(1);
                 let copy = if repeated.width == 1 { Cost { width: 0, ..repeated } } else { repeated };
                 total.add(copy, more);
                 repeated.add(copy, more);
                 last = Some(repeated).filter(|_| self.rest.starts_with('{'));
                 continue;
             }
+            (start, atomics) = (Some(self.out.len()), self.atomics);
             if !matches!(character, '\\' | '[') {
                 self.out.push(character);
             }
@@ -168,12 +240,19 @@ impl<'a> Translator<'a> {
                 }),
                 '[' => Some(self.class()?),
                 '(' => {
+                    outer.push(Open {
+                        before: std::mem::take(&mut total),
+                        start,
+                        atomics,
+                        was_atomic: self.is_atomic,
+                    });
                     self.group()?;
-                    outer.push(std::mem::take(&mut total));
                     None
                 }
                 ')' => {
-                    Some(std::mem::replace(&mut total, outer.pop().ok_or("closes a group that is not open")?))
+                    let open = outer.pop().ok_or("closes a group that is not open")?;
+                    (start, atomics, self.is_atomic) = (open.start, open.atomics, open.was_atomic);
+                    Some(std::mem::replace(&mut total, open.before))
                 }
                 '|' => None,
                 '.' => Some(Cost::WIDE),
@@ -185,10 +264,51 @@ impl<'a> Translator<'a> {
     }
 
     /// How many copies of what it repeats the automaton needs.
-    fn repetition(&mut self, sign: char) -> Result<usize, &'static str> {
+    fn repeat(
+        &mut self,
+        sign: char,
+        repeated: Cost,
+        start: Option<usize>,
+        has_atomic: bool,
+    ) -> Result<usize, &'static str> {
+        let end = self.out.len();
+        let is_group = start.is_none_or(|start| self.out[start..].starts_with('('));
+        let Repetition { min, max, is_possessive } = self.repetition(sign)?;
+        let (copies, goes_back_at_once) = (max.unwrap_or(min), self.is_atomic || is_possessive);
+        // A loop around a lookaround is no automaton's: it goes back round by round.
+        if is_possessive || (max.is_none() && (goes_back_at_once || !has_atomic)) {
+            self.reach.scanned = usize::MAX;
+        }
+        // What a group counts is given up at once if the group must match several times, or is possessive.
+        if is_group && self.reach.counted > 0 && (min > 1 || is_possessive) {
+            self.reach.counted = usize::MAX;
+        }
+        let is_large = copies > 1
+            && min <= if is_group { 1 } else { COUNTED_MIN_MAX }
+            && repeated.size.saturating_mul(copies) > COUNTED_SIZE_MIN;
+        let advances =
+            |start: usize| Expr::parse_tree(&self.out[start..end]).is_ok_and(|it| always_reads(&it.expr));
+        let Some(start) = start.filter(|start| self.counts && is_large && advances(*start)) else {
+            return Ok(copies);
+        };
+        // An atomic group around nothing, or one character, changes nothing except that the library counts the repetitions.
+        let (before, after) = if is_group { ("(?:", "(?>))") } else { ("(?>", ")") };
+        self.out.insert_str(end, after);
+        self.out.insert_str(start, before);
+        self.backtracks = true;
+        self.overhead += BASE_SIZE;
+        self.reach.counted = self.reach.counted.saturating_add(if goes_back_at_once {
+            max.unwrap_or(usize::MAX)
+        } else {
+            min.max(1)
+        });
+        Ok(1)
+    }
+
+    fn repetition(&mut self, sign: char) -> Result<Repetition, &'static str> {
         const MALFORMED: &str = "has a \"{\" that begins no count";
         self.out.push(sign);
-        let mut copies = 1;
+        let mut bounds = (usize::from(sign == '+'), (sign == '?').then_some(1));
         if sign == '{' {
             let counts = self.until('}').ok_or(MALFORMED)?;
             let (min, max) = counts
@@ -196,13 +316,15 @@ impl<'a> Translator<'a> {
                 .filter(|(_, max)| !max.is_empty())
                 .unwrap_or_else(|| (counts.trim_end_matches(','), counts.trim_end_matches(',')));
             let (min, max) = min.parse::<usize>().ok().zip(max.parse().ok()).ok_or(MALFORMED)?;
-            copies = Some(max).filter(|max| min <= *max).ok_or(MALFORMED)?;
+            if min > max {
+                return Err(MALFORMED);
+            }
+            bounds = (min, (!counts.ends_with(',')).then_some(max));
             self.out += &format!("{counts}}}");
         }
-        if !self.copy("?") && self.copy("+") {
-            self.backtracks = true;
-        }
-        Ok(copies)
+        let is_possessive = !self.copy("?") && self.copy("+");
+        self.backtracks |= is_possessive;
+        Ok(Repetition { min: bounds.0, max: bounds.1, is_possessive })
     }
 
     fn group(&mut self) -> Result<(), &'static str> {
@@ -210,8 +332,11 @@ impl<'a> Translator<'a> {
         if !self.copy("?") {
             return Ok(());
         }
+        // With this flag, a part of the pattern cannot be understood on its own.
+        self.counts &= !self.rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'x');
         self.folds |= self.rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i');
         if ["=", "!", ">", "<=", "<!"].into_iter().any(|kind| self.copy(kind)) {
+            (self.atomics, self.is_atomic) = (self.atomics + 1, true);
             // It is compiled on its own.
             self.overhead += BASE_SIZE;
             self.backtracks = true;
@@ -332,6 +457,9 @@ impl<'a> Translator<'a> {
             }
             'A' | 'z' | 'Z' | 'b' | 'B' | 'G' | 'R' | 'X' | 'N' | 'k' | '1'..='9' => {
                 self.backtracks |= !matches!(letter, 'A' | 'z');
+                if matches!(letter, 'Z' | 'X' | 'k' | '1'..='9') {
+                    self.reach.scanned = usize::MAX;
+                }
                 self.out += &format!("\\{letter}");
                 return Some(Cost::single(BASE_SIZE));
             }
@@ -371,6 +499,18 @@ impl<'a> Translator<'a> {
         let (digits, rest) = self.rest.split_at_checked(count)?;
         self.rest = rest;
         u32::from_str_radix(digits, radix).ok()
+    }
+}
+
+/// Only then does the length of the text bound the rounds of a counted repetition.
+fn always_reads(expr: &Expr) -> bool {
+    match expr {
+        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => true,
+        Expr::Concat(parts) => parts.iter().any(always_reads),
+        Expr::Alt(branches) => branches.iter().all(always_reads),
+        Expr::Group(inner) => always_reads(inner),
+        Expr::AtomicGroup(child) | Expr::Repeat { child, lo: 1.., .. } => always_reads(child),
+        _ => false,
     }
 }
 

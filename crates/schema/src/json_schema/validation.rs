@@ -11,14 +11,14 @@ use super::model::{
     Additional, ArrayRules, Combinator, Condition, Count, Model, Node, NodeId, NumberRules, ObjectRules,
     PatternId, ROOT, StringRules, Type, WALK_DEPTH_MAX,
 };
-use super::{excerpt, not_json, value, within};
+use super::{excerpt, not_json, record, value, within};
 use crate::{Error, limits};
 
 /// What a record may take however small it is.
 const STEPS_MIN: usize = 20_000;
 
 pub(super) fn validate(model: &Model, body: &[u8]) -> Result<(), Error> {
-    let record: Value = serde_json::from_slice(body).map_err(|error| match error.to_string() {
+    let record = record::parse(body).map_err(|error| match error.to_string() {
         text if text.starts_with("recursion limit") => {
             limits::deeper(limits::DEPTH).expect_err("it is the limit")
         }

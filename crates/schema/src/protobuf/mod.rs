@@ -1,4 +1,4 @@
-//! Protobuf. The parser is ours, since canonical texts keep an order and a spelling that descriptors lose; records are prost-reflect's.
+//! Protobuf. The parser is ours, since canonical texts keep an order and a spelling that descriptors lose.
 
 mod builtin;
 mod compatibility;
@@ -12,6 +12,7 @@ mod pool;
 mod printer;
 mod records;
 mod scan;
+mod strict;
 #[cfg(test)]
 mod tests;
 mod to_descriptor;
@@ -26,7 +27,6 @@ use prost_reflect::DynamicMessage;
 use self::model::File;
 use self::names::{Names, Scope};
 use self::pool::{Pool, WellKnown};
-use self::records::Record;
 use crate::limits::{SCHEMA_BYTES, Steps};
 use crate::{Error, Import, Incompatibility};
 
@@ -35,6 +35,8 @@ pub(crate) struct Schema {
     file: Arc<File>,
     /// The file whose messages the records name: this one, unless all it does is to pass one import on.
     of_records: Arc<File>,
+    /// Its references and the built-in files, by name.
+    others: Vec<(String, Arc<File>)>,
     names: Names,
     package: Scope,
     /// One for each [`WellKnown`].
@@ -68,11 +70,16 @@ impl Schema {
             _ => None,
         };
         let of_records = Arc::clone(passed_on.unwrap_or(&file));
-        Ok(Self { file, of_records, names, package, pools: Default::default() })
+        let others = files.into_iter().map(|(name, file)| (name.to_owned(), file)).collect();
+        Ok(Self { file, of_records, others, names, package, pools: Default::default() })
     }
 
     pub(crate) fn check_new(&self) -> Result<(), Error> {
         normalize::normalize(&self.file, &self.names, self.package).1
+    }
+
+    pub(crate) fn check_compiles(&self) -> Result<(), Error> {
+        strict::check(&self.file, &self.others)
     }
 
     pub(crate) fn canonical_text(&self) -> String {
@@ -121,8 +128,14 @@ impl Schema {
     }
 
     pub(crate) fn decode(&self, body: &[u8]) -> Result<String, Error> {
-        match self.record(body, WellKnown::Special).and_then(|record| record.to_json()) {
-            Err(Error::Invalid(_)) => self.record(body, WellKnown::Plain)?.to_json(),
+        let ((name, bytes), special) =
+            (indexes::read(&self.of_records, body)?, self.pool(WellKnown::Special)?);
+        match records::decode(special, &name, bytes) {
+            Err(error @ Error::Invalid(_)) => {
+                let json = records::decode(self.pool(WellKnown::Plain)?, &name, bytes)?;
+                // A `Value` in its plain form would be taken for a `Struct`.
+                if records::encode(special, &name, &json).is_ok() { Err(error) } else { Ok(json) }
+            }
             result => result,
         }
     }
@@ -130,15 +143,10 @@ impl Schema {
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
         let indexes = indexes::write(&self.of_records, message)?;
         let name = self.record_name(&indexes)?;
-        let encode = |well_known| records::from_json(self.pool(well_known)?, &name, json);
+        let encode = |well_known| records::encode(self.pool(well_known)?, &name, json);
         let bytes =
             encode(WellKnown::Special).or_else(|error| encode(WellKnown::Plain).map_err(|_| error))?;
         Ok([indexes, bytes].concat())
-    }
-
-    fn record(&self, body: &[u8], well_known: WellKnown) -> Result<Record, Error> {
-        let (name, bytes) = indexes::read(&self.of_records, body)?;
-        records::read(self.pool(well_known)?, &name, bytes)
     }
 
     fn pool(&self, well_known: WellKnown) -> Result<&Pool, Error> {

@@ -191,7 +191,6 @@ pub(super) fn capitalized(word: &str) -> String {
 pub(super) struct Group {
     pub(super) label: Option<Label>,
     pub(super) number: i32,
-    /// It has a name and fields, nothing else.
     pub(super) body: Arc<Message>,
 }
 
@@ -311,10 +310,11 @@ impl Value {
         if let Self::List(items) = self { items } else { std::slice::from_ref(self) }
     }
 
-    /// `.a.b = 1` as `{a: {b: 1}}`.
+    /// `.a.(b) = 1` as `{a: {[b]: 1}}`.
     pub(super) fn without_path(self) -> Self {
         if let Self::Path(next) = self {
-            Self::Map(vec![(next.name, next.value.without_path())])
+            let key = if next.custom { format!("[{}]", next.name) } else { next.name };
+            Self::Map(vec![(key, next.value.without_path())])
         } else {
             self
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ops::Index;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
@@ -43,6 +43,15 @@ pub(super) struct DeclaredMessage {
     package_bytes: usize,
     /// The types of key and value, if it stands for the entries of a map.
     pub(super) entry: Option<(Type, FieldType)>,
+    /// By name. Only the types of options are asked.
+    fields: OnceLock<HashMap<String, Field>>,
+}
+
+impl DeclaredMessage {
+    pub(super) fn field(&self, name: &str) -> Option<&Field> {
+        let all = self.message.all_members().flat_map(|(_, members)| &members.fields);
+        self.fields.get_or_init(|| all.map(|field| (field.name.clone(), field.clone())).collect()).get(name)
+    }
 }
 
 impl Node {
@@ -114,7 +123,13 @@ impl Names {
         let node = self.enter(scope, &message.name)?;
         let entry = message.map_entry().map(|(key, value)| (key, value.clone()));
         let (syntax, package_bytes) = (file.0, self[file.1].full_name.len());
-        let declared = DeclaredMessage { message: Arc::clone(message), syntax, package_bytes, entry };
+        let declared = DeclaredMessage {
+            message: Arc::clone(message),
+            syntax,
+            package_bytes,
+            entry,
+            fields: OnceLock::new(),
+        };
         self.0[node.0].declared = Some(Declared::Message(declared));
         for group in message.all_members().flat_map(|(_, members)| &members.groups) {
             self.declare_message(node, &group.body, file)?;

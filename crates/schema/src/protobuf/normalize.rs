@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use prost_reflect::prost_types::field_descriptor_proto::Label;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
 use super::model::{
     Declarations, Enum, Extend, Extensions, Field, FieldType, File, Members, Message, Setting, Span, Syntax,
@@ -15,7 +15,8 @@ use crate::Error;
 
 /// Also says which type is the first that nothing declares. Such types stay as they are written.
 pub(super) fn normalize(file: &File, names: &Names, package: Scope) -> (File, Result<(), Error>) {
-    let (mut file, mut normalizer) = (file.clone(), Normalizer { names, verdict: Ok(()) });
+    let is_proto3 = file.syntax == Some(Syntax::Proto3);
+    let (mut file, mut normalizer) = (file.clone(), Normalizer { names, is_proto3, verdict: Ok(()) });
     file.syntax = file.syntax.filter(|syntax| *syntax == Syntax::Proto3);
     for imports in [&mut file.imports, &mut file.public_imports] {
         imports.sort();
@@ -36,6 +37,7 @@ pub(super) fn normalize(file: &File, names: &Names, package: Scope) -> (File, Re
 
 struct Normalizer<'a> {
     names: &'a Names,
+    is_proto3: bool,
     verdict: Result<(), Error>,
 }
 
@@ -81,12 +83,14 @@ impl Normalizer<'_> {
         reserved(&mut message.reserved);
         self.options(scope, &mut message.options);
         self.members(scope, &mut message.members);
-        message.oneofs.retain(|oneof| !oneof.members.fields.is_empty());
+        message.oneofs.retain(|oneof| !oneof.members.fields.is_empty() || !oneof.members.groups.is_empty());
         for oneof in &mut message.oneofs {
             self.options(scope, &mut oneof.options);
             self.members(scope, &mut oneof.members);
         }
-        message.oneofs.sort_by_key(|oneof| oneof.members.fields[0].number);
+        message.oneofs.sort_by_key(|oneof| {
+            oneof.members.fields.first().map_or_else(|| oneof.members.groups[0].number, |it| it.number)
+        });
         for Extensions { spans, mut options } in take(&mut message.extensions) {
             self.options(scope, &mut options);
             let each = spans
@@ -102,7 +106,7 @@ impl Normalizer<'_> {
         self.fields(scope, &mut members.fields);
         members.groups.sort_by_key(|group| group.number);
         for group in &mut members.groups {
-            self.fields(scope, &mut Arc::make_mut(&mut group.body).members.fields);
+            self.message(self.names.inside(scope, &group.body.name), Arc::make_mut(&mut group.body));
         }
     }
 
@@ -122,6 +126,13 @@ impl Normalizer<'_> {
             {
                 *name = self.names[found].absolute_name();
             }
+            // The canonical text has these without quotes, which protoc refuses.
+            if matches!(field.kind, FieldType::Scalar(Type::Bytes))
+                && let Some(default) = field.options.iter_mut().find(|it| !it.custom && it.name == "default")
+                && let Value::Number(text) = &mut default.value
+            {
+                default.value = Value::Text(take(text));
+            }
             self.options(scope, &mut field.options);
         }
     }
@@ -130,6 +141,10 @@ impl Normalizer<'_> {
         reserved(&mut kind.reserved);
         self.options(scope, &mut kind.options);
         kind.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        if self.is_proto3 {
+            // It demands 0 first, even before negative numbers.
+            kind.constants.sort_by_key(|constant| constant.number != 0);
+        }
         for constant in &mut kind.constants {
             self.options(scope, &mut constant.options);
         }
@@ -156,6 +171,40 @@ impl Normalizer<'_> {
         options.sort_by(|a, b| a.name.cmp(&b.name));
         for option in options {
             self.value(scope, &mut option.value);
+            if option.custom
+                && let Some(declared) = self.extension(scope, &option.name)
+            {
+                self.join(declared, &mut option.value);
+            }
+        }
+    }
+
+    /// The field, and the scope that declares it.
+    fn extension(&self, scope: Scope, name: &str) -> Option<(Scope, &Field)> {
+        let node = &self.names[self.names.find_extension(scope, name)?];
+        Some((node.parent?, &node.extension.as_ref()?.1))
+    }
+
+    /// Merging `(a).b.c = 1` and `(a).b.d = 2` has made a list of `b`. Unless that field is repeated, its items are parts of one message.
+    fn join(&self, (scope, field): (Scope, &Field), value: &mut Value) {
+        let FieldType::Named(name) = &field.kind else { return };
+        let Some(kind) = self.names.find_type(scope, name) else { return };
+        if let Value::List(parts) = value
+            && field.label != Some(Label::Repeated)
+            && parts.iter().all(|part| matches!(part, Value::Map(_)))
+        {
+            *value = merged(take(parts));
+            self.value(scope, value);
+        }
+        let Value::Map(entries) = value else { return };
+        for (key, value) in entries.iter_mut().filter(|(_, value)| value.as_str().is_none()) {
+            let declared = match key.strip_prefix('[') {
+                Some(name) => self.extension(scope, name.trim_end_matches(']')),
+                None => self.names[kind].message().and_then(|it| it.field(key)).map(|field| (kind, field)),
+            };
+            if let Some(declared) = declared {
+                self.join(declared, value);
+            }
         }
     }
 
@@ -222,16 +271,25 @@ fn shortest(span: Span) -> Span {
     if let Span::Numbers(first, Some(last)) = span { Span::between(first, last) } else { span }
 }
 
+/// The sign, digits and radix of what is written as an integer.
+fn integer_parts(text: &str) -> Option<(i128, &str, u32)> {
+    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
+        Some(digits) => Some((sign, digits, 16)),
+        None if !digits.bytes().all(|digit| digit.is_ascii_digit()) => None,
+        None => Some((sign, digits, if digits.starts_with('0') { 8 } else { 10 })),
+    }
+}
+
+pub(super) fn integer(text: &str) -> Option<i128> {
+    let (sign, digits, radix) = integer_parts(text)?;
+    i128::from_str_radix(digits, radix).ok()?.checked_mul(sign)
+}
+
 /// In decimal digits, with at most three after the point, as Java formats numbers.
 fn number(text: &str) -> Option<String> {
-    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
-    let integer = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
-        Some(digits) => Some((digits, 16)),
-        None if !digits.bytes().all(|digit| digit.is_ascii_digit()) => None,
-        None => Some((digits, if digits.starts_with('0') { 8 } else { 10 })),
-    };
-    if let Some((digits, radix)) = integer {
-        return Some(i128::from_str_radix(digits, radix).ok()?.checked_mul(sign)?.to_string());
+    if integer_parts(text).is_some() {
+        return integer(text).map(|number| number.to_string());
     }
     let double =
         text.trim_end_matches(['f', 'F', 'd', 'D']).parse().ok().filter(|it: &f64| it.is_finite())?;

@@ -106,7 +106,8 @@ impl Parser<'_> {
     /// Whether one came.
     fn declaration(&mut self, declarations: &mut Declarations, depth: usize) -> Result<bool, Error> {
         if self.tokens.take_word("message") {
-            declarations.messages.push(self.message(deeper(depth)?)?);
+            let name = self.name()?;
+            declarations.messages.push(self.message(name, deeper(depth)?)?);
         } else if self.tokens.take_word("enum") {
             declarations.enums.push(self.enumeration(depth)?);
         } else if self.tokens.take_word("extend") {
@@ -117,8 +118,8 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    fn message(&mut self, depth: usize) -> Result<Arc<Message>, Error> {
-        let mut message = Message { name: self.name()?, ..Message::default() };
+    fn message(&mut self, name: String, depth: usize) -> Result<Arc<Message>, Error> {
+        let mut message = Message { name, ..Message::default() };
         self.block(|parser| {
             if parser.declaration(&mut message.declarations, depth)?
                 || parser.option(&mut message.options, depth)?
@@ -183,11 +184,7 @@ impl Parser<'_> {
     fn member(&mut self, label: Option<Label>, members: &mut Members, depth: usize) -> Result<(), Error> {
         if self.tokens.take_word("group") {
             let (name, number) = self.numbered()?;
-            members.groups.push(Group {
-                label,
-                number,
-                body: Message::with_fields(name, self.fields(depth)?).into(),
-            });
+            members.groups.push(Group { label, number, body: self.message(name, deeper(depth)?)? });
         } else {
             members.fields.push(self.field(label, depth)?);
         }

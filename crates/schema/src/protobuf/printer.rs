@@ -79,8 +79,12 @@ impl Printer {
     }
 
     fn message(&mut self, message: &Message) {
-        let Declarations { messages, enums, extends } = &message.declarations;
         self.put(&format!("message {} {{", message.name));
+        self.body(message);
+    }
+
+    fn body(&mut self, message: &Message) {
+        let Declarations { messages, enums, extends } = &message.declarations;
         self.section(&message.reserved, |printer, spans| printer.spans("reserved", spans, &[]));
         self.option_section(&message.options);
         self.section(&message.members.fields, Self::field);
@@ -121,8 +125,7 @@ impl Printer {
     fn group(&mut self, group: &Group) {
         self.label(group.label);
         self.put(&format!("group {} = {} {{", group.body.name, group.number));
-        self.section(&group.body.members.fields, Self::field);
-        self.put("}\n");
+        self.body(&group.body);
     }
 
     fn extend(&mut self, extend: &Extend) {

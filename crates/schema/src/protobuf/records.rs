@@ -1,15 +1,15 @@
-//! Messages as bytes and in Protobuf's JSON mapping.
+//! Messages as bytes and in Protobuf's JSON mapping. prost-reflect's mapping would not do: it takes integers by way of doubles, loses -0.0
+//! and a wrapped NaN, and names no field in its errors.
 
-use std::io;
+mod from_json;
+mod to_json;
 
-use prost_reflect::prost::Message as _;
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::pool::Pool;
-use super::scan::{scan, type_of_url, undecodable};
-use crate::Error;
+use super::scan::scan;
 use crate::json::Json;
-use crate::limits::{self, PROTOBUF_JSON_BYTES};
+use crate::{Error, limits};
 
 /// What a record may take however small it is: enough for a type with all the fields that a schema has room for.
 const STEPS_MIN: usize = 100_000;
@@ -18,7 +18,7 @@ pub(super) fn validate(pool: &Pool, name: &str, bytes: &[u8]) -> Result<(), Erro
     scan(pool, &pool.message(name)?, bytes).map(drop)
 }
 
-pub(super) fn read(pool: &Pool, name: &str, bytes: &[u8]) -> Result<Record, Error> {
+pub(super) fn decode(pool: &Pool, name: &str, bytes: &[u8]) -> Result<String, Error> {
     let kind = pool.message(name)?;
     let (findings, steps) = (scan(pool, &kind, bytes)?, limits::record_steps(STEPS_MIN, bytes));
     if findings.has_false_any {
@@ -27,85 +27,47 @@ pub(super) fn read(pool: &Pool, name: &str, bytes: &[u8]) -> Result<Record, Erro
     if findings.steps > steps {
         return Err(Error::Limit(format!("showing it as JSON takes more than {steps} steps")));
     }
-    let message = DynamicMessage::decode(kind.clone(), bytes).map_err(|error| undecodable(&kind, &error))?;
-    Ok(Record { message, has_maps: findings.has_maps })
+    Ok(to_json::print(&kind, bytes, steps)?)
 }
 
-pub(super) fn from_json(pool: &Pool, name: &str, json: &str) -> Result<Vec<u8>, Error> {
+pub(super) fn encode(pool: &Pool, name: &str, json: &str) -> Result<Vec<u8>, Error> {
     let kind = pool.message(name)?;
-    // It bounds the depth.
-    Json::parse(json)?;
-    let message = DynamicMessage::deserialize(kind.clone(), &mut serde_json::Deserializer::from_str(json))
-        .map_err(|error| Error::Invalid(format!("it is no {}: {error}", kind.full_name())))?;
-    let bytes = message.encode_to_vec();
+    let bytes = from_json::message(&kind, &Json::parse(json)?, 0)?;
     scan(pool, &kind, &bytes)?;
     Ok(bytes)
 }
 
-/// A message that has its required fields and is not too deep.
-pub(super) struct Record {
-    message: DynamicMessage,
-    has_maps: bool,
+/// How JSON shows a message.
+enum Form {
+    Object,
+    /// An object too, but within an `Any` it is under `value`, like the forms below.
+    Empty,
+    /// As its only field.
+    Wrapper(FieldDescriptor),
+    /// As the field that is set.
+    Value,
+    /// As a string, which the library reads and writes.
+    Text,
+    Any,
 }
 
-impl Record {
-    /// With the fields that have their default values, as Confluent's tools print it.
-    pub(super) fn to_json(&self) -> Result<String, Error> {
-        let mut serializer = serde_json::Serializer::new(Bounded(Vec::new()));
-        let options = SerializeOptions::new().skip_default_fields(false);
-        self.message.serialize_with_options(&mut serializer, &options).map_err(|error| {
-            match error.is_io() {
-                true => Error::Limit(format!("as JSON it has more than {PROTOBUF_JSON_BYTES} bytes")),
-                false => Error::Invalid(format!("it has no form in JSON: {error}")),
-            }
-        })?;
-        let text = String::from_utf8(serializer.into_inner().0).expect("JSON is UTF-8");
-        // The library prints maps in an order that changes from one time to the next.
-        if self.has_maps
-            && let Ok(mut json) = Json::parse(&text)
-        {
-            sort_maps(&mut json, &self.message.descriptor());
-            return Ok(json.to_string());
+impl Form {
+    fn of(kind: &MessageDescriptor) -> Self {
+        match kind.full_name().strip_prefix("google.protobuf.") {
+            Some("Any") => Self::Any,
+            Some("Empty") => Self::Empty,
+            Some("Value") => Self::Value,
+            Some("Timestamp" | "Duration" | "FieldMask") => Self::Text,
+            Some(
+                "Struct" | "ListValue" | "DoubleValue" | "FloatValue" | "Int64Value" | "UInt64Value"
+                | "Int32Value" | "UInt32Value" | "BoolValue" | "StringValue" | "BytesValue",
+            ) => kind.get_field(1).map_or(Self::Object, Self::Wrapper),
+            _ => Self::Object,
         }
-        Ok(text)
-    }
-}
-
-fn sort_maps(json: &mut Json, kind: &MessageDescriptor) {
-    let packed = json.get("@type").and_then(Json::as_str).and_then(|url| type_of_url(kind, url));
-    let kind = packed.as_ref().unwrap_or(kind);
-    match json {
-        Json::Array(items) => items.iter_mut().for_each(|item| sort_maps(item, kind)),
-        Json::Object(members) => {
-            if kind.is_map_entry() {
-                members.sort_by(|a, b| a.0.cmp(&b.0));
-            }
-            for (name, value) in members {
-                let field =
-                    if kind.is_map_entry() { kind.get_field(2) } else { kind.get_field_by_json_name(name) };
-                if let Some(inner) =
-                    field.map(|field| field.kind()).as_ref().and_then(|kind| kind.as_message())
-                {
-                    sort_maps(value, inner);
-                }
-            }
-        }
-        Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {}
     }
 }
 
-/// Two bytes of a record can be a message with a thousand default values.
-struct Bounded(Vec<u8>);
-
-impl io::Write for Bounded {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > PROTOBUF_JSON_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// The pool has each enum inside a message of its name.
+fn is_null_value(kind: &Kind) -> bool {
+    kind.as_enum().is_some_and(|kind| kind.full_name() == "google.protobuf.NullValue.#")
 }

@@ -1,5 +1,5 @@
-//! Checks the bytes of a message in one pass, without building it. The library's work on a message grows with the fields that its type
-//! has, set or not, so it gets only what this pass has found affordable.
+//! Checks the bytes of a message in one pass, without building it. The work of printing a message grows with the fields that its type
+//! has, set or not, so only what this pass has found affordable is printed.
 
 use std::collections::HashSet;
 
@@ -7,21 +7,20 @@ use prost_reflect::prost::DecodeError;
 use prost_reflect::prost::encoding::{
     DecodeContext, WireType, check_wire_type, decode_key, decode_varint, skip_field,
 };
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::pool::Pool;
 use crate::Error;
 use crate::limits::{DEPTH, deeper};
 
-/// What the library holds for a message, in steps.
+/// What printing a message costs beside its fields, in steps.
 const MESSAGE_STEPS: usize = 50;
 
 #[derive(Default)]
 pub(super) struct Findings {
-    /// What it takes the library to build and print the message.
+    /// What it takes to print the message.
     pub(super) steps: usize,
-    pub(super) has_maps: bool,
-    /// The schema has an `Any` of its own making, in which the library would unpack what has not been checked.
+    /// The schema has an `Any` of its own making, in which printing would unpack what has not been checked.
     pub(super) has_false_any: bool,
 }
 
@@ -81,9 +80,9 @@ impl Scanner<'_> {
         depth: usize,
     ) -> Result<(), Error> {
         self.findings.steps += 1 + field.containing_oneof().map_or(0, |oneof| oneof.fields().len());
-        self.findings.has_maps |= field.is_map();
         let (kind, invalid) = (field.kind(), |error| undecodable(field.parent_message(), &error));
-        let expected = if field.is_group() { WireType::StartGroup } else { kind.wire_type() };
+        let is_group = field.is_group() || (wire == WireType::StartGroup && may_be_group(field));
+        let expected = if is_group { WireType::StartGroup } else { kind.wire_type() };
         let skip = |bytes: &mut &[u8]| {
             skip_field(expected, field.number(), bytes, DecodeContext::default()).map_err(invalid)
         };
@@ -98,9 +97,7 @@ impl Scanner<'_> {
         }
         check_wire_type(expected, wire).map_err(invalid)?;
         match &kind {
-            Kind::Message(inner) if field.is_group() => {
-                self.message(inner, bytes, Some(field.number()), depth)
-            }
+            Kind::Message(inner) if is_group => self.message(inner, bytes, Some(field.number()), depth),
             Kind::Message(inner) => self.message(inner, &mut delimited(bytes).map_err(invalid)?, None, depth),
             Kind::String => match str::from_utf8(delimited(bytes).map_err(invalid)?) {
                 Ok(_) => Ok(()),
@@ -110,7 +107,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// The library unpacks what is of a known type when it prints it, and counts the depth anew each time.
+    /// What is of a known type is unpacked when it is printed.
     fn any(&mut self, kind: &MessageDescriptor, mut bytes: &[u8], depth: usize) -> Result<(), Error> {
         let fields = kind.fields().map(|field| {
             (field.number(), field.kind(), field.is_list() || field.containing_oneof().is_some())
@@ -135,8 +132,15 @@ impl Scanner<'_> {
     }
 }
 
+/// Serializers register a group as a message and a field with that name in lower case, so the schema no longer tells the two apart.
+fn may_be_group(field: &FieldDescriptor) -> bool {
+    let short = |name: &str| name.trim_matches(['[', ']']).rsplit('.').next().map(str::to_lowercase);
+    field.parent_file().syntax() == Syntax::Proto2
+        && field.kind().as_message().is_some_and(|kind| short(kind.full_name()) == short(field.name()))
+}
+
 /// Takes a length and that many bytes.
-fn delimited<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
+pub(super) fn delimited<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
     let mut field = *bytes;
     skip_field(WireType::LengthDelimited, 1, bytes, DecodeContext::default())?;
     decode_varint(&mut field)?;
@@ -147,7 +151,7 @@ pub(super) fn type_of_url(any: &MessageDescriptor, url: &str) -> Option<MessageD
     any.parent_pool().get_message_by_name(url.rsplit('/').next()?)
 }
 
-pub(super) fn undecodable(kind: &MessageDescriptor, error: &DecodeError) -> Error {
+fn undecodable(kind: &MessageDescriptor, error: &DecodeError) -> Error {
     // prost tells the kind of an error in its text alone.
     let text = error.to_string();
     if text.contains("recursion limit") {

@@ -375,6 +375,13 @@ fn nesting_fits_the_stack_up_to_the_limit_and_is_refused_beyond() {
         assert_eq!(parse(&schema.normalized_text()).canonical_text(), schema.canonical_text());
         assert!(reasons(&schema, &parse(&serialized(&schema))).is_empty());
     }
+    let groups = parse(&format!(
+        "message M {{ {}{} }}",
+        "oneof o { group G = 1 {".repeat(DEPTH - 1),
+        "}}".repeat(DEPTH - 1)
+    ));
+    assert_eq!(groups.normalized_text(), groups.canonical_text());
+    assert!(groups.check_compiles().is_ok() && !serialized(&groups).is_empty());
     let path = format!("option (o){} = 1;", ".a".repeat(DEPTH + 1));
     let spread = format!("message M {{ extensions 1{} [(o) = '{}']; }}", ",1".repeat(2000), "x".repeat(2000));
     for text in

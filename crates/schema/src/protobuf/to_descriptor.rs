@@ -112,7 +112,8 @@ impl Writer<'_> {
                     node.put("type", Reflected::EnumNumber(Type::Group.into()));
                     node.oneof(oneof);
                 });
-                node.child("nested_type", |node| self.message(node, scope, &group.body));
+                let inner = self.names.inside(scope, &group.body.name);
+                node.child("nested_type", |node| self.message(node, inner, &group.body));
             }
         }
     }
@@ -207,7 +208,7 @@ impl Writer<'_> {
     }
 }
 
-fn entry_name(field: &Field) -> String {
+pub(super) fn entry_name(field: &Field) -> String {
     capitalized(&camel_case(&field.name)) + "Entry"
 }
 

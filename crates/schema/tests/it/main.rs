@@ -5,3 +5,5 @@
 mod avro;
 mod corpus;
 mod evolutions;
+mod protoc;
+mod values;

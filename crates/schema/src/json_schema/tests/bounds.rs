@@ -76,6 +76,7 @@ fn a_comparison_ends_with_its_steps() {
 fn costly_patterns_are_refused_before_they_are_compiled_or_while_they_backtrack() {
     assert!(is_limit(register(&json!({"pattern": "((a{1000}){1000}){1000}"}), &[])));
     assert!(is_limit(register(&json!({"pattern": "(a)".repeat(5000)}), &[])));
+    assert!(is_limit(register(&json!({"pattern": "^(?:a?){0,900000}"}), &[])));
     let many: Vec<_> = (0..100).map(|index| json!({"pattern": format!(".{{1000}}{index}")})).collect();
     assert!(is_limit(register(&json!({"allOf": many}), &[])));
     assert!(is_limit(validate(&schema(&json!({"pattern": r"^(a|a?a)+\1(?=b)"})), &json!("a".repeat(60)))));

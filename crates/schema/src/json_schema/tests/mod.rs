@@ -1,5 +1,6 @@
 mod bounds;
 mod evolution;
+mod patterns;
 mod records;
 mod registration;
 

@@ -36,7 +36,6 @@ fn what_confluent_overlooks_is_accepted() {
         json!({"definitions": {"unused": {"type": "text"}}}),
         json!({"$ref": "#/$defs/a", "type": "text", "definitions": {"a": true}}),
         json!({"$ref": "http://json-schema.org/draft-07/schema#"}),
-        json!({"pattern": r"\p{javaLowerCase}"}),
     ] {
         schema(&accepted);
     }

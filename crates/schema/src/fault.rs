@@ -11,37 +11,37 @@ const QUOTED_CHARACTERS_MAX: usize = 100;
 const LISTED_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(super) struct Fault(Box<(Error, Vec<String>)>);
+pub(crate) struct Fault(Box<(Error, Vec<String>)>);
 
 impl Fault {
     #[cold]
-    pub(super) fn invalid(reason: impl fmt::Display) -> Self {
+    pub(crate) fn invalid(reason: impl fmt::Display) -> Self {
         Error::Invalid(reason.to_string()).into()
     }
 
     #[cold]
-    pub(super) fn limit(reason: impl fmt::Display) -> Self {
+    pub(crate) fn limit(reason: impl fmt::Display) -> Self {
         Error::Limit(reason.to_string()).into()
     }
 
     #[cold]
-    pub(super) fn in_field(mut self, name: &str) -> Self {
+    pub(crate) fn in_field(mut self, name: &str) -> Self {
         self.0.1.push(format!(".{}", Short(name)));
         self
     }
 
     #[cold]
-    pub(super) fn in_item(mut self, index: usize) -> Self {
+    pub(crate) fn in_item(mut self, index: usize) -> Self {
         self.0.1.push(format!("[{index}]"));
         self
     }
 
-    pub(super) fn is_limit(&self) -> bool {
+    pub(crate) fn is_limit(&self) -> bool {
         matches!(self.0.0, Error::Limit(_))
     }
 
     /// The number of fields and items that it lies within.
-    pub(super) fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         self.0.1.len()
     }
 }
@@ -67,7 +67,7 @@ impl From<Fault> for Error {
     }
 }
 
-pub(super) fn reworded(error: Error, reword: impl FnOnce(String) -> String) -> Error {
+pub(crate) fn reworded(error: Error, reword: impl FnOnce(String) -> String) -> Error {
     match error {
         Error::Invalid(reason) => Error::Invalid(reword(reason)),
         Error::Limit(reason) => Error::Limit(reword(reason)),
@@ -75,7 +75,7 @@ pub(super) fn reworded(error: Error, reword: impl FnOnce(String) -> String) -> E
 }
 
 /// The beginning of a user's text, without control characters.
-pub(super) struct Short<'a>(pub(super) &'a str);
+pub(crate) struct Short<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Short<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -91,14 +91,14 @@ impl fmt::Display for Short<'_> {
     }
 }
 
-pub(super) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut shown: Vec<_> = names.by_ref().take(LISTED_MAX).map(|name| Short(name).to_string()).collect();
     shown.extend(names.next().map(|_| "...".to_owned()));
     shown.join(", ")
 }
 
 /// A value as messages name it.
-pub(super) fn shown(value: &Json) -> String {
+pub(crate) fn shown(value: &Json) -> String {
     match value {
         Json::Null | Json::Bool(_) => value.to_string(),
         Json::Number(text) => Short(text).to_string(),
