@@ -285,6 +285,13 @@ impl Registry {
         // A wrong URL is "not found" as well, but without a registry's code.
         let versions = self.versions(subject, false).await;
         let is_new = matches!(versions, Err(RegistryError::Refused { code: 40401, .. }));
+        // What we cannot parse, such as an edition, is left to the registry.
+        if source.kind == SchemaType::Protobuf
+            && !versions.as_ref().is_err_and(RegistryError::is_general)
+            && let Ok(schema) = references::parse(self, source, references::context(subject)).await
+        {
+            schema.check_new().and_then(|()| schema.check_compiles()).map_err(references::invalid)?;
+        }
         let path = format!("/compatibility/subjects/{}/versions", segment(subject)?);
         let compare = |tail: String| self.compare(format!("{path}{tail}?normalize={normalize}"), source);
         if let Some(version) = version {

@@ -142,4 +142,10 @@ async fn no_check_passes_what_the_registry_would_refuse() {
     ] {
         assert_eq!(registry.check(subject, &source, None, false).await.ok(), verdict, "{subject}");
     }
+    let text = "message M { optional bool a = 1; optional bool b = 1; }".to_owned();
+    let merged = Source { kind: SchemaType::Protobuf, text, references: Vec::new() };
+    for (subject, version) in [("last", None), ("all", Some(2)), ("new", None)] {
+        let error = registry.check(subject, &merged, version, false).await.unwrap_err();
+        assert!(error.to_string().contains("M.b: a has the number 1 too"), "{error}");
+    }
 }

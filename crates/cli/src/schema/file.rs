@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
-use ottla_admin::schemas::{Reference, Registry, SchemaType, Source, context};
+use ottla_admin::schemas::{Reference, Registry, SchemaType, Source, context, without_comments};
 use ottla_protocol::settings::typed;
 use serde_json::Value;
 
@@ -74,6 +74,9 @@ impl FileArgs {
             Some(TypeArg::Json) => SchemaType::Json,
             None => type_of(&self.file, &text).with_context(name)?,
         };
+        // Registries store no comments, and differ in where they allow them.
+        let text =
+            if kind == SchemaType::Protobuf { text } else { without_comments(&text).trim_end().to_owned() };
         let mut references = self.reference.clone();
         // Not every registry takes -1.
         for reference in references.iter_mut().filter(|reference| reference.version == LATEST) {
@@ -114,11 +117,18 @@ fn type_of(path: &Path, text: &str) -> Result<SchemaType> {
         Some("proto") => return Ok(SchemaType::Protobuf),
         _ => {}
     }
+    let text = without_comments(text);
     let seems_json = ending.as_deref() == Some("json") || text.trim_start().starts_with(['{', '[', '"']);
-    let kind = match serde_json::from_str(text) {
+    let kind = match serde_json::from_str(&text) {
         Ok(json) => type_of_json(&json),
         Err(error) if seems_json => bail!("it is not JSON: {error}"),
-        Err(_) => text.contains([';', '{']).then_some(SchemaType::Protobuf),
+        Err(_) => {
+            let keywords = [
+                "syntax", "edition", "package", "import", "option", "message", "enum", "service", "extend",
+                ";",
+            ];
+            keywords.iter().any(|word| text.trim_start().starts_with(word)).then_some(SchemaType::Protobuf)
+        }
     };
     kind.context("its type is not clear: say --type avro, protobuf or json")
 }
@@ -159,6 +169,9 @@ mod tests {
             ("-", "// Ours.\nmessage A {}", Some("PROTOBUF")),
             ("-", r#"{"type":"record""#, None),
             ("a.json", "// Ours.\n{}", None),
+            ("a.avro", "/* Ours; */ {// Old.\n\"type\":\"long\"} // End.", Some("AVRO")),
+            ("a.json", "// Ours.\n{\"$id\":\"http://a/*\"}", Some("JSON")),
+            ("-", "# Ours.\n{}", None),
             ("-", "hello", None),
         ] {
             assert_eq!(type_of(Path::new(path), text).ok().map(SchemaType::name), kind, "{text}");
