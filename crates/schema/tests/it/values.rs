@@ -87,6 +87,11 @@ fn protobuf_keeps_a_value_or_names_its_field() {
             "{'id':9007199254740993}",
             "n.id: a double would change 9007199254740993 to 9007199254740992.0",
         ),
+        (
+            "google.protobuf.Duration",
+            "'0.0000000001s'",
+            "n: '0.0000000001s' is no google.protobuf.Duration: it has digits beyond nanoseconds",
+        ),
         ("google.protobuf.Timestamp", "7", "n: 7 does not suit the type google.protobuf.Timestamp"),
         ("google.protobuf.Timestamp", "'1969-01-01T01:00:00.5+01:00'", "{'n':'1969-01-01T00:00:00.500Z'}"),
         (

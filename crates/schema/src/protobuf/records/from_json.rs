@@ -56,6 +56,11 @@ pub(super) fn message(kind: &MessageDescriptor, json: &Json, depth: usize) -> Wr
 
 /// A message of [`Form::Text`].
 pub(super) fn from_text(kind: &MessageDescriptor, text: &str) -> serde_json::Result<Vec<u8>> {
+    // The library would cut them off.
+    let fraction = text.split_once('.').map_or("", |(_, rest)| rest).bytes().take_while(u8::is_ascii_digit);
+    if fraction.skip(9).any(|digit| digit != b'0') {
+        return Err(serde::de::Error::custom("it has digits beyond nanoseconds"));
+    }
     DynamicMessage::deserialize(kind.clone(), serde_json::Value::from(text)).map(|it| it.encode_to_vec())
 }
 
