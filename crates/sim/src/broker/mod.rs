@@ -551,7 +551,12 @@ impl Process {
     /// Called after every event: answers requests that can now be answered, and checks the invariants.
     fn settle(&mut self, env: &mut Env, history: &mut History) {
         self.handle_partition_events(env);
+        let parked = self.produces.len();
         self.answer_produces(env, history);
+        if self.produces.len() < parked && self.mended.is_empty() {
+            // A shard's write may yet break the disk in this event, and hide from the history what the answers have committed.
+            self.show_replicas(env, history);
+        }
         self.settle_shards(env, history);
         self.handle_partition_events(env);
         self.answer_fetches(env);
@@ -566,13 +571,7 @@ impl Process {
             history.gone(self.address(), tp);
         }
         if self.is_active {
-            for (tp, partition) in self.partitions.iter() {
-                // The epoch that the broker knows only matters after an unclean election.
-                let lossy =
-                    history.had_unclean_election(*tp).then(|| self.image.partition(tp.0, tp.1)).flatten();
-                let known = lossy.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch);
-                history.look(env, self.address(), self.life, self.epoch, (*tp, known), partition);
-            }
+            self.show_replicas(env, history);
             for control in self.controls.values() {
                 let PendingControl::Proposals(proposals) = control else { continue };
                 for (tp, proposal) in proposals {
@@ -587,6 +586,15 @@ impl Process {
                     history.violate(env, format!("broker {}: {fault}", self.id));
                 }
             }
+        }
+    }
+
+    fn show_replicas(&self, env: &mut Env, history: &mut History) {
+        for (tp, partition) in self.partitions.iter() {
+            // The epoch that the broker knows only matters after an unclean election.
+            let lossy = history.had_unclean_election(*tp).then(|| self.image.partition(tp.0, tp.1)).flatten();
+            let known = lossy.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch);
+            history.look(env, self.address(), self.life, self.epoch, (*tp, known), partition);
         }
     }
 
