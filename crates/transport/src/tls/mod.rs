@@ -13,6 +13,7 @@ mod java_pattern;
 mod jks;
 mod key_cost;
 mod keys;
+mod pbe;
 #[cfg(feature = "server")]
 mod principal;
 mod reload;

@@ -18,6 +18,7 @@ use rustls::pki_types::{
 use rustls::sign::CertifiedKey;
 
 use super::key_cost::{TOO_EXPENSIVE, is_affordable};
+use super::pbe::TripleDesKey;
 use super::{TlsError, directory, explain, jks, trust};
 use crate::limits::STORE_BYTES_MAX;
 
@@ -26,6 +27,7 @@ const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 /// First byte of a DER sequence, with which PKCS12 begins.
 const DER_SEQUENCE: u8 = 0x30;
 const NO_PASSWORD: &str = "it is encrypted, but no password is set";
+const WRONG_KEY_PASSWORD: &str = "its key's password is wrong";
 /// The error for a key whose encryption is too old.
 const OLD_WAY: &str = "its key is encrypted with an outdated method";
 
@@ -220,7 +222,7 @@ impl Store {
                 let of_store = of_store.ok_or_else(|| self.unusable(NO_PASSWORD))?;
                 let key = jks::decrypt(&key, of_key.unwrap_or(of_store)).ok_or_else(|| {
                     self.unusable(match of_key {
-                        Some(_) => "its key's password is wrong",
+                        Some(_) => WRONG_KEY_PASSWORD,
                         None => "its key has another password than the store; set ssl.key.password",
                     })
                 })?;
@@ -355,19 +357,29 @@ impl Store {
                 };
                 let password =
                     password.ok_or_else(|| self.unusable("its key is encrypted; set ssl.key.password"))?;
-                let info = EncryptedPrivateKeyInfoRef::try_from(block.contents());
-                let info = info
-                    .map_err(|error| self.old_key(&format!("its encrypted key cannot be read: {error}")))?;
-                let scheme = info.encryption_algorithm.pbes2().ok_or_else(|| self.old_key(OLD_WAY))?;
-                if !is_affordable(&scheme.kdf) {
-                    return Err(self.unusable(TOO_EXPENSIVE));
-                }
-                let key = info.decrypt(password);
-                let key = key.map_err(|_| self.unusable("its key's password is wrong"))?;
-                PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()
+                PrivatePkcs8KeyDer::from(self.decrypted(block.contents(), password)?).into()
             }
             _ => return Ok(None),
         }))
+    }
+
+    /// Decrypts a key in PKCS8.
+    fn decrypted(&self, der: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
+        if let Some(key) = TripleDesKey::parse(der) {
+            if !key.is_affordable() {
+                return Err(self.unusable(TOO_EXPENSIVE));
+            }
+            return key.decrypt(password).ok_or_else(|| self.unusable(WRONG_KEY_PASSWORD));
+        }
+        let info = EncryptedPrivateKeyInfoRef::try_from(der);
+        let info =
+            info.map_err(|error| self.old_key(&format!("its encrypted key cannot be read: {error}")))?;
+        let scheme = info.encryption_algorithm.pbes2().ok_or_else(|| self.old_key(OLD_WAY))?;
+        if !is_affordable(&scheme.kdf) {
+            return Err(self.unusable(TOO_EXPENSIVE));
+        }
+        let key = info.decrypt(password).map_err(|_| self.unusable(WRONG_KEY_PASSWORD))?;
+        Ok(key.as_bytes().to_vec())
     }
 }
 

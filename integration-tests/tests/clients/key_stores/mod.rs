@@ -34,7 +34,9 @@ fn stores_of_other_tools_are_read() {
         "openssl pkcs8 -topk8 -in key.pem -passout pass:hush -out locked.key",
         "openssl pkcs12 -export -nokeys -in ca.pem -passout pass:hush -out trust.p12",
         "cat chain.pem locked.key > locked.pem",
-        "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in key.pem -passout pass:hush -out old.key",
+        "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in key.pem -passout pass:hush -out 3des.key",
+        "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -iter 1000001 -in key.pem -passout pass:hush -out slow.key",
+        "openssl pkcs8 -topk8 -v1 PBE-SHA1-2DES -in key.pem -passout pass:hush -out old.key",
         "printf '\\376\\355\\376\\355\\0\\0\\0\\2' > old.jks",
         "printf '\\316\\316\\316\\316' > old.jceks",
     ] {
@@ -59,8 +61,13 @@ fn stores_of_other_tools_are_read() {
     let keys = pem(issued.store());
     let error = opened(TlsOptions { keys, ..trusting("hash") }).unwrap_err();
     assert!(error.contains("its password is wrong"), "{error}");
-    for files in [&["new.p12"][..], &["locked.pem"], &["locked.key", "chain.pem"], &["key.pem", "chain.pem"]]
-    {
+    for files in [
+        &["new.p12"][..],
+        &["locked.pem"],
+        &["locked.key", "chain.pem"],
+        &["3des.key", "chain.pem"],
+        &["key.pem", "chain.pem"],
+    ] {
         server(files, Some("hush")).unwrap();
     }
     for (files, password, reason) in [
@@ -68,6 +75,8 @@ fn stores_of_other_tools_are_read() {
         (&["new.p12"], None, "it is encrypted, but no password is set"),
         (&["locked.pem"], Some("hash"), "its key's password is wrong"),
         (&["locked.pem"], None, "its key is encrypted; set ssl.key.password"),
+        (&["3des.key"], Some("hash"), "its key's password is wrong"),
+        (&["slow.key"], Some("hush"), "too much time"),
         (&["old.key"], Some("hush"), "convert it: openssl pkcs8"),
         (&["key.pem"], None, "there is no certificate in it"),
         (&["ca.pem"], None, "there is no private key in it"),
