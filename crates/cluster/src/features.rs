@@ -58,13 +58,18 @@ pub const FAULTS_FEATURE: &str = "ottla.faults";
 /// A broker that lists this feature has a bucket for tiered topics. It is never finalized either.
 pub const REMOTE_STORAGE_FEATURE: &str = "ottla.remote.storage";
 
-/// Kafka's features that clients look for, each with its level here and the level of [`OTTLA_FEATURE`] from which it is on. They are
-/// derived, and never stored: a node refuses metadata with a feature that it does not know.
-const KAFKA_FEATURES: &[(&str, i16, i16)] = &[
-    ("group.version", 1, GROUP_TYPES_LEVEL),
-    ("share.version", 2, GROUP_TYPES_LEVEL),
-    ("streams.version", 1, GROUP_TYPES_LEVEL),
-    ("transaction.version", 2, TRANSACTIONS_LEVEL),
+/// Kafka's features that clients look for, each with the levels of Kafka 4.4 and the level of [`OTTLA_FEATURE`] from which it has the
+/// highest. They are derived, and never stored: a node refuses metadata with a feature that it does not know.
+const KAFKA_FEATURES: &[(&str, Levels, i16)] = &[
+    ("eligible.leader.replicas.version", Levels { min: 0, max: 1 }, ELIGIBLE_LEADERS_LEVEL),
+    ("group.version", Levels { min: 0, max: 1 }, GROUP_TYPES_LEVEL),
+    // Voters can be added and removed (KIP-853).
+    ("kraft.version", Levels { min: 0, max: 1 }, OTTLA_FEATURE_LEVEL_MIN),
+    // From 3.3-IV3 to 4.4-IV2.
+    ("metadata.version", Levels { min: 7, max: 33 }, OTTLA_FEATURE_LEVEL_MIN),
+    ("share.version", Levels { min: 0, max: 2 }, GROUP_TYPES_LEVEL),
+    ("streams.version", Levels { min: 0, max: 1 }, GROUP_TYPES_LEVEL),
+    ("transaction.version", Levels { min: 0, max: 2 }, TRANSACTIONS_LEVEL),
 ];
 /// Clients that ask with an earlier version of ApiVersions fail on a feature whose lowest level is 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
@@ -183,8 +188,8 @@ pub fn check_copies_level(image: &MetadataImage) -> Result<(), (ErrorCode, Strin
 
 /// If `feature` is one of Kafka's: its present level, and the level of [`OTTLA_FEATURE`] from which it is on.
 pub(crate) fn derived(image: &MetadataImage, feature: &str) -> Option<(i16, i16)> {
-    let &(_, level, since) = KAFKA_FEATURES.iter().find(|(name, ..)| *name == feature)?;
-    Some((if image.feature(OTTLA_FEATURE) >= since { level } else { 0 }, since))
+    let &(_, levels, since) = KAFKA_FEATURES.iter().find(|(name, ..)| *name == feature)?;
+    Some((if image.feature(OTTLA_FEATURE) >= since { levels.max } else { 0 }, since))
 }
 
 /// A response to ApiVersions in this `version`, with nothing but the features: the levels that this program supports, and those that the
@@ -192,7 +197,7 @@ pub(crate) fn derived(image: &MetadataImage, feature: &str) -> Option<(i16, i16)
 #[must_use]
 pub fn api_versions(image: &MetadataImage, version: i16) -> ApiVersionsResponse {
     let known = Features::known();
-    let kafkas = KAFKA_FEATURES.iter().map(|&(name, max, _)| (name, Levels { min: 0, max }));
+    let kafkas = KAFKA_FEATURES.iter().map(|&(name, levels, _)| (name, levels));
     let supported =
         known.iter().chain(kafkas).filter(|(_, levels)| levels.min > 0 || version >= LEVEL_ZERO_SINCE);
     let supported = supported.map(|(name, levels)| SupportedFeatureKey {
@@ -202,7 +207,7 @@ pub fn api_versions(image: &MetadataImage, version: i16) -> ApiVersionsResponse 
         ..SupportedFeatureKey::default()
     });
     let on = KAFKA_FEATURES.iter().filter(|(.., since)| image.feature(OTTLA_FEATURE) >= *since);
-    let finalized = image.features().chain(on.map(|&(name, level, _)| (name, level)));
+    let finalized = image.features().chain(on.map(|&(name, levels, _)| (name, levels.max)));
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: name.into(),
         max_version_level: level,

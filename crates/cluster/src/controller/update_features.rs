@@ -86,9 +86,14 @@ impl Controller<'_> {
         };
         match derived(&self.image, feature) {
             Some((present, _)) if present == level => return Ok(None),
-            Some((_, since)) => {
+            Some((0, since)) => {
                 return refuse(&format!(
                     "It cannot be set: it is on once {OTTLA_FEATURE} {since} is finalized (`ottla cluster upgrade`)."
+                ));
+            }
+            Some((present, _)) => {
+                return refuse(&format!(
+                    "It cannot be set: it follows {OTTLA_FEATURE}, and stays at {present}."
                 ));
             }
             None => {}

@@ -149,14 +149,17 @@ async fn features_are_shown_and_finalized() {
     let shown: ApiVersionsResponse = broker.client.call(&versions_for("tests", "1"), 3).await.unwrap();
     let supported: Vec<_> =
         shown.supported_features.iter().map(|f| (f.name.as_str(), f.min_version, f.max_version)).collect();
-    assert_eq!(supported, [("ottla.version", 1, 9)]);
+    assert_eq!(supported, [("ottla.version", 1, 10), ("metadata.version", 7, 33)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
     assert_eq!(
         finalized,
         [
-            ("ottla.version", 9),
+            ("ottla.version", 10),
+            ("eligible.leader.replicas.version", 1),
             ("group.version", 1),
+            ("kraft.version", 1),
+            ("metadata.version", 33),
             ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2)
@@ -164,7 +167,7 @@ async fn features_are_shown_and_finalized() {
     );
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
-        for (level, expected) in [(9, NONE), (10, code(InvalidUpdateVersion))] {
+        for (level, expected) in [(10, NONE), (11, code(InvalidUpdateVersion))] {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
                 max_version_level: level,

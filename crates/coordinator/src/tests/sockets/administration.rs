@@ -24,7 +24,7 @@ async fn administrators_find_the_leader_and_ask_it() {
         let shown: ApiVersionsResponse = client.call(&ApiVersionsRequest::default(), 3).await.unwrap();
         let features: Vec<_> =
             shown.supported_features.iter().map(|f| (f.name.as_str(), f.max_version)).collect();
-        assert_eq!(features, [(OTTLA_FEATURE, OTTLA_FEATURE_LEVEL)]);
+        assert_eq!(features, [(OTTLA_FEATURE, OTTLA_FEATURE_LEVEL), ("metadata.version", 33)]);
 
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
         let shown: DescribeClusterResponse = client.call(&request, 2).await.unwrap();
