@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use ottla_cluster::acl::Operation::{Describe, Read};
 use ottla_cluster::acl::ResourceType::{Group, Topic};
 use ottla_protocol::generated::ErrorCode::{
-    GroupIdNotFound, GroupMaxSizeReached, InvalidConfig, InvalidRegularExpression, StaleMemberEpoch,
-    TopicAuthorizationFailed, UnsupportedAssignor, UnsupportedVersion,
+    GroupIdNotFound, GroupMaxSizeReached, InconsistentGroupProtocol, InvalidConfig, InvalidRegularExpression,
+    StaleMemberEpoch, TopicAuthorizationFailed, UnsupportedAssignor, UnsupportedVersion,
 };
 use ottla_protocol::generated::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
@@ -18,6 +18,7 @@ use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, Describe
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+use ottla_protocol::generated::join_group::JoinGroupResponse;
 use ottla_protocol::generated::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
@@ -25,6 +26,7 @@ use ottla_protocol::generated::offset_fetch::{
 use ottla_protocol::ids::Uuid;
 use ottla_transport::client::Client;
 
+use crate::tests::hardening::group_requests::join;
 use crate::tests::hardening::rights::{self, allow, disallow, log_in};
 use crate::tests::hardening::support::{NONE, TestBroker, code, until};
 
@@ -245,5 +247,18 @@ async fn the_consumer_protocol_can_be_turned_off() {
         code(UnsupportedVersion)
     );
     assert_eq!(describe(&broker.client).await.error_code, code(UnsupportedVersion));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_classic_member_may_join_with_empty_metadata() {
+    let broker = started(&[]).await;
+    assert_eq!(send(&broker.client, &joining("a", &["orders"], None)).await.error_code, NONE);
+    for (metadata, expected) in [("", NONE), ("x", code(InconsistentGroupProtocol))] {
+        let mut request = join(GROUP, "", 10_000);
+        request.protocols[0].metadata = metadata.into();
+        let response: JoinGroupResponse = broker.client.call(&request, 3).await.unwrap();
+        assert_eq!(response.error_code, expected);
+    }
     broker.stop().await;
 }

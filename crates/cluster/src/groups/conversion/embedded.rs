@@ -26,13 +26,17 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    /// Decodes the metadata of the preferred protocol; `None` when there is none, or it is not a consumer's.
+    /// Decodes the metadata of the preferred protocol; `None` when there is none, or it is not a consumer's. Empty metadata
+    /// subscribes to nothing.
     pub fn of(image: &MetadataImage, protocols: &[Protocol], session_timeout_ms: i32) -> Option<Self> {
         let metadata = &protocols.first()?.metadata;
-        // segmentio/kafka-go states version 1 and writes the fields of version 0.
-        let said: ConsumerProtocolSubscription =
+        let said = if metadata.is_empty() {
+            ConsumerProtocolSubscription::default()
+        } else {
+            // segmentio/kafka-go states version 1 and writes the fields of version 0.
             consumer_message(metadata, ConsumerProtocolSubscription::VERSIONS.1)
-                .or_else(|| consumer_message(metadata, 0))?;
+                .or_else(|| consumer_message(metadata, 0))?
+        };
         let supported = protocols.iter().map(|protocol| ClassicProtocol {
             name: protocol.name.clone(),
             metadata: protocol.metadata.clone(),

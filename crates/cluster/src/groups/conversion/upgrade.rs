@@ -42,6 +42,10 @@ fn convert(group: &ClassicGroup, image: &MetadataImage) -> Result<ConsumerGroup,
     // Members that wait for their first generation have nothing, and may not know their ids. They join anew.
     let mut members = Vec::new();
     for member in group.members.in_order().filter(|member| !member.is_new) {
+        // Only its leader knows what such a member wants, and it would lose its partitions.
+        if member.protocols.first().is_some_and(|protocol| protocol.metadata.is_empty()) {
+            return Err(MALFORMED);
+        }
         let offer = Offer::of(image, &member.protocols, member.session_timeout_ms).ok_or(MALFORMED)?;
         members.push((member, offer, assigned(image, &member.assignment)?));
     }
