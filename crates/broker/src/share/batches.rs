@@ -33,13 +33,29 @@ impl<'a> BatchWalk<'a> {
     ///
     /// # Errors
     /// There are none, and the walk has failed.
-    pub(super) fn bytes_of(self, deliveries: &[Delivery]) -> io::Result<Option<Range<usize>>> {
+    pub(super) fn bytes_of(&mut self, deliveries: &[Delivery]) -> io::Result<Option<Range<usize>>> {
         let Some((first, last)) = deliveries.first().zip(deliveries.last()) else {
-            return self.error.map_or(Ok(None), Err);
+            return self.error.take().map_or(Ok(None), Err);
         };
         let index_of = |offset| self.ends.partition_point(|(end, _)| *end <= offset);
         let start = index_of(first.offsets.start).checked_sub(1).map_or(0, |before| self.ends[before].1);
         Ok(Some(start..self.ends[index_of(last.offsets.end - 1)].1))
+    }
+
+    /// Divides deliveries at the ends of batches, into parts that have at least `batch_size` records unless they are the last.
+    pub(super) fn divide(&self, deliveries: Vec<Delivery>, batch_size: i64) -> Vec<Delivery> {
+        let mut parts = Vec::with_capacity(deliveries.len());
+        let mut ends = self.ends.iter().map(|(end, _)| *end).peekable();
+        for mut rest in deliveries {
+            while let Some(end) = ends.next_if(|end| *end < rest.offsets.end) {
+                if end - rest.offsets.start >= batch_size {
+                    parts.push(Delivery { offsets: rest.offsets.start..end, ..rest });
+                    rest.offsets.start = end;
+                }
+            }
+            parts.push(rest);
+        }
+        parts
     }
 
     fn header_at(&mut self, position: usize) -> io::Result<BatchHeader> {

@@ -64,6 +64,8 @@ pub(crate) struct Wanted<'a> {
     pub settings: &'a Arc<ShareSettings>,
     pub records_max: i64,
     pub is_strict: bool,
+    /// The number of records, at least 1, from which a range of acquired ones ends with its batch.
+    pub batch_size: i64,
     pub limits: ReadLimits,
     /// It is woken when a fetch that got nothing should try again.
     pub waiter: &'a Arc<Waiter>,
@@ -122,7 +124,10 @@ impl Deliveries {
         self.settle(&mut inner);
         drop(inner);
         match walk.bytes_of(&deliveries) {
-            Ok(Some(bytes)) => Ok(Some(Acquired { slice: slice.narrowed(bytes), deliveries })),
+            Ok(Some(bytes)) => {
+                let deliveries = walk.divide(deliveries, wanted.batch_size);
+                Ok(Some(Acquired { slice: slice.narrowed(bytes), deliveries }))
+            }
             Ok(None) => {
                 // There were only markers or aborted records. Others may follow.
                 waiter.wake();

@@ -347,3 +347,22 @@ async fn a_fetch_that_does_not_wait_has_what_was_acknowledged_before_it() {
     }
     queue.broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acquired_ranges_end_with_the_batch_that_fills_the_batch_size() {
+    let queue = Queue::start(0, &[]).await;
+    let mut consumer = queue.consumer("only").await;
+    for (share_acquire_mode, batch_size, expected) in [
+        (0, 3, vec![(0..4, 1), (4..7, 1), (7..8, 1)]),
+        (0, 1, vec![(8..10, 1), (10..12, 1), (12..15, 1), (15..16, 1)]),
+        (0, 0, vec![(16..24, 1)]),
+        (1, 3, vec![(24..32, 1)]),
+    ] {
+        for count in [2, 2, 3, 1] {
+            queue.produce(batch(count)).await;
+        }
+        let request = ShareFetchRequest { batch_size, share_acquire_mode, ..consumer.request(100, 20_000) };
+        assert_eq!(acquired(&consumer.send(&request).await.unwrap()), expected);
+    }
+    queue.broker.stop().await;
+}
