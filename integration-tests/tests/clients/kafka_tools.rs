@@ -1,5 +1,6 @@
 //! Kafka's own tools against a cluster with separate coordinators, and the answers that they rely on.
 
+mod controllers;
 mod directories;
 mod groups;
 
@@ -70,7 +71,10 @@ impl Tools {
 #[test]
 fn kafkas_tools_work() {
     let mut tools = Tools::start();
-    let mut cluster = Cluster::prepare(&[]);
+    let mut cluster = Cluster::prepare(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ]);
     let first = &mut cluster.brokers[0];
     first.set(&format!("log.dirs={0}/a,{0}/b", first.directory().display()));
     let cluster = cluster.begin();
@@ -78,6 +82,7 @@ fn kafkas_tools_work() {
     tools.run(&format!("TopicCommand --bootstrap-server {} {create}", cluster.bootstrap()), 0, "Created");
     configs_on_brokers(&mut tools, &cluster);
     configs_on_coordinators(&mut tools, &cluster);
+    controllers::administration(&mut tools, &cluster);
     quotas(&mut tools, &cluster);
     rollback(&mut tools, &cluster);
     throttled_move(&mut tools, &cluster);

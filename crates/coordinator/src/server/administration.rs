@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_cluster::acl::Operation;
 use ottla_cluster::features;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse};
@@ -11,6 +12,7 @@ use ottla_protocol::generated::describe_cluster::{
 };
 
 use super::ServerState;
+use super::rights::Rights;
 use crate::controller_request::Origin;
 use crate::error_response::ErrorResponse;
 use crate::raft::VoterNode;
@@ -33,11 +35,12 @@ pub(super) fn api_versions(
 /// other quorum nodes.
 pub(super) fn describe_cluster(
     state: &ServerState,
+    rights: &Rights,
     request: &DescribeClusterRequest,
     listener: &str,
 ) -> DescribeClusterResponse {
     let refused = match request.endpoint_type {
-        CONTROLLERS => None,
+        CONTROLLERS => rights.on_cluster(Operation::Describe).err(),
         BROKERS => Some((ErrorCode::MismatchedEndpointType, "this listener serves controllers, not brokers")),
         _ => Some((
             ErrorCode::UnsupportedEndpointType,
@@ -64,13 +67,17 @@ pub(super) fn describe_cluster(
             ..DescribeClusterBroker::default()
         })
     });
-    DescribeClusterResponse {
+    let mut response = DescribeClusterResponse {
         endpoint_type: CONTROLLERS,
         cluster_id: state.local_node.cluster_id().borrow().as_deref().unwrap_or_default().into(),
         controller_id: view.leader.map_or(-1, |leader| leader.id),
         brokers: nodes.collect(),
         ..DescribeClusterResponse::default()
+    };
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = rights.cluster_operations();
     }
+    response
 }
 
 /// Answers a request if this node leads.

@@ -1,12 +1,12 @@
 //! Access control for controller listeners. An unencrypted listener without logins is open to everybody who can reach it. On the others
-//! only nodes and `super.users` are accepted, identified by their certificates or by a login with PLAIN. Internal requests are accepted
-//! from nodes only.
+//! clients are identified by their certificates or by a login with PLAIN. Internal requests are accepted from nodes only, administrative
+//! ones also from `super.users`, and with an authorizer as far as access control entries allow them (`rights`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_cluster::acl::{CLUSTER_NAME, Operation, Principal, ResourceType};
+use ottla_cluster::acl::{Acls, Authorizer, CLUSTER_NAME, Operation, Principal, Requester, ResourceType};
 use ottla_process::audit::{Audit, ClientIdentity, Denied, principal_called};
 use ottla_process::config::{NodeUsers, NodesConfig};
 use ottla_process::login_backoff::LoginBackoff;
@@ -59,16 +59,17 @@ impl Admission {
     }
 
     /// A certificate has identified the client. On listeners with logins that is not sufficient.
-    pub(super) fn identified(&self, connection: &ConnectionInfo) {
-        let listener = connection.listener();
-        let is_known = |principal| self.is_node(listener, principal) || self.is_super_user(principal);
-        if self.certified.contains_key(listener) && connection.principal().is_some_and(is_known) {
+    pub(super) fn identified(&self, connection: &ConnectionInfo, acls: &Acls) {
+        // Every tool begins with DescribeCluster, which needs this right.
+        if self.certified.contains_key(connection.listener())
+            && self.allows(connection, acls, Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)
+        {
             connection.limit_frames(None);
             connection.limit_login(None);
         }
     }
 
-    /// Checks whether this request is allowed on the connection now.
+    /// Checks whether this request may be sent on the connection now. Administrative ones also need [`Admission::allows`].
     ///
     /// # Errors
     /// The reason for the refusal, for the log.
@@ -82,13 +83,43 @@ impl Admission {
         let principal =
             connection.principal().ok_or_else(|| format!("{} received before the login", key.name()))?;
         let is_for_nodes = is_for_nodes(key);
-        if self.is_node(listener, principal) || !is_for_nodes && self.is_super_user(principal) {
+        if self.is_node(listener, principal)
+            || !is_for_nodes && (self.has_authorizer() || self.is_super_user(principal))
+        {
             return Ok(());
         }
         let denied = Denied::new(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
         self.audit.denied(&ClientIdentity::of(connection), key, &denied);
         let who = if is_for_nodes { "not a node" } else { "neither a node nor one of super.users" };
         Err(format!("{} by {principal:?}, who is {who}", key.name()))
+    }
+
+    pub(super) fn has_authorizer(&self) -> bool {
+        self.nodes.authorizer.is_some()
+    }
+
+    /// Whether the client may perform an operation. `allow.everyone.if.no.acl.found` grants nothing: a coordinator listens before it has
+    /// the entries, and may trust certificates with which nobody can log in at a broker.
+    pub(super) fn allows(
+        &self,
+        connection: &ConnectionInfo,
+        acls: &Acls,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        let listener = connection.listener();
+        if self.is_open(listener) {
+            return true;
+        }
+        let Some(principal) = connection.principal() else { return false };
+        let is_granted = |rules: &Authorizer| {
+            let ClientIdentity { principal, host, .. } = &ClientIdentity::of(connection);
+            rules.decide(acls, &Requester { principal, host }, operation, kind, name) == Some(true)
+        };
+        self.is_node(listener, principal)
+            || self.is_super_user(principal)
+            || self.nodes.authorizer.as_ref().is_some_and(is_granted)
     }
 
     /// Nodes have the same principal as this node: the name in its certificate, or its PLAIN user.
@@ -222,7 +253,8 @@ mod tests {
     fn only_nodes_speak_for_others() {
         let users = NodeUsers { node: "node".to_owned(), passwords: BTreeMap::new() };
         let users = [("TEST".to_owned(), users)].into();
-        let nodes = NodesConfig { users, super_users: [Principal::user("admin")].into(), login: None };
+        let nodes =
+            NodesConfig { users, super_users: [Principal::user("admin")].into(), ..NodesConfig::default() };
         let admission = Admission::new(&[], nodes);
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let asked = |user: &str, named: Option<&str>| {
@@ -256,7 +288,8 @@ mod tests {
     fn super_users_administer_the_quorum_and_are_no_part_of_it() {
         let users = NodeUsers { node: "node".to_owned(), passwords: BTreeMap::new() };
         let users = [("TEST".to_owned(), users)].into();
-        let nodes = NodesConfig { users, super_users: [Principal::user("admin")].into(), login: None };
+        let nodes =
+            NodesConfig { users, super_users: [Principal::user("admin")].into(), ..NodesConfig::default() };
         let admission = Admission::new(&[], nodes);
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let may = |user: &str, key: ApiKey| {
@@ -282,6 +315,9 @@ mod tests {
         let of_everybody = [ApiKey::SaslHandshake, ApiKey::ApiVersions, ApiKey::SaslAuthenticate];
         // New APIs are for nodes only, unless they are listed here.
         let of_administrators = [
+            ApiKey::DescribeAcls,
+            ApiKey::CreateAcls,
+            ApiKey::DeleteAcls,
             ApiKey::DescribeConfigs,
             ApiKey::ElectLeaders,
             ApiKey::IncrementalAlterConfigs,

@@ -2,32 +2,45 @@
 
 use std::sync::Arc;
 
+use ottla_cluster::acl::Operation;
 use ottla_cluster::changes::Changes;
 use ottla_cluster::config::concerns_listeners;
 use ottla_cluster::config::describe::{Describer, distinct, refused};
 use ottla_cluster::controller::error_text;
 use ottla_cluster::image::Resource;
-use ottla_process::audit::{Change, ClientIdentity};
+use ottla_process::audit::Change;
 use ottla_process::logging::loggers;
+use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
-use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
 
 use super::ServerState;
+use super::rights::Rights;
 use crate::controller_request::Origin;
 use crate::limits::DESCRIBED_RESOURCES_MAX;
 
 /// DescribeConfigs, by the metadata that this node has. It need not lead.
-pub(super) fn describe(state: &ServerState, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(super) fn describe(
+    state: &ServerState,
+    rights: &Rights,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let (node, image) = (BrokerId(state.local_node.me.id), state.driver.published.image());
     let describer = Describer { node, image: &image, fixed: &state.driver.fixed, loggers: loggers::levels };
     let results = distinct(request).enumerate().map(|(number, asked)| {
         if number < DESCRIBED_RESOURCES_MAX {
-            return describer.describe(asked, request);
+            return match rights.on_settings(
+                Operation::DescribeConfigs,
+                asked.resource_type,
+                &asked.resource_name,
+            ) {
+                Ok(()) => describer.describe(asked, request),
+                Err((code, text)) => refused(asked, code, text.into()),
+            };
         }
         refused(asked, ErrorCode::InvalidRequest, "the response is full: ask a broker for so many".into())
     });
@@ -37,10 +50,20 @@ pub(super) fn describe(state: &ServerState, request: &DescribeConfigsRequest) ->
 /// IncrementalAlterConfigs. Every node changes its own log levels; only the leader changes settings.
 pub(super) async fn alter(
     state: Arc<ServerState>,
-    identity: ClientIdentity,
+    rights: Rights,
     mut request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let change = request.changes().map(|all| Change::new(identity, ApiKey::IncrementalAlterConfigs, all));
+    let mut denied = Vec::new();
+    request.resources.retain(|resource| {
+        let allowed =
+            rights.on_settings(Operation::AlterConfigs, resource.resource_type, &resource.resource_name);
+        denied.extend(allowed.err().map(|(code, why)| failed(resource, code, why)));
+        allowed.is_ok()
+    });
+    if request.resources.is_empty() {
+        return IncrementalAlterConfigsResponse { responses: denied, ..Default::default() };
+    }
+    let change = request.changes().map(|all| Change::new(rights.identity(), rights.api, all));
     let mut responses = loggers::alter(BrokerId(state.local_node.me.id), &mut request);
     request.resources.retain(|resource| {
         let Some(why) = refusal(&state, resource) else { return true };
@@ -56,10 +79,11 @@ pub(super) async fn alter(
             }
         }
     }
-    let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
+    let mut response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
     if let Some(change) = change {
         change.tell(&response);
     }
+    response.responses.extend(denied);
     response
 }
 

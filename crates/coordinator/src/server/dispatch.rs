@@ -4,11 +4,13 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_cluster::acl::Operation::{self, Alter, Describe};
 use ottla_cluster::controller::NEXT_IN_SYNC;
-use ottla_process::audit::ClientIdentity;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::generated::create_acls::CreateAclsRequest;
+use ottla_protocol::generated::delete_acls::DeleteAclsRequest;
 use ottla_protocol::generated::describe_quorum::DescribeQuorumRequest;
 use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
@@ -20,9 +22,9 @@ use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader
 use ottla_protocol::wire::{Message, Reader, Writer};
 use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame, Service};
 
-use super::administration::{self, ask};
-use super::{ServerState, admission, configs, feed, forward, raft};
-use crate::error_response::ErrorResponse as _;
+use super::rights::Rights;
+use super::{ServerState, acls, administration, admission, configs, feed, forward, raft};
+use crate::error_response::ErrorResponse;
 use crate::limits::FAILED_LOGIN_DELAY;
 
 /// The service for all controller listeners.
@@ -59,6 +61,20 @@ impl Call {
     pub(super) fn later<T: Message>(self, response: impl Future<Output = T> + Send + 'static) -> Reply {
         Reply::later(async move { self.frame(&response.await) })
     }
+
+    /// The leader's reply, if the client may perform `operation` on the cluster.
+    fn ask<Q: ErrorResponse>(
+        self,
+        state: Arc<ServerState>,
+        rights: &Rights,
+        operation: Operation,
+        request: Q,
+    ) -> Reply {
+        match rights.on_cluster(operation) {
+            Ok(()) => self.later(administration::ask(state, request)),
+            Err((code, text)) => self.reply(&request.error_response(code, Some(text.into()))),
+        }
+    }
 }
 
 /// The lowest and highest supported version; `None` for an API that controller listeners do not serve.
@@ -79,6 +95,9 @@ pub(super) const fn served(key: ApiKey) -> Option<(i16, i16)> {
         }
         ApiKey::AlterPartitionReassignments
         | ApiKey::ListPartitionReassignments
+        | ApiKey::DescribeAcls
+        | ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
         | ApiKey::DescribeConfigs
         | ApiKey::IncrementalAlterConfigs
         | ApiKey::UnregisterBroker
@@ -125,14 +144,6 @@ impl Dispatch {
                 let _software: ApiVersionsRequest = decode(r, version)?;
                 call.reply(&administration::api_versions(state, ranges(), version))
             }
-            ApiKey::DescribeCluster => {
-                let request = decode(r, version)?;
-                call.reply(&administration::describe_cluster(state, &request, connection.listener()))
-            }
-            ApiKey::DescribeConfigs => call.reply(&configs::describe(state, &decode(r, version)?)),
-            ApiKey::IncrementalAlterConfigs => {
-                call.later(configs::alter(state.clone(), ClientIdentity::of(connection), decode(r, version)?))
-            }
             ApiKey::SaslHandshake => call.reply(&state.admission.handshake(connection, &decode(r, version)?)),
             ApiKey::SaslAuthenticate => {
                 Reply::hold(log_in(state.clone(), call, connection.clone(), decode(r, version)?))
@@ -149,7 +160,7 @@ impl Dispatch {
                 call.later(forward::forward(state.clone(), connection.id(), identity, request))
             }
             ApiKey::QuorumHello => call.reply(&raft::hello(state, &decode(r, version)?)),
-            key => return administer(state.clone(), key, call, r),
+            _ => return administer(state.clone(), connection, call, r),
         })
     }
 }
@@ -180,29 +191,55 @@ async fn log_in(
     }
 }
 
-/// Handles requests of administrators that the controller decides.
-fn administer(state: Arc<ServerState>, key: ApiKey, call: Call, r: Reader) -> Result<Reply, String> {
-    let version = call.version;
-    Ok(match key {
+/// Handles requests of administrators. Each needs the same right as at a broker.
+fn administer(
+    state: Arc<ServerState>,
+    connection: &Arc<ConnectionInfo>,
+    call: Call,
+    r: Reader,
+) -> Result<Reply, String> {
+    let (version, rights) = (call.version, Rights::new(&state, connection, call.key));
+    Ok(match call.key {
+        ApiKey::DescribeCluster => {
+            let request = decode(r, version)?;
+            call.reply(&administration::describe_cluster(&state, &rights, &request, connection.listener()))
+        }
+        ApiKey::DescribeConfigs => call.reply(&configs::describe(&state, &rights, &decode(r, version)?)),
+        ApiKey::IncrementalAlterConfigs => call.later(configs::alter(state, rights, decode(r, version)?)),
+        ApiKey::DescribeAcls => call.reply(&acls::describe(&state, &rights, &decode(r, version)?)),
+        ApiKey::CreateAcls => {
+            call.later(acls::change::<CreateAclsRequest>(state, rights, decode(r, version)?))
+        }
+        ApiKey::DeleteAcls => {
+            call.later(acls::change::<DeleteAclsRequest>(state, rights, decode(r, version)?))
+        }
         ApiKey::ElectLeaders => {
             let request: ElectLeadersRequest = decode(r, version)?;
             // Only a broker asks for this, by Forward, after it has checked the switch for faults and its client's rights.
             if request.election_type == NEXT_IN_SYNC {
                 return Ok(call.reply(&request.error_response(ErrorCode::InvalidRequest, None)));
             }
-            call.later(ask(state, request))
+            call.ask(state, &rights, Alter, request)
         }
         ApiKey::AlterPartitionReassignments => {
-            call.later(ask::<AlterPartitionReassignmentsRequest>(state, decode(r, version)?))
+            call.ask::<AlterPartitionReassignmentsRequest>(state, &rights, Alter, decode(r, version)?)
         }
         ApiKey::ListPartitionReassignments => {
-            call.later(ask::<ListPartitionReassignmentsRequest>(state, decode(r, version)?))
+            call.ask::<ListPartitionReassignmentsRequest>(state, &rights, Describe, decode(r, version)?)
         }
-        ApiKey::UnregisterBroker => call.later(ask::<UnregisterBrokerRequest>(state, decode(r, version)?)),
-        ApiKey::UpdateFeatures => call.later(ask::<UpdateFeaturesRequest>(state, decode(r, version)?)),
-        ApiKey::DescribeQuorum => call.later(ask::<DescribeQuorumRequest>(state, decode(r, version)?)),
-        ApiKey::AddRaftVoter => call.later(ask::<AddRaftVoterRequest>(state, decode(r, version)?)),
-        ApiKey::RemoveRaftVoter => call.later(ask::<RemoveRaftVoterRequest>(state, decode(r, version)?)),
+        ApiKey::UnregisterBroker => {
+            call.ask::<UnregisterBrokerRequest>(state, &rights, Alter, decode(r, version)?)
+        }
+        ApiKey::UpdateFeatures => {
+            call.ask::<UpdateFeaturesRequest>(state, &rights, Alter, decode(r, version)?)
+        }
+        ApiKey::DescribeQuorum => {
+            call.ask::<DescribeQuorumRequest>(state, &rights, Describe, decode(r, version)?)
+        }
+        ApiKey::AddRaftVoter => call.ask::<AddRaftVoterRequest>(state, &rights, Alter, decode(r, version)?),
+        ApiKey::RemoveRaftVoter => {
+            call.ask::<RemoveRaftVoterRequest>(state, &rights, Alter, decode(r, version)?)
+        }
         other => return Err(format!("{} is not supported", other.name())),
     })
 }
@@ -213,7 +250,7 @@ impl Service for Dispatch {
     }
 
     fn identified(&self, connection: &Arc<ConnectionInfo>) -> Result<(), String> {
-        self.state.admission.identified(connection);
+        self.state.admission.identified(connection, self.state.driver.published.image().acls());
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The server on the controller listeners, for coordinators, brokers and administrators' clients. It uses Kafka's frames, has one match
 //! on the API key ([`dispatch`]), and one file for each kind of client.
 
+mod acls;
 mod administration;
 mod admission;
 mod configs;
@@ -8,6 +9,7 @@ mod dispatch;
 mod feed;
 mod forward;
 mod raft;
+mod rights;
 
 use std::io;
 use std::sync::Arc;

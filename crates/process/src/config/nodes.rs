@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use ottla_cluster::acl::Principal;
+use ottla_cluster::acl::{Authorizer, Principal};
 use ottla_protocol::sasl::SaslLogin;
 
 use super::authorizer;
@@ -22,6 +22,8 @@ pub struct NodesConfig {
     pub users: BTreeMap<String, NodeUsers>,
     /// `super.users`: clients that are admitted besides nodes.
     pub super_users: BTreeSet<Principal>,
+    /// With it, access control entries admit further clients.
+    pub authorizer: Option<Authorizer>,
 }
 
 /// Users who may log in on a controller listener.
@@ -46,8 +48,12 @@ impl fmt::Debug for NodeUsers {
 /// A mechanism other than PLAIN, a listener with logins for which this node has none, or an authorizer together with a listener that
 /// authenticates nobody. Never contains a password.
 pub fn read(r: &Reader<'_>, listeners: &Listeners) -> Result<NodesConfig, ConfigError> {
-    let mut config = NodesConfig { super_users: authorizer::super_users(r)?, ..NodesConfig::default() };
-    if authorizer::read(r)?.is_some() && !config.super_users.contains(&Principal::anonymous()) {
+    let mut config = NodesConfig {
+        super_users: authorizer::super_users(r)?,
+        authorizer: authorizer::read(r)?,
+        ..NodesConfig::default()
+    };
+    if config.authorizer.is_some() && !config.super_users.contains(&Principal::anonymous()) {
         refuse_open(r, &listeners.controllers)?;
     }
     if let Some((name, protocol)) = &listeners.to_controllers

@@ -7,6 +7,7 @@ mod budgets;
 mod compaction;
 mod configs;
 pub mod consumer_groups;
+mod controller_rights;
 mod copies;
 mod deletion;
 mod directories;
