@@ -43,6 +43,8 @@ use replication::ReplicationConfig;
 use tiering::TieringConfig;
 use transactions::TransactionsConfig;
 
+use crate::limits::{PERIOD_MIN, QUEUED_REQUEST_BYTES_MAX};
+
 /// Limit of the memory for requests if `queued.max.request.bytes` is not set.
 pub(crate) const QUEUED_REQUEST_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
 
@@ -115,6 +117,8 @@ pub(crate) struct BrokerConfig {
     pub log_retention_check_interval: Duration,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub log_flush_offset_checkpoint_interval: Duration,
+    /// `producer.id.expiration.check.interval.ms`.
+    pub producer_id_expiration_check_interval: Duration,
     /// `ottla.scrub.interval.ms`; zero for never.
     pub scrub_interval: Duration,
     /// `log.cleaner.enable`.
@@ -186,7 +190,6 @@ impl BrokerConfig {
         check_listener_limits(&r, &listeners.clients)?;
         let log_dirs = log_dirs(&r)?;
         let socket = socket(&r);
-        check_default_replication_factor(&r)?;
         let sasl = match sasl::read(&r, &listeners.clients, Some(&listeners.inter_broker)) {
             // A broker needs no login for itself. Whether others have joined it is checked when it has the metadata.
             Err(_) if quorum::is_founded_alone(&r, &listeners) => sasl::read(&r, &listeners.clients, None)?,
@@ -211,7 +214,7 @@ impl BrokerConfig {
             inter_broker_listener: listeners.inter_broker,
             controller_listeners: listeners.controllers,
             advertised_controllers: listeners.advertised_controllers,
-            heartbeat_interval: r.millis("broker.heartbeat.interval.ms"),
+            heartbeat_interval: r.millis("broker.heartbeat.interval.ms").max(PERIOD_MIN),
             session_timeout: r.millis("broker.session.timeout.ms"),
             controlled_shutdown_enable: r.boolean("controlled.shutdown.enable"),
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
@@ -229,6 +232,7 @@ impl BrokerConfig {
             max_request_partition_size_limit: r.number("max.request.partition.size.limit"),
             log_retention_check_interval: r.millis("log.retention.check.interval.ms"),
             log_flush_offset_checkpoint_interval: r.millis("log.flush.offset.checkpoint.interval.ms"),
+            producer_id_expiration_check_interval: r.millis("producer.id.expiration.check.interval.ms"),
             scrub_interval: r.millis("ottla.scrub.interval.ms"),
             log_cleaner_enable: r.boolean("log.cleaner.enable"),
             replication: replication::read(&r),
@@ -275,13 +279,6 @@ fn roles(r: &Reader<'_>) -> Result<Roles, ConfigError> {
     Ok(roles)
 }
 
-fn check_default_replication_factor(r: &Reader<'_>) -> Result<(), ConfigError> {
-    let key = "default.replication.factor";
-    i16::try_from(r.number::<i32>(key))
-        .map(drop)
-        .map_err(|_| r.bad(key, "a topic has at most 32767 replicas", "use a smaller number"))
-}
-
 fn socket(r: &Reader<'_>) -> SocketConfig {
     let buffer = |key| r.limit(key).map(|bytes| usize::try_from(bytes).expect("checked to be an int"));
     SocketConfig {
@@ -313,7 +310,7 @@ fn queued_max_request_bytes(r: &Reader<'_>, request_max_bytes: u32) -> Result<u6
             format!("it is below socket.request.max.bytes ({request_max_bytes}), so that large requests would never fit"),
             "raise it or lower socket.request.max.bytes",
         )),
-        Some(bytes) => Ok(bytes),
+        Some(bytes) => Ok(bytes.min(QUEUED_REQUEST_BYTES_MAX)),
         None => Ok(QUEUED_REQUEST_BYTES_DEFAULT.max(u64::from(request_max_bytes))),
     }
 }

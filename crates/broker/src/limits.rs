@@ -538,3 +538,12 @@ pub(crate) fn descriptor_capacity() -> usize {
 /// How long an event of ManageFaults waits for its coordinator, and the pause between its attempts.
 pub(crate) const FAULT_EVENT_WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) const FAULT_EVENT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The shortest period of recurring work, whatever the settings say, so that none of it becomes a busy loop.
+pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(5);
+
+/// The most of `queued.max.request.bytes` that counts. No machine has more, and the budgets that are multiples of it cannot overflow.
+pub(crate) const QUEUED_REQUEST_BYTES_MAX: u64 = 1 << 48;
+
+/// The most of `log.cleaner.io.buffer.size` that is used. Larger reads and writes are no faster.
+pub(crate) const CLEANER_BUFFER_BYTES_MAX: usize = 64 << 20;

@@ -50,3 +50,6 @@ pub const COPY_NOTE_BYTES_MAX: usize = 1024 * 1024;
 pub const TIER_CHANGES_PER_REQUEST_MAX: usize = 10_000;
 /// While this many retired tiers are yet to be removed from the bucket, no further topic is tiered: every node remembers them.
 pub const RETIRED_TIERS_MAX: usize = 100_000;
+
+/// A thousand years. A longer time in the settings counts as this, so that it can be added to a clock's reading.
+pub const PERIOD_MS_MAX: i64 = 1000 * 365 * 24 * 3_600_000;

@@ -16,7 +16,7 @@ use ottla_storage::log::{CopyState, LogConfig};
 use ottla_transport::server::ListenerLimits;
 
 use super::{BrokerConfig, ConnectionLimits};
-use crate::limits::INDEX_INTERVAL_BYTES_MAX;
+use crate::limits::{CLEANER_BUFFER_BYTES_MAX, INDEX_INTERVAL_BYTES_MAX};
 
 /// Broker settings that can be changed at run time, without the defaults of topic settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +69,7 @@ impl DynamicConfig {
                 backoff: Duration::from_millis(number("log.cleaner.backoff.ms") as u64),
                 dedupe_buffer_bytes: number("log.cleaner.dedupe.buffer.size") as u64,
                 load_factor: real(layers, "log.cleaner.io.buffer.load.factor"),
-                io_buffer_bytes: number("log.cleaner.io.buffer.size"),
+                io_buffer_bytes: number("log.cleaner.io.buffer.size").min(CLEANER_BUFFER_BYTES_MAX),
                 bytes_per_second: real(layers, "log.cleaner.io.max.bytes.per.second"),
             },
         }

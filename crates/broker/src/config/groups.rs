@@ -44,7 +44,7 @@ pub(super) fn read(r: &Reader<'_>, broker: BrokerId) -> GroupsConfig {
     }
     let machine = GroupConfig {
         initial_rebalance_delay_ms: r.number("group.initial.rebalance.delay.ms"),
-        session_timeout_ms_min: r.number("group.min.session.timeout.ms"),
+        session_timeout_ms_min: r.number::<i32>("group.min.session.timeout.ms").max(0),
         session_timeout_ms_max: r.number("group.max.session.timeout.ms"),
         size_max: r.number("group.max.size"),
         offset_metadata_bytes_max: usize::try_from(r.number::<i32>("offset.metadata.max.bytes")).unwrap_or(0),

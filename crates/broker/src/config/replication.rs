@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_partition::sessions::follower::FetchLimits;
 
 use super::Reader;
+use crate::limits::PERIOD_MIN;
 
 const SELECTOR: &str = "replica.selector.class";
 /// The only replica selector that Kafka comes with.
@@ -65,10 +66,10 @@ pub(super) fn read(r: &Reader<'_>) -> ReplicationConfig {
     let selector = r.text(SELECTOR).filter(|class| !class.is_empty());
     let is_rack_aware = selector.as_deref() == Some(RACK_AWARE);
     ReplicationConfig {
-        fetch_wait_max: r.millis("replica.fetch.wait.max.ms"),
+        fetch_wait_max: r.millis("replica.fetch.wait.max.ms").max(PERIOD_MIN),
         partition_bytes_max: r.number("replica.fetch.max.bytes"),
         response_bytes_max: r.number("replica.fetch.response.max.bytes"),
-        backoff_max: r.millis("replica.fetch.backoff.ms"),
+        backoff_max: r.millis("replica.fetch.backoff.ms").max(PERIOD_MIN),
         request_max: r.millis("replica.socket.timeout.ms"),
         lag_ms_max: r.number("replica.lag.time.max.ms"),
         selector,

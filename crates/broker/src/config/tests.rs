@@ -288,7 +288,6 @@ fn values_that_only_make_sense_together() {
     let large = config(&["socket.request.max.bytes=2000000000"]);
     assert_eq!(large.queued_max_request_bytes, 2_000_000_000);
     assert_eq!((small.by_memory(10), large.by_memory(10)), (10, 70));
-    assert!(error(&["default.replication.factor=40000"]).contains("32767"));
     assert!(error(&["max.connections.per.ip.overrides=a"]).contains("a has no colon"));
     assert_eq!(config(&["process.roles=broker,controller", "controller.quorum.voters=1@a:1"]).node_id, 1);
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_bucket::Place;
 
 use super::{ConfigError, Reader};
+use crate::limits::PERIOD_MIN;
 
 const SWITCH: &str = "remote.log.storage.system.enable";
 const PLACE: &str = "ottla.remote.storage";
@@ -41,7 +42,7 @@ pub(super) fn read(r: &Reader<'_>) -> Result<TieringConfig, ConfigError> {
     let place = r.text(PLACE).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
     let place =
         place.transpose().map_err(|why| r.bad(PLACE, why, "write s3://BUCKET/PREFIX or file:///DIR"))?;
-    let task_interval = r.millis("remote.log.manager.task.interval.ms").max(Duration::from_millis(1));
+    let task_interval = r.millis("remote.log.manager.task.interval.ms").max(PERIOD_MIN);
     Ok(TieringConfig { is_enabled: r.boolean(SWITCH), place, task_interval })
 }
 

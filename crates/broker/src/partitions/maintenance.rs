@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::now_ms;
 use crate::config::effective::DynamicConfig;
-use crate::limits::PRODUCERS_MAX;
+use crate::limits::{PERIOD_MIN, PRODUCERS_MAX};
 use crate::metrics::budgets::{Level, Limit};
 use crate::partitions::Partitions;
 use crate::partitions::cleaner;
@@ -29,8 +29,6 @@ const FLUSH_TICK_MAX: Duration = Duration::from_secs(1);
 const REMOVAL_CHECK: Duration = Duration::from_secs(10);
 /// How often the segments behind the journals are synced, at least. By then the system has written most of them by itself.
 const JOURNAL_AGE: Duration = Duration::from_secs(60);
-/// How often inactive producers are forgotten: Kafka's `producer.id.expiration.check.interval.ms`.
-const PRODUCER_CHECK: Duration = Duration::from_secs(600);
 
 /// Starts the timers; they end when `stop` is cancelled.
 pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
@@ -42,7 +40,7 @@ pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> V
         every(config.log_flush_offset_checkpoint_interval, partitions, stop, checkpoint),
         every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.retire_journals()),
         every(REMOVAL_CHECK, partitions, stop, remove_deleted),
-        every(PRODUCER_CHECK, partitions, stop, expire_producers),
+        every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
         every(REMOVAL_CHECK, partitions, stop, move |partitions| {
             producers.store(bound_producers(partitions, PRODUCERS_MAX) as u64, Ordering::Relaxed);
         }),
@@ -61,7 +59,7 @@ pub(crate) fn every<T: Send + Sync + 'static>(
     work: impl Fn(&T) + Clone + Send + 'static,
 ) -> JoinHandle<()> {
     let (part, stop) = (part.clone(), stop.clone());
-    let period = period.max(Duration::from_millis(1));
+    let period = period.max(PERIOD_MIN);
     tokio::spawn(async move {
         let mut ticks = interval_at(tokio::time::Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -86,7 +86,7 @@ impl<'a> Layers<'a> {
         }
         let set = key.synonyms.iter().find_map(|synonym| {
             let (value, _) = self.broker_values(synonym.name).next()?;
-            Some(in_unit(value, synonym.unit))
+            Some(as_value_of(key, value, synonym.unit))
         });
         set.or_else(|| key.default.map(str::to_owned))
     }
@@ -187,7 +187,7 @@ impl<'a> Layers<'a> {
         }
         for synonym in key.synonyms {
             for (value, source) in self.broker_values(synonym.name) {
-                in_force.get_or_insert_with(|| (in_unit(value, synonym.unit), source));
+                in_force.get_or_insert_with(|| (as_value_of(key, value, synonym.unit), source));
                 could_apply(synonym.name, value, source);
             }
         }
@@ -276,10 +276,11 @@ fn defaults(key: &Key) -> Vec<(&'static str, &'static str)> {
     broker
 }
 
-/// Converts a broker key's value to the unit of the topic key. A negative value (no limit) stays as it is.
-fn in_unit(value: &str, unit: i64) -> String {
+/// Converts a broker key's value to the unit of the topic key. A negative value means no limit, which `retention.ms` only knows as -1.
+fn as_value_of(key: &Key, value: &str, unit: i64) -> String {
     match value.trim().parse::<i64>() {
         Ok(count) if unit != 1 && count >= 0 => count.saturating_mul(unit).to_string(),
+        Ok(..0) if key.name == "retention.ms" => "-1".to_owned(),
         Ok(_) | Err(_) => value.to_owned(),
     }
 }

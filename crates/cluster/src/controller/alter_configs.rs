@@ -162,6 +162,12 @@ impl Controller<'_> {
             switch = self.switch_tier(image, &after)?;
         }
         if let Resource::Broker(_) | Resource::Brokers = &resource {
+            // A broker of an earlier release would ignore another negative value, and delete records after the default time.
+            if let Some(value) = after.get_mut("log.retention.ms")
+                && value.trim().parse::<i64>().is_ok_and(|ms| ms < -1)
+            {
+                "-1".clone_into(value);
+            }
             self.check_default_policy(&resource, before, &after)?;
         }
         if let Resource::Group(_) = &resource {

@@ -44,7 +44,7 @@ use ottla_protocol::wire::Str;
 use crate::config::{ConfigMap, Layers};
 use crate::features::Features;
 use crate::image::{MetadataDelta, MetadataImage, MetadataRecord};
-use crate::limits::{ERROR_TEXT_BYTES_MAX, SETTINGS_BYTES_MAX};
+use crate::limits::{ERROR_TEXT_BYTES_MAX, PERIOD_MS_MAX, SETTINGS_BYTES_MAX};
 
 pub use alter_client_quotas::quota_result;
 pub use alter_copies::CopyAction;
@@ -125,11 +125,11 @@ impl Settings {
             num_partitions: value("num.partitions").parse().unwrap_or(1),
             partitions_max: value("ottla.partitions.max").parse().unwrap_or(usize::MAX),
             settings_bytes_max: SETTINGS_BYTES_MAX,
-            default_replication_factor: value("default.replication.factor").parse().unwrap_or(1),
+            default_replication_factor: value("default.replication.factor").parse().unwrap_or(i16::MAX),
             delete_topic_enable: is_on("delete.topic.enable"),
             broker_session_ms: value("broker.session.timeout.ms").parse().unwrap_or(4000),
             leader_rebalance_ms: is_on("auto.leader.rebalance.enable")
-                .then_some(rebalance_seconds.max(1) * 1000),
+                .then_some(rebalance_seconds.saturating_mul(1000).clamp(1000, PERIOD_MS_MAX)),
             offsets_topic: InternalTopicSettings {
                 num_partitions: value("offsets.topic.num.partitions").parse().unwrap_or(50),
                 replication_factor: value("offsets.topic.replication.factor").parse().unwrap_or(3),

@@ -281,7 +281,7 @@ impl Replica {
 
     /// Sets `replica.lag.time.max.ms`: how long a follower may lack records that the leader has before it leaves the ISR.
     pub fn handle_lag_limit(&mut self, lag_ms_max: i64) {
-        self.lag_ms_max = lag_ms_max;
+        self.lag_ms_max = lag_ms_max.min(crate::limits::PERIOD_MS_MAX);
     }
 
     /// Starts or renews leadership. Progress is kept for followers that are still replicas. Metadata older than the known state changes

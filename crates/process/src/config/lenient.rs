@@ -1,5 +1,6 @@
 //! Keys that a release accepted with any value of their type, because it did not use them. Settings with which that release started must
 //! still start, so a value that such a key does not allow causes a warning, and the default applies. Changes at run time are refused.
+//! The same goes for keys that have no lower bound in Kafka, although no cluster works with 0 or less.
 
 use ottla_cluster::config::{Check, Key, broker_key};
 
@@ -8,11 +9,17 @@ use super::sources::{Setting, StaticSettings};
 
 /// Their names, or the beginnings of these. A key that protects something does not belong here.
 const KEYS: &[&str] = &[
+    "broker.heartbeat.interval.ms",
+    "broker.session.timeout.ms",
     "group.consumer.",
     "group.coordinator.rebalance.protocols",
     "group.share.",
     "group.streams.",
+    "producer.id.expiration.check.interval.ms",
     "replica.alter.log.dirs.io.max.bytes.per.second",
+    "replica.lag.time.max.ms",
+    "replica.socket.timeout.ms",
+    "sasl.server.max.receive.size",
     "share.coordinator.",
     "transaction.state.log.load.buffer.size",
     "transaction.state.log.min.isr",

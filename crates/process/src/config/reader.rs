@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         u64::try_from(self.number::<i64>(name)).ok()
     }
 
-    /// A number of milliseconds, which the registry does not allow to be negative.
+    /// A number of milliseconds; zero if it is negative.
     pub fn millis(&self, name: &str) -> Duration {
         Duration::from_millis(self.limit(name).unwrap_or(0))
     }

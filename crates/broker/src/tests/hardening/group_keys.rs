@@ -37,9 +37,10 @@ async fn started_on(files: &FaultyFiles, overrides: &[&str]) -> TestBroker {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_timeouts_have_bounds() {
-    let bounds: [(&[&str], i32, i32); 3] = [
+    let bounds: [(&[&str], i32, i32); 4] = [
         (&[], 6_000, 1_800_000),
         (&["group.min.session.timeout.ms=10"], 10, 1_800_000),
+        (&["group.min.session.timeout.ms=0"], 0, 1_800_000),
         (&["group.max.session.timeout.ms=7000"], 6_000, 7_000),
     ];
     for (overrides, least, most) in bounds {
@@ -235,7 +236,12 @@ impl TestBroker {
         result.configs[0].value.as_ref().unwrap().to_string()
     }
 
-    async fn describe_config(&self, resource_type: i8, resource: &str, key: &str) -> DescribeConfigsResult {
+    pub async fn describe_config(
+        &self,
+        resource_type: i8,
+        resource: &str,
+        key: &str,
+    ) -> DescribeConfigsResult {
         let resource = DescribeConfigsResource {
             resource_type,
             resource_name: resource.into(),

@@ -14,6 +14,7 @@ mod directories;
 pub mod directory_moves;
 mod disks;
 mod errors;
+mod extreme_values;
 pub mod faults;
 mod fetch_sessions;
 mod gates;

@@ -19,7 +19,7 @@ use ottla_storage::names::TopicPartition;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
-use crate::tests::hardening::support::{NONE, TestBroker, batch, code, until};
+use crate::tests::hardening::support::{NONE, TestBroker, batch, code, numbered, until};
 
 async fn started(overrides: &[&str]) -> TestBroker {
     let mut all = vec!["log.dirs=/data"];
@@ -169,5 +169,15 @@ async fn idle_connections_are_closed() {
     let mut idle = TcpStream::connect(broker.broker.addresses()[0]).await.unwrap();
     let read = tokio::time::timeout(crate::tests::hardening::support::DEADLINE, idle.read(&mut [0; 1])).await;
     assert_eq!(read.expect("closed in time").unwrap(), 0);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_expire_at_the_check_interval() {
+    let broker =
+        started(&["producer.id.expiration.ms=1", "producer.id.expiration.check.interval.ms=10"]).await;
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("t", numbered(0), -1).await, (NONE, 0));
+    until("its sequence is forgotten", async || broker.produce("t", numbered(20), -1).await.0 == NONE).await;
     broker.stop().await;
 }

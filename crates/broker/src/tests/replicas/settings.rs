@@ -84,3 +84,28 @@ async fn a_leader_that_says_nothing_is_given_up_after_the_time_that_is_set() {
         &["replica.fetch.backoff.ms=10", "replica.fetch.wait.max.ms=5", "replica.socket.timeout.ms=50"];
     until_tried(settings, false, 10).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_replicated_with_extreme_values() {
+    let lowest = &[
+        "replica.fetch.backoff.ms=0",
+        "replica.fetch.max.bytes=0",
+        "replica.fetch.response.max.bytes=0",
+        "replica.fetch.wait.max.ms=-1",
+    ];
+    let highest = &[
+        "replica.fetch.max.bytes=2147483647",
+        "replica.fetch.response.max.bytes=2147483647",
+        "replica.lag.time.max.ms=9223372036854775807",
+        "replica.socket.timeout.ms=2147483647",
+    ];
+    for settings in [lowest, highest] {
+        let cluster = Cluster::start_with(2, settings).await;
+        cluster.create("t", &[]).await;
+        let client = cluster.leader("t").client().await;
+        for i in 0..3 {
+            assert_eq!(produce(&client, "t", batch(&[i.to_string()]), -1).await, (ErrorCode::None, i));
+        }
+        cluster.stop().await;
+    }
+}

@@ -158,7 +158,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Int,
         Some("3000"),
         ReadOnly,
-        AtLeast(0),
+        Any,
         Honoured("How long the first rebalance of an empty group waits for further members."),
     ),
     Key::new(
@@ -184,7 +184,7 @@ pub(super) const BROKER_GROUPS: &[Key] = &[
         Int,
         Some("6000"),
         ReadOnly,
-        AtLeast(1),
+        Any,
         Honoured(
             "Minimum session timeout. Members that request a shorter one are refused (INVALID_SESSION_TIMEOUT).",
         ),

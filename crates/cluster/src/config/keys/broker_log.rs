@@ -57,7 +57,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         Int,
         Some("1"),
         ReadOnly,
-        AtLeast(1),
+        Any,
         Honoured(
             "Number of replicas of a new topic if the request does not specify it. For a topic that is created on first use, the value of the broker counts if it is set there; otherwise that of the coordinators.",
         ),
@@ -287,7 +287,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         Int,
         Some("168"),
         ReadOnly,
-        AtLeast(-1),
+        Any,
         Honoured("Default of retention.ms, in hours."),
     ),
     Key::new(
@@ -295,7 +295,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         Int,
         NONE,
         ReadOnly,
-        AtLeast(-1),
+        Any,
         Honoured("Default of retention.ms, in minutes. Takes precedence over log.retention.hours."),
     ),
     Key::new(
@@ -303,7 +303,7 @@ pub(super) const BROKER_LOG: &[Key] = &[
         Long,
         NONE,
         ClusterWide,
-        AtLeast(-1),
+        Any,
         Honoured(
             "Default of retention.ms. Takes precedence over log.retention.minutes and log.retention.hours.",
         ),
@@ -397,6 +397,14 @@ pub(super) const BROKER_LOG: &[Key] = &[
         ClusterWide,
         AtLeast(1),
         Honoured("Number of logs per data directory that are recovered in parallel when the broker starts."),
+    ),
+    Key::new(
+        "producer.id.expiration.check.interval.ms",
+        Int,
+        Some("600000"),
+        ReadOnly,
+        AtLeast(1),
+        Honoured("How often partitions forget the producers whose producer.id.expiration.ms is over."),
     ),
     Key::new(
         "producer.id.expiration.ms",
