@@ -35,8 +35,9 @@ fn every_key_of_kafka_is_there_once() {
     assert_eq!(names.len(), BROKER_COUNT);
 }
 
-/// Kafka's keys, an internal one, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens and nineteen of Ottla's own.
-const BROKER_COUNT: usize = 391;
+/// Kafka's keys, an internal one, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens
+/// and 26 of Ottla's own.
+const BROKER_COUNT: usize = 392;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {

@@ -106,7 +106,7 @@ impl ForwardedCall {
 pub struct RegistryFetch {
     /// (versions 0+)
     pub topic_id: Uuid,
-    /// (versions 0+)
+    /// -1 asks any broker for the highest ids that it has seen, as JSON. (versions 0+)
     pub offset: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,

@@ -15,7 +15,8 @@ static REGISTRY_FETCH: StructSchema = StructSchema {
     name: "RegistryFetch",
     fields: &[
         FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("Offset", Type::Int64, 0, i16::MAX),
+        FieldSchema::new("Offset", Type::Int64, 0, i16::MAX)
+            .about("-1 asks any broker for the highest ids that it has seen, as JSON."),
     ],
 };
 
