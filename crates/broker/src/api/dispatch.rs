@@ -193,7 +193,7 @@ impl Service for Dispatch {
     fn may_overlap(&self, connection: &ConnectionInfo, key: i16, is_same_api: bool) -> bool {
         let Some(key) = ApiKey::from_i16(key) else { return false };
         let may_client = table::find(key).is_some_and(|api| match api.overlaps {
-            Overlaps::NoApi => false,
+            Overlaps::Never => false,
             Overlaps::SameApi => is_same_api,
             Overlaps::AnyApi => true,
         });

@@ -28,7 +28,7 @@ use crate::limits::{OFFSET_FETCH_BYTES_INLINE_MAX, PARTITIONS_INLINE_MAX, REQUES
 use crate::security::authorization::Right;
 use Long::{Above, Always, IfLargeOrManyPartitions, Never};
 use Observed::{AsProducer, Nothing};
-use Overlaps::{AnyApi, NoApi, SameApi};
+use Overlaps::{AnyApi, SameApi};
 
 pub(crate) struct Api {
     key: ApiKey,
@@ -80,7 +80,7 @@ type Unsupported = fn(&Call, &mut Reader) -> Option<Result<Reply, String>>;
 /// The requests of other brokers always overlap: a follower ends the wait of its Fetch with the next one, and `peers` pipelines.
 #[derive(Clone, Copy)]
 pub(crate) enum Overlaps {
-    NoApi,
+    Never,
     /// The handler has to keep the order of their effects.
     SameApi,
     AnyApi,
@@ -102,7 +102,7 @@ const LARGE: Long = Above(REQUEST_BYTES_INLINE_MAX);
 
 const fn row(key: ApiKey, rights: &'static [Right], long: Long, serve: Serve) -> Api {
     let (quota, observed) = (QuotaKind::ControllerMutation, Observed::AsClient);
-    Api { key, rights, long, serve, quota, observed, overlaps: NoApi, unsupported: |_, _| None }
+    Api { key, rights, long, serve, quota, observed, overlaps: Overlaps::Never, unsupported: |_, _| None }
 }
 
 /// The most frequent ones come first.
@@ -149,7 +149,8 @@ const TABLE: &[Api] = &[
         LARGE, |raw| raw.later(topics::create_topics::handle)),
     row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)],
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
-    row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)),
+    // A log start only rises, so their order does not matter. One for "all records" must not wait, and then delete later ones too.
+    row(ApiKey::DeleteRecords, &[(Topic, Delete)], LARGE, |raw| raw.later(records::delete_records::handle)).overlaps(SameApi),
     row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)],
         LARGE, records::init_producer_id::serve).observed(AsProducer),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)],
@@ -216,8 +217,8 @@ const TABLE: &[Api] = &[
     row(ApiKey::ExplainClients, &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
         Always, |raw| raw.now(groups::explain_clients::handle)),
     row(ApiKey::ExplainBroker, &[(Cluster, Describe), (Topic, Describe)], Always, cluster::explain_broker::serve),
-    // Even a check needs Alter, since it reads the whole bucket at its owner's cost.
-    row(ApiKey::ManageTiers, &[(Cluster, Alter)], Always, |raw| raw.later(cluster::manage_tiers::handle)),
+    // Even a check needs Alter, since it reads the whole bucket at its owner's cost. Its requests poll independent operations.
+    row(ApiKey::ManageTiers, &[(Cluster, Alter)], Always, |raw| raw.later(cluster::manage_tiers::handle)).overlaps(SameApi),
     // What takes long in it takes turns in the registry.
     row(ApiKey::CallRegistry, &[(Topic, Describe), (Topic, Write), (Topic, Delete), (Topic, AlterConfigs),
         (Cluster, Describe), (Cluster, Alter), (Cluster, AlterConfigs), (Cluster, ClusterAction)], Never, cluster::call_registry::serve),

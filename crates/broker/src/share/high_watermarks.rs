@@ -17,8 +17,8 @@ use crate::peers::{Item, Peers, Queues};
 /// The timestamp that asks ListOffsets for the high watermark.
 const LATEST: i64 = -1;
 
-/// Offsets by topic and partition.
-type Offsets = BTreeMap<(Str, i32), i64>;
+/// Offsets by topic and partition; `None` where this broker may not describe the topic.
+type Offsets = BTreeMap<(Str, i32), Option<i64>>;
 
 pub(crate) struct HighWatermarks {
     partitions: Arc<Partitions>,
@@ -31,7 +31,16 @@ impl HighWatermarks {
     }
 
     /// Those of these distinct partitions whose leaders answer.
-    pub(crate) async fn of(&self, wanted: Vec<(Str, i32)>) -> Offsets {
+    pub(crate) async fn of(&self, wanted: Vec<(Str, i32)>) -> BTreeMap<(Str, i32), i64> {
+        self.answers(wanted)
+            .await
+            .into_iter()
+            .filter_map(|(partition, end)| Some((partition, end?)))
+            .collect()
+    }
+
+    /// As [`Self::of`], and with the partitions for which this broker is not authorized.
+    pub(crate) async fn answers(&self, wanted: Vec<(Str, i32)>) -> Offsets {
         let (image, mut found) = (self.partitions.image(), Offsets::new());
         let mut by_leader = BTreeMap::<BrokerId, BTreeMap<Str, Vec<ListOffsetsPartition>>>::new();
         for (name, index) in wanted {
@@ -45,7 +54,7 @@ impl HighWatermarks {
                 let bounds = partition.and_then(|it| {
                     LogReader { partition: &it, source, is_read_committed: false }.bounds().ok()
                 });
-                found.extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), it.end.0)));
+                found.extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), Some(it.end.0))));
             } else if leader.0 >= 0 {
                 let asked =
                     ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
@@ -93,8 +102,13 @@ impl Item for ListOffsetsRequest {
 
     fn outcomes(response: ListOffsetsResponse) -> Result<Vec<Offsets>, ErrorCode> {
         let offsets = response.topics.iter().flat_map(|topic| {
-            let found = topic.partitions.iter().filter(|it| it.error_code == 0);
-            found.map(|it| ((topic.name.clone(), it.partition_index), it.offset))
+            let found = topic
+                .partitions
+                .iter()
+                .filter(|it| [0, ErrorCode::TopicAuthorizationFailed.code()].contains(&it.error_code));
+            found.map(|it| {
+                ((topic.name.clone(), it.partition_index), (it.error_code == 0).then_some(it.offset))
+            })
         });
         Ok(vec![offsets.collect()])
     }

@@ -131,7 +131,10 @@ impl Admin {
             match retries.attempt(self.ask_tier_leader(place, &request)).await {
                 Ok(said) if said.pending => retries = self.retries::<ManageTiersRequest>(),
                 Ok(said) => break said,
-                Err(error) => retries.pause(error).await?,
+                Err(error) => {
+                    retries.pause(error).await?;
+                    self.describe_topic(&place.topic).await?;
+                }
             }
         };
         let count = |count: i64| count.try_into().unwrap_or(0);
@@ -152,7 +155,8 @@ impl Admin {
         place: &TopicPartition,
         request: &ManageTiersRequest,
     ) -> Result<ManageTiersResponse, Error> {
-        let topic = self.describe_topic(&place.topic).await?;
+        // From the cache: a request for metadata would wait behind the polls of other partitions.
+        let topic = self.client.topic(&place.topic).await?;
         let leader = topic.partitions.iter().find(|it| it.index == place.partition).and_then(|it| it.leader);
         let leader = leader.ok_or_else(|| refused(ErrorCode::LeaderNotAvailable, None))?;
         let (said, _) = self.client.call_broker(leader, request, MANAGE_TIERS_VERSIONS).await?;

@@ -37,18 +37,17 @@ async fn check_claims(state: &State, request: &AlterCopiesRequest) -> Result<(),
             topics.insert(Str::from(&*topic.name), topic);
         }
     }
-    let mut leaders = BTreeMap::new();
+    let mut partitions = Vec::new();
     for (name, topic) in topics {
-        leaders.extend(topic.partitions().map(|(index, it)| ((name.clone(), index), it.leader)));
+        partitions.extend(topic.partitions().map(|(index, _)| (name.clone(), index)));
     }
-    let ends = state.high_watermarks.of(leaders.keys().cloned().collect()).await;
-    if let Some(((name, _), _)) = ends.iter().find(|(_, end)| **end > 0) {
+    let ends = state.high_watermarks.answers(partitions.clone()).await;
+    if let Some(((name, _), _)) = ends.iter().find(|(_, end)| **end > Some(0)) {
         return Err((ErrorCode::PolicyViolation, own_records_text(name)));
     }
-    for (partition @ (name, index), leader) in &leaders {
-        // Brokers need not have the right to describe topics. Then the check is left to the leader.
-        let may_be_denied = state.config.authorizer.is_some() && leader.0 >= 0;
-        if !ends.contains_key(partition) && !may_be_denied {
+    for partition @ (name, index) in &partitions {
+        // A leader that denies this broker Describe on the topic has answered. The check is then left to it.
+        if !ends.contains_key(partition) {
             let text = format!(
                 "The topic {name} is protected, and no leader confirms that its partition {index} is empty."
             );
