@@ -25,6 +25,8 @@ pub(crate) struct Catalog {
     /// As in the summary.
     pub missing: Vec<Missing>,
     pub has_damage: bool,
+    /// Partitions, by topic and index, that only seem empty since they are offline.
+    pub offline: Vec<(String, i32)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -42,6 +42,9 @@ pub(super) struct StoredLog {
     pub cut: Cut,
     /// Without a hole from the cut's start to the end of its tail.
     pub chunks: Vec<Chunk>,
+    /// All its records are missing, and their offsets are unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_offline: bool,
 }
 
 /// Why a manifest cannot be used.

@@ -108,7 +108,12 @@ impl<'a, S: Source> BackupSink<'a, S> {
         Ok(())
     }
 
-    fn stored(&self, topic: &Topic, cuts: &ByPartition<Cut>) -> Result<StoredTopic, Error> {
+    fn stored(
+        &self,
+        topic: &Topic,
+        cuts: &ByPartition<Cut>,
+        offline: &[(String, i32)],
+    ) -> Result<StoredTopic, Error> {
         let logs = topic.each_partition().map(|partition| {
             let Log { start, mut chunks, .. } = self.with_log(partition, mem::take);
             let cut = cuts.get(&topic.name).and_then(|cuts| cuts.get(usize::try_from(partition.index).ok()?));
@@ -118,7 +123,9 @@ impl<'a, S: Source> BackupSink<'a, S> {
                 cut.end = cut.end.max(cut.start);
                 cut.tail.retain(|_, marker| *marker >= cut.end);
                 chunks.retain(|chunk| chunk.next > cut.start && chunk.from < cut.tail_end());
-                StoredLog { cut, chunks }
+                let was_offline =
+                    offline.iter().any(|(name, index)| *name == topic.name && *index == partition.index);
+                StoredLog { cut, chunks, was_offline }
             });
             log.filter(StoredLog::is_whole).ok_or_else(|| {
                 Error::Differs(format!(
@@ -255,7 +262,11 @@ impl<S: Source> Sink for BackupSink<'_, S> {
         let manifest = Manifest {
             number: self.number(),
             time_ms: self.time_ms,
-            topics: catalog.topics.iter().map(|topic| self.stored(topic, cuts)).collect::<Result<_, _>>()?,
+            topics: catalog
+                .topics
+                .iter()
+                .map(|topic| self.stored(topic, cuts, &catalog.offline))
+                .collect::<Result<_, _>>()?,
             positions: self
                 .positions
                 .take()

@@ -238,6 +238,7 @@ fn catalog_without_topics(manifest: &Manifest, selection: &Selection, is_whole: 
             .filter_map(StoredQuota::read)
             .collect(),
         notes: manifest.notes.clone(),
+        has_damage: manifest.topics.iter().flat_map(|stored| &stored.logs).any(|log| log.was_offline),
         ..Catalog::default()
     };
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();

@@ -637,3 +637,23 @@ async fn skipped_offsets_abort_what_is_open_and_are_tried_again() {
     cluster.unreadable.clear();
     assert_eq!(shelf.back_up(&cluster).await.0, 3);
 }
+
+#[tokio::test]
+async fn an_offline_partition_is_damage_of_its_topic() {
+    let (shelf, mut cluster) = (Shelf::new(), Cluster::with(&["t", "u"]));
+    let batches = std::mem::take(&mut cluster.log("t", 0).batches);
+    cluster.catalog.offline.push(("t".into(), 0));
+    shelf.run(&cluster, false).await.unwrap();
+    let error = verify(&shelf.place, None, &Heard::default()).await.unwrap_err();
+    assert!(error.to_string().contains("t-0 is missing"), "{error}");
+    assert!(matches!(shelf.open(Restore::default(), None).await, Err(Error::Damaged(_))));
+    let other = shelf.open(Restore::default(), Some("u")).await.unwrap();
+    assert!(!other.catalog().await.unwrap().has_damage);
+    let selection = Selection { skips_damage: true, ..Selection::default() };
+    let source =
+        BackupSource::open(&shelf.place, &Restore::default(), &selection, &Heard::default()).await.unwrap();
+    assert!(source.catalog().await.unwrap().has_damage);
+    cluster.catalog.offline.clear();
+    cluster.log("t", 0).batches = batches;
+    shelf.back_up(&cluster).await;
+}

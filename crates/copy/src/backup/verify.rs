@@ -122,7 +122,10 @@ pub(super) async fn read_all(
     };
     let size = |chunk: Chunk| (chunk.bytes, chunk.next.abs_diff(chunk.from));
     let mut verifying = Verifying::begin(observer, chunks().map(|(_, chunk)| size(chunk)));
-    let mut damage = Vec::new();
+    let offline = topics.iter().flat_map(StoredTopic::each_log).filter(|(_, log)| log.was_offline);
+    let mut damage: Vec<_> = offline
+        .map(|(partition, _)| format!("partition {partition} is missing: it was offline during the backup"))
+        .collect();
     let loads = stream::iter(chunks())
         .map(|(partition, chunk)| async move { (partition, chunk, chunk.load(place, partition).await) });
     let mut loads = loads.buffered(PARALLEL_MAX);

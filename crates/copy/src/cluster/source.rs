@@ -70,6 +70,7 @@ impl Source for ClusterSource<'_> {
         }
         for place in self.brokers.unopened.borrow().iter() {
             catalog.has_damage = true;
+            catalog.offline.push((place.topic.to_string(), place.partition));
             catalog.notes.push(Note::new(
                 format!("partition {}-{}", place.topic, place.partition),
                 "all its offsets are missing in this backup, since it was offline",
