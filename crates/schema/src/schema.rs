@@ -124,11 +124,13 @@ impl Schema {
         }
     }
 
-    /// All that [`Self::check_new`] has against the names and defaults of an Avro schema.
+    /// All that [`Self::check_new`] has against the names and defaults of an Avro schema, or the patterns of a JSON Schema that cannot
+    /// be evaluated. Whatever else it has against a JSON Schema is the error.
     pub fn flaws(&self) -> Result<Vec<Flaw>, Error> {
         match &self.0 {
             Format::Avro(schema) => schema.flaws(),
-            Format::Json(_) | Format::Protobuf(_) => Ok(Vec::new()),
+            Format::Json(schema) => schema.flaws(),
+            Format::Protobuf(_) => Ok(Vec::new()),
         }
     }
 

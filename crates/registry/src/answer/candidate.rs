@@ -22,6 +22,8 @@ pub(super) struct Candidate {
     pub(super) schema: Schema,
     /// Normalizing has given a Protobuf message other indexes than it has in the request.
     pub(super) has_moved_messages: bool,
+    /// It is like a version whatever rules that has: the last resort for a request without any.
+    pub(super) ignores_rules: bool,
 }
 
 impl Answering<'_> {
@@ -74,7 +76,12 @@ impl Answering<'_> {
         } else {
             source.text = schema.canonical_text();
         }
-        Ok(Candidate { source, has_moved_messages: schema.message_layout() != layout, schema })
+        Ok(Candidate {
+            source,
+            has_moved_messages: schema.message_layout() != layout,
+            schema,
+            ignores_rules: false,
+        })
     }
 
     pub(super) fn require_imports(&self, imports: &Imports<'_>) -> Result<(), Refusal> {
@@ -99,7 +106,8 @@ impl Answering<'_> {
             }
             // Such names and defaults are what the setting is there to let pass.
             SchemaType::Avro => Ok(()),
-            SchemaType::Json | SchemaType::Protobuf => new.schema.check_new().map_err(invalid),
+            SchemaType::Json => self.require_inherited(subject, new.schema.flaws().map_err(invalid)?),
+            SchemaType::Protobuf => new.schema.check_new().map_err(invalid),
         }
     }
 

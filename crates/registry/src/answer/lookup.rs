@@ -58,19 +58,26 @@ impl<'a> Answering<'a> {
         sources.dedup();
         // Some serializers count the indexes before normalizing, and others after it.
         let lenient = (!candidate.has_moved_messages).then_some(Likeness::Normalized);
-        for likeness in std::iter::once(Likeness::Equivalent).chain(lenient) {
-            for source in &sources {
-                candidate.source.clone_from(source);
-                if let Some(version) = self.first_like(&candidate, &versions, likeness)? {
-                    return Ok(Some(version));
+        for ignores_rules in std::iter::once(false).chain(submission.rule_set.is_none().then_some(true)) {
+            candidate.ignores_rules = ignores_rules;
+            for likeness in std::iter::once(Likeness::Equivalent).chain(lenient) {
+                for source in &sources {
+                    candidate.source.clone_from(source);
+                    if let Some(version) = self.first_like(&candidate, &versions, likeness)? {
+                        return Ok(Some(version));
+                    }
                 }
             }
         }
-        if candidate.source.kind == SchemaType::Avro {
-            let grave = candidate.schema.flaws().into_iter().flatten().filter(|flaw| flaw.is_grave);
-            self.require_inherited(subject, grave.collect())?;
-        } else {
-            candidate.schema.check_new().map_err(candidate::invalid)?;
+        match candidate.source.kind {
+            SchemaType::Avro => {
+                let grave = candidate.schema.flaws().into_iter().flatten().filter(|flaw| flaw.is_grave);
+                self.require_inherited(subject, grave.collect())?;
+            }
+            SchemaType::Json => {
+                self.require_inherited(subject, candidate.schema.flaws().map_err(candidate::invalid)?)?;
+            }
+            SchemaType::Protobuf => candidate.schema.check_new().map_err(candidate::invalid)?,
         }
         Ok(None)
     }
@@ -88,7 +95,7 @@ impl<'a> Answering<'a> {
             old.kind == new.kind
                 && (new.references.is_empty() || has_references(old, &new.references, likeness))
                 && has_metadata(version, new)
-                && old.rule_set == new.rule_set
+                && (candidate.ignores_rules || old.rule_set == new.rule_set)
         });
         if let Some(version) = alike.clone().find(|version| version.source().text == new.text) {
             return Ok(Some(version));

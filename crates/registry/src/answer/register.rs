@@ -44,6 +44,7 @@ impl<'a> Answering<'a> {
             return answer(known, Vec::new());
         }
 
+        let as_sent = (!config.adds_to_schemas()).then(|| candidate.source.clone());
         let highest = self.registry.versions(subject).next_back().map_or(0, |version| version.place.version);
         let next = highest.checked_add(1);
         if !mode.imports() {
@@ -62,6 +63,22 @@ impl<'a> Answering<'a> {
             && let Some(known) = self.known(&candidate, &live, id, ANY)?
         {
             return answer(known, Vec::new());
+        }
+        // The rules of a config are meant to make a new version.
+        if submission.version == ANY
+            && submission.rule_set.is_none()
+            && !submission.is_empty()
+            && !mode.imports()
+            && config.rule_sets() == [None, None]
+        {
+            candidate.ignores_rules = true;
+            // The source with what it has inherited comes last, and so stays.
+            for source in as_sent.into_iter().chain([candidate.source.clone()]) {
+                candidate.source = source;
+                if let Some(known) = self.known(&candidate, &live, id, ANY)? {
+                    return answer(known, Vec::new());
+                }
+            }
         }
 
         self.require_writable(subject)?;

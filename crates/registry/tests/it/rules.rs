@@ -133,3 +133,21 @@ fn an_outcome_tells_whether_it_writes_rules() {
         );
     }
 }
+
+#[test]
+fn a_request_without_rules_finds_an_older_version_with_other_rules() {
+    let (mut host, bare) = (Host::default(), json!({"schema": "\"int\""}));
+    assert_eq!(host.register("a", masked_int()), 1);
+    assert_eq!(host.register("a", json!({"schema": "\"long\"", "ruleSet": rules(&["other"])})), 2);
+    assert_eq!(host.ask("POST /subjects/a", bare.clone())["id"], 1);
+    assert_eq!(host.register("a", bare), 1);
+}
+
+#[test]
+fn a_request_without_rules_prefers_a_version_without_them() {
+    let (mut host, bare) = (Host::default(), json!({"schema": "\"int\""}));
+    assert_eq!(host.register("a", bare.clone()), 1);
+    assert_eq!(host.register("a", masked_int()), 2);
+    assert_eq!(host.ask("POST /subjects/a", bare.clone())["id"], 1);
+    assert_eq!(host.register("a", bare), 1);
+}

@@ -194,3 +194,16 @@ fn a_survey_names_what_is_not_served_unless_it_was_deleted() {
         [Unserved::Associations, Unserved::EncryptionKeys, Unserved::Records("NEW".to_owned())].into()
     );
 }
+
+#[test]
+fn a_stored_pattern_that_cannot_be_evaluated_may_be_kept() {
+    let body = |pattern, title| json!({"schemaType": "JSON", "schema": json!({"pattern": pattern, "title": title}).to_string()});
+    let (mut host, pattern) = (Host::default(), r"\p{javaLowerCase}");
+    host.ask("PUT /mode/a", json!({"mode": "IMPORT"}));
+    assert_eq!(host.register("a", crate::host::with(body(pattern, "old"), json!({"id": 1}))), 1);
+    host.ask("PUT /mode/a", json!({"mode": "READWRITE"}));
+    assert_eq!(host.ask("POST /subjects/a", body(pattern, "new")), 40403);
+    assert_eq!(host.register("a", body(pattern, "new")), 2);
+    assert_eq!(host.register("a", body(r"\p{Nothing}", "new")), 42201);
+    assert_eq!(host.register("b", body(pattern, "new")), 42201);
+}

@@ -83,11 +83,9 @@ impl Decimal {
 
 /// Avro's own JSON has a decimal's bytes in a string. Read like that, `"100"`, `"12,50"`, `"£5"` or `"n/a"` would be some other number.
 pub(super) fn looks_like_text(bytes: &[u8]) -> bool {
-    let is_printable = |byte: &u8| matches!(byte, b' '..=b'~');
-    // In Latin-1, these are the no-break space and the signs of currencies.
-    let is_of_amount = |byte: &u8| is_printable(byte) || matches!(byte, 0xa0 | 0xa2..=0xa5);
+    let is_printable = |byte: &u8| matches!(byte, b' '..=b'~' | 0xa0..=0xff);
     bytes.iter().all(is_printable)
-        || (bytes.iter().any(u8::is_ascii_digit) && bytes.trim_ascii().iter().all(is_of_amount))
+        || (bytes.iter().any(u8::is_ascii_digit) && bytes.trim_ascii().iter().all(is_printable))
 }
 
 fn sign_byte(first: u8) -> u8 {

@@ -143,6 +143,10 @@ impl Writer<'_> {
                     shown(value)
                 ))),
             },
+            (Json::String(text), Some(_)) if Digits::parse(text).is_some() => Err(Fault::invalid(format!(
+                "it needs a value, since Avro reads its default {} as bytes, which are another number",
+                shown(value)
+            ))),
             (Json::String(text), _) => characters(text),
             (Json::Object(members), Some(_)) => match &members[..] {
                 [(key, Json::String(text))] if key == RAW => characters(text),
@@ -192,7 +196,13 @@ impl Writer<'_> {
             _ => None,
         };
         let shapes = Shapes::of_value(value);
-        let has_shape = |index: &usize| shapes.overlap(Shapes::of_type(&nodes[branches[*index]]));
+        let is_text = !place.is_default
+            && value.as_str().is_some()
+            && branches.iter().any(|id| matches!(nodes[*id].kind, Kind::String));
+        let has_shape = |index: &usize| {
+            let node = &nodes[branches[*index]];
+            shapes.overlap(Shapes::of_type(node)) && !(is_text && node.decimal.is_some())
+        };
         let is_word = value.as_str().and_then(java_json::non_finite_value).is_some();
         let takes_word =
             |index: &usize| is_word && matches!(nodes[branches[*index]].kind, Kind::Float | Kind::Double);

@@ -21,7 +21,7 @@ use serde_json::value::RawValue;
 use self::model::Model;
 use crate::json::Json;
 use crate::limits::Steps;
-use crate::{Error, Import, Incompatibility, Policy};
+use crate::{Error, Flaw, Import, Incompatibility, Policy};
 
 #[derive(Debug)]
 pub(crate) struct Schema {
@@ -48,9 +48,19 @@ impl Schema {
     }
 
     pub(crate) fn check_new(&self) -> Result<(), Error> {
+        self.flaws()?.into_iter().next().map_or(Ok(()), |flaw| Err(Error::Invalid(flaw.reason)))
+    }
+
+    pub(crate) fn flaws(&self) -> Result<Vec<Flaw>, Error> {
         let model = self.model()?;
         model.flaw.clone().map_or(Ok(()), Err)?;
-        model.patterns.iter().try_for_each(pattern::Pattern::check_compiles)
+        let errors = model.patterns.iter().filter_map(|pattern| pattern.check_compiles().err());
+        errors
+            .map(|error| match error {
+                Error::Invalid(reason) => Ok(Flaw { reason, is_grave: false }),
+                limit => Err(limit),
+            })
+            .collect()
     }
 
     pub(crate) fn canonical_text(&self) -> String {

@@ -34,6 +34,11 @@ fn avro_keeps_a_number_or_refuses_it() {
         (&money, "'12,50'", "'12,50' is no decimal: write a number, such as 12.5"),
         (&money, "'£5'", "'£5' is no decimal: write a number, such as 12.5"),
         (&money, "''", "'' is no decimal: write a number, such as 12.5"),
+        (&money, "'20°'", "'20°' is no decimal: write a number, such as 12.5"),
+        (&money, "'ungültig'", "'ungültig' is no decimal: write a number, such as 12.5"),
+        (&money, r"{'raw':'ung\u00FCltig'}", r"{'raw':'ung\u00FCltig'}"),
+        (&format!("[{money},'string']"), "'Müller'", "{'string':'Müller'}"),
+        (&format!("[{money},'string']"), r"'a\nb'", r"{'string':'a\nb'}"),
         (&money, "{'raw':'d'}", "1.00"),
         (&format!("['null',{}]", decimal(2, 0)), "{'bytes':{'raw':'100'}}", "{'bytes':{'raw':'100'}}"),
         (&format!("[{money},'string']"), "'100'", "{'string':'100'}"),
@@ -235,4 +240,16 @@ proptest! {
         prop_assert_eq!(schema.encode(&schema.decode(&body)?, None)?, body);
         prop_assert!(schema.encode(&record(double.next_up()), None).is_err());
     }
+}
+
+#[test]
+fn a_decimal_default_that_reads_as_a_number_is_not_filled_in() {
+    let schema = |default: &str| {
+        let field = format!("{{'name':'price','type':{},'default':'{default}'}}", decimal(12, 2));
+        parse(SchemaType::Avro, &format!("{{'type':'record','name':'R','fields':[{field}]}}"))
+    };
+    let refusal = stored(&schema("0.00"), "{}");
+    assert!(refusal.contains("price") && refusal.contains("needs a value"), "{refusal}");
+    assert_eq!(stored(&schema("0.00"), "{'price':1}"), "{'price':1.00}");
+    assert_eq!(stored(&schema(r"\u0000"), "{}"), "{'price':0.00}");
 }
