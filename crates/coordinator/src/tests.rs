@@ -510,7 +510,7 @@ async fn what_a_newer_node_wrote_stops_the_start() {
     };
     let finalized = MetadataRecord::from(level).encode().unwrap();
     for (record, expected) in [
-        (finalized, "finalized ottla.version at level 10"),
+        (finalized, &*format!("finalized ottla.version at level {}", OTTLA_FEATURE_LEVEL + 1)),
         (bytes::Bytes::from_static(&[1, 99, 0, 0]), "a record of type 99"),
     ] {
         let files = FaultyFiles::new();
