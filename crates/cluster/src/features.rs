@@ -46,6 +46,9 @@ pub const TIERING_LEVEL: i16 = 9;
 pub const BUCKET_OWNER_LEVEL: i16 = 10;
 /// From this level on the GUIDs of schemas cover their rule sets. A broker that does not know it cannot resolve those, and drops rule sets.
 pub const RULE_SETS_LEVEL: i16 = 10;
+/// From this level on journals are recycled, segments are written behind them, and recovery begins in the middle of a segment. A broker
+/// that does not know these files can neither replay them nor keep them up to date.
+pub const WRITE_BEHIND_LEVEL: i16 = 10;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

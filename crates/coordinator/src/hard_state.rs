@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_protocol::ids::Uuid;
-use ottla_storage::files::{Files, Open};
-use ottla_storage::log::is_out_of_files;
+use ottla_storage::files::{Files, Open, is_out_of_files};
 use serde::{Deserialize, Serialize};
 
 use crate::raft::VoterId;

@@ -12,10 +12,9 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{Offset, ProducerId};
 
 use crate::checkpoint::read_whole;
-use crate::files::{Files, Open, remove_if_there};
-use crate::log::is_passing;
+use crate::files::{Files, Open, is_passing, remove_if_there};
+use crate::names::segment_path;
 use crate::producers::CompletedTransaction;
-use crate::segment::segment_path;
 
 pub(crate) const INDEX_EXTENSION: &str = "txnindex";
 pub(crate) const SEAL_EXTENSION: &str = "txnseal";

@@ -14,8 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use crate::files::{File, Files, Open};
-use crate::log::is_out_of_files;
+use crate::files::{File, Files, Open, is_out_of_files};
 
 pub(crate) use lent::{Borrower, LentFile};
 

@@ -23,9 +23,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 
 use crate::checkpoint::{self, CheckpointError};
-use crate::files::{Entry, Files, remove_if_there};
+use crate::files::{Entry, Files, is_no_space, remove_if_there};
 use crate::journal::{self, Journal};
-use crate::log::{Log, OpenFrom, is_no_space};
+use crate::log::{Log, OpenFrom};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 

@@ -14,7 +14,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::segment::read_into;
+use rustix::io::Errno;
 
 /// Size of the pieces in which a file is copied.
 const COPY_BYTES: u64 = 1 << 20;
@@ -130,4 +130,48 @@ pub(crate) fn copy_part(
         end += len;
     }
     Ok(())
+}
+
+/// Reads `len` bytes, which replace the contents of `buf`; `UnexpectedEof` if the file ends before.
+pub(crate) fn read_into(file: &dyn File, buf: &mut Vec<u8>, len: usize, position: u64) -> io::Result<()> {
+    if buf.len() < len {
+        // New memory is zeroed by the system. `resize` writes each zero, which is slow in a test build.
+        *buf = vec![0; len];
+    }
+    buf.truncate(len);
+    read_exact_at(file, buf, position)
+}
+
+/// Fills `buf`; `UnexpectedEof` if the file ends before.
+pub(crate) fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> io::Result<()> {
+    while !buf.is_empty() {
+        match file.read_at(buf, position) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(count) => {
+                buf = &mut buf[count..];
+                position += count as u64;
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Whether an error means that the device, or the user's quota, is full.
+#[must_use]
+pub fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether an error means that the process or the system has run out of file descriptors: nothing is wrong with the file.
+#[must_use]
+pub fn is_out_of_files(error: &io::Error) -> bool {
+    [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+}
+
+/// Whether the cause is temporary: a lack of disk space or of file descriptors.
+#[must_use]
+pub fn is_passing(error: &io::Error) -> bool {
+    is_no_space(error) || is_out_of_files(error)
 }

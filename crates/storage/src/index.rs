@@ -197,7 +197,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         match file.and_then(|file| file.set_len((kept_in_file * E::BYTES) as u64)) {
             Err(error) if in_file == 0 && error.kind() == io::ErrorKind::NotFound => Ok(()),
             // Old contents of the file are removed by the next flush.
-            Err(error) if in_file == 0 && crate::log::is_passing(&error) => Ok(()),
+            Err(error) if in_file == 0 && crate::files::is_passing(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
                 inner.is_stale = false;
@@ -241,7 +241,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         match file {
             Ok(Some(file)) => file.sync_data(),
             Ok(None) => Ok(()),
-            Err(error) if crate::log::is_passing(&error) => Ok(()),
+            Err(error) if crate::files::is_passing(&error) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -265,7 +265,7 @@ impl<E: IndexEntry> SparseIndex<E> {
             file.set_len((position + bytes.len()) as u64)
         });
         match written {
-            Err(error) if crate::log::is_passing(&error) => Ok(()),
+            Err(error) if crate::files::is_passing(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
                 inner.in_file = Some(in_file + inner.pending.len());
@@ -398,7 +398,7 @@ fn read_entry<E: IndexEntry>(slot: &DescriptorSlot, index: usize) -> io::Result<
 
 fn read_entries<E: IndexEntry>(slot: &DescriptorSlot, first: usize, count: usize) -> io::Result<Box<[E]>> {
     let mut bytes = vec![0; count * E::BYTES];
-    crate::segment::read_exact_at(&*slot.get()?, &mut bytes, (first * E::BYTES) as u64)?;
+    crate::files::read_exact_at(&*slot.get()?, &mut bytes, (first * E::BYTES) as u64)?;
     Ok(bytes.chunks_exact(E::BYTES).map(E::decode).collect())
 }
 

@@ -25,8 +25,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use ottla_protocol::ids::{Offset, Uuid};
 
-use crate::files::{File, Files, Open, remove_if_there};
-use crate::log::{SyncTicket, is_no_space, is_out_of_files, is_passing};
+use crate::files::{File, Files, Open, is_no_space, is_out_of_files, is_passing, remove_if_there};
+use crate::log::SyncTicket;
 use crate::planted::{Bug, planted};
 
 use format::{FrameBuilder, Place};

@@ -19,9 +19,9 @@ use crate::log::{
     CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, UNSYNCED_MARK,
     read_gaps_below, write_gaps_below,
 };
-use crate::recovery::base_offset_of;
+use crate::names::{base_offset_of, segment_path};
 use crate::recovery::batch_scanner::BatchScanner;
-use crate::segment::{RELATIVE_MAX, segment_path};
+use crate::segment::RELATIVE_MAX;
 
 /// A file with the offset from which on a repaired log lacks records.
 pub(crate) const MENDED_FILE: &str = "mended-from";

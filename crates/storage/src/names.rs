@@ -1,6 +1,9 @@
-//! Names of partitions' directories: `<topic>-<partition>`, and the suffixes of those that are deleted, set aside or moved.
+//! Names of segments' files, and of partitions' directories: `<topic>-<partition>`, with a suffix if it is deleted, set aside or moved.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
+
+use ottla_protocol::ids::Offset;
 
 /// Longest file name that common file systems allow, in bytes.
 pub const FILE_NAME_BYTES_MAX: usize = 255;
@@ -138,6 +141,22 @@ pub fn is_topic_name(name: &str) -> bool {
         && name != "."
         && name != ".."
         && name.bytes().all(legal)
+}
+
+/// The path of a segment's file: 20 digits of its base offset and the extension.
+pub(crate) fn segment_path(dir: &Path, base_offset: Offset, extension: &str) -> PathBuf {
+    let name = format!("{:020}.{extension}", base_offset.0);
+    // Each segment keeps three of these, and `join` would leave them up to twice the room.
+    let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 1 + name.len());
+    path.extend([dir, Path::new(&name)]);
+    path
+}
+
+/// The base offset in the name of a segment's file with this extension.
+pub(crate) fn base_offset_of(name: &str, extension: &str) -> Option<Offset> {
+    let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
+    let is_plain = digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit());
+    is_plain.then(|| digits.parse().ok().map(Offset)).flatten()
 }
 
 #[cfg(test)]

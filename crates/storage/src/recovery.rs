@@ -32,9 +32,10 @@ use crate::log::{
 };
 use crate::mending::{MENDED_FILE, cut_mended};
 use crate::meta::PartitionMetadata;
+use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::producers::EndMarker;
-use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError, segment_path};
+use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError};
 
 use batch_scanner::BatchScanner;
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
@@ -206,12 +207,6 @@ fn read_epochs(log: &Log, entries: &[Entry]) -> Result<LeaderEpochs, LogError> {
             Err(LogError::io(format!("cannot read {}", path.display()), source))
         }
     }
-}
-
-pub(crate) fn base_offset_of(name: &str, extension: &str) -> Option<Offset> {
-    let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
-    let is_plain = digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit());
-    is_plain.then(|| digits.parse().ok().map(Offset)).flatten()
 }
 
 /// The segments that began before everything before them was on disk.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 
 use ottla_protocol::ids::Offset;
@@ -13,11 +13,12 @@ use crate::aborts::AbortIndex;
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::{File, Open};
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
+use crate::names::segment_path;
 
 mod header_reader;
 
+pub(crate) use header_reader::HeaderReader;
 use header_reader::READ_BYTES;
-pub(crate) use header_reader::{HeaderReader, read_exact_at, read_into};
 
 /// This many batches at the end of the active segment are found without reading.
 const TAIL_BATCHES: usize = 32;
@@ -94,15 +95,6 @@ pub(crate) struct Segment {
 pub(crate) struct MaxTimestamp {
     pub(crate) timestamp: i64,
     pub(crate) offset: Offset,
-}
-
-/// The path of a segment's file: 20 digits of its base offset and the extension.
-pub(crate) fn segment_path(dir: &Path, base_offset: Offset, extension: &str) -> PathBuf {
-    let name = format!("{:020}.{extension}", base_offset.0);
-    // Each segment keeps three of these, and `join` would leave them up to twice the room.
-    let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 1 + name.len());
-    path.extend([dir, Path::new(&name)]);
-    path
 }
 
 impl Segment {

@@ -22,8 +22,8 @@ use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Uuid;
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
+use ottla_storage::files::{is_no_space, is_passing};
 use ottla_storage::journal::Journal;
-use ottla_storage::log::{is_no_space, is_passing};
 use ottla_storage::names::TopicPartition;
 use tokio::sync::Notify;
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use ottla_partition::Partition;
 use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
+use ottla_storage::files::is_out_of_files;
 use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
 use ottla_storage::journal::{Journal, JournalLimits};
-use ottla_storage::log::is_out_of_files;
 use tokio::sync::Notify;
 
 use crate::disks::lock;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use ottla_partition::Partition;
 use ottla_storage::directory::LogDirectory;
-use ottla_storage::log::{LogCopy, MoveError, is_passing};
+use ottla_storage::files::is_passing;
+use ottla_storage::log::{LogCopy, MoveError};
 use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::names::TopicPartition;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ottla_protocol::records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::files::File;
+use crate::files::{File, read_into};
 use crate::log::SourceSegment;
-use crate::segment::{SegmentError, read_into};
+use crate::segment::SegmentError;
 
 pub(super) struct SegmentBatches {
     file: Arc<dyn File>,

@@ -20,11 +20,11 @@ use std::io;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite::RewriteError};
 
-use crate::log::{
-    CleaningPlan, DamagedRange, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped, is_no_space,
-};
+use crate::files::is_no_space;
+use crate::log::{CleaningPlan, DamagedRange, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped};
+use crate::names::segment_path;
 use crate::recovery::newest_snapshot;
-use crate::segment::{RELATIVE_MAX, Segment, SegmentError, segment_path};
+use crate::segment::{RELATIVE_MAX, Segment, SegmentError};
 
 use batches::SegmentBatches;
 use filter::{BatchRetention, Filter};

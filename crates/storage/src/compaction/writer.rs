@@ -9,7 +9,8 @@ use ottla_protocol::records::BatchHeader;
 
 use crate::files::{File, Files};
 use crate::log::{CLEANED_SUFFIX, CleaningPlan, SWAPPED_EXTENSIONS};
-use crate::segment::{Segment, segment_path};
+use crate::names::segment_path;
+use crate::segment::Segment;
 
 pub(super) struct Writer {
     segment: Segment,

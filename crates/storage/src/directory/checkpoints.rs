@@ -12,8 +12,7 @@ use crate::checkpoint::{
     CLEANER_OFFSET_FILE, CheckpointError, HIGH_WATERMARK_FILE, LOG_START_OFFSET_FILE, OffsetCheckpoint,
     RECOVERY_POINT_FILE,
 };
-use crate::files::{Files, remove_if_there};
-use crate::log::is_passing;
+use crate::files::{Files, is_passing, remove_if_there};
 use crate::names::TopicPartition;
 
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::{Checkpoints, LogDirectory, lock};
-use crate::log::{is_no_space, is_passing};
+use crate::files::{is_no_space, is_passing};
 use crate::meta::{MetaError, PartitionMetadata};
 use crate::names::{DirKind, TopicPartition, dir_kind};
 

@@ -9,8 +9,8 @@ use super::format::{self, Redo};
 use super::segments::Segments;
 use crate::files::{Entry, Files, Open};
 use crate::meta::{MetaError, MetaProperties, PartitionMetadata};
+use crate::names::segment_path;
 use crate::planted::{Bug, planted};
-use crate::segment::segment_path;
 
 /// Whether a log directory with these entries has a journal: it is in use, or was not shut down cleanly.
 #[must_use]

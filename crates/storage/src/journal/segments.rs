@@ -9,7 +9,7 @@ use ottla_protocol::ids::Offset;
 
 use crate::files::{Files, Open};
 use crate::meta::PartitionMetadata;
-use crate::segment::segment_path;
+use crate::names::segment_path;
 
 /// By the name of a log's directory: base offsets, each with whether that directory is new.
 #[derive(Clone, Debug, Default)]

@@ -15,10 +15,11 @@ use crate::aborts::{
 };
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::Entry;
+use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::producers::Replay;
-use crate::recovery::{base_offset_of, newest_snapshot, snapshot_offsets};
-use crate::segment::{HeaderReader, SegmentError, segment_path};
+use crate::recovery::{newest_snapshot, snapshot_offsets};
+use crate::segment::{HeaderReader, SegmentError};
 
 /// Entries of closed segments that a log keeps in memory, 2 MiB, besides those of transactions that span segments.
 const LOADED_MAX: usize = 4 * SEGMENT_ABORTS_MAX;

@@ -12,12 +12,13 @@ use rustix::io::Errno;
 use super::journaled::watched;
 use super::rolled::{Rolled, UNSYNCED_MARK};
 use super::snapshots::Snapshot;
-use super::{Log, LogConfig, LogError, is_no_space};
+use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, SEGMENT_ABORTS_MAX, SealedIndex};
-use crate::files::{File, Open};
+use crate::files::{File, Open, is_no_space};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
+use crate::names::segment_path;
 use crate::producers::EndMarker;
-use crate::segment::{FILLER, RELATIVE_MAX, Segment, segment_path};
+use crate::segment::{FILLER, RELATIVE_MAX, Segment};
 
 /// Batches that one call writes at most. Each takes two pieces, the filler behind them one; the system accepts 1,024 pieces.
 const TOGETHER_MAX: usize = 511;

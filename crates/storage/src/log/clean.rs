@@ -15,13 +15,14 @@ use ottla_protocol::ids::{Offset, ProducerId};
 
 use super::shared_files::SharedFiles;
 use super::trim::newest_ms;
-use super::{Log, LogConfig, LogError, is_no_space};
+use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::checkpoint;
 use crate::descriptors::{DescriptorSlot, Descriptors};
-use crate::files::Files;
+use crate::files::{Files, is_no_space};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
-use crate::segment::{Segment, segment_path};
+use crate::names::segment_path;
+use crate::segment::Segment;
 
 /// Suffixes of a segment that is being written, and of one that is being swapped in.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";

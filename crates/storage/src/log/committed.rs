@@ -15,7 +15,8 @@ use super::{Log, LogError, LogSlice, read_error};
 use crate::aborts::AbortedTransaction;
 use crate::descriptors::Borrower;
 use crate::files::File;
-use crate::segment::{BatchLocation, HeaderReader, segment_path};
+use crate::names::segment_path;
+use crate::segment::{BatchLocation, HeaderReader};
 
 /// Aborted transactions that begin in one slice, which ends before any further one. Those that were open at its beginning are added.
 pub const READ_ABORTS_MAX: usize = 1000;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use thiserror::Error;
 
-use super::{is_no_space, is_out_of_files};
+use crate::files::{is_no_space, is_out_of_files};
 
 /// A log's settings. They mean the same as Kafka's topic settings of the same names; -1 means "none" where it does in Kafka.
 #[derive(Clone, Debug, PartialEq)]

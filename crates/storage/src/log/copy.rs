@@ -14,8 +14,9 @@ use crate::directory::COPY_MARK;
 use crate::files::{Files, Open, copy_part};
 use crate::mending::DAMAGED_EXTENSION;
 use crate::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
+use crate::names::segment_path;
 use crate::planted::{Bug, planted};
-use crate::segment::{Segment, segment_path};
+use crate::segment::Segment;
 
 /// What may be left to copy while the log is locked.
 const REST_BYTES_MAX: u64 = 16 << 20;

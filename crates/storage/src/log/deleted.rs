@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::{Log, SIDE_EXTENSIONS};
 use crate::files::{Entry, Files, remove_if_there};
-use crate::segment::{Segment, segment_path};
+use crate::names::segment_path;
+use crate::segment::Segment;
 
 /// Suffix of a segment's files once the segment is out of the log.
 pub(super) const DELETED_SUFFIX: &str = ".deleted";

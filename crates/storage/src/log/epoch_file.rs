@@ -5,8 +5,8 @@ use std::io;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
-use super::is_passing;
 use crate::epochs::{EpochStart, LeaderEpochs};
+use crate::files::is_passing;
 
 #[derive(Debug, Default)]
 pub(crate) struct EpochFile {

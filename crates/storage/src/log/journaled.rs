@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::{Log, LogError, is_out_of_files};
-use crate::files::File;
+use super::{Log, LogError};
+use crate::files::{File, is_out_of_files};
 use crate::journal::{Journal, Tail};
 use crate::planted::{Bug, planted};
 

@@ -35,16 +35,16 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::BatchHeader;
-use rustix::io::Errno;
 
 use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::Files;
 use crate::meta::PartitionMetadata;
+use crate::names::segment_path;
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
 use crate::recovery::Found;
-use crate::segment::{Segment, SegmentError, segment_path};
+use crate::segment::{Segment, SegmentError};
 
 use deleted::DeletedFiles;
 use durability::Durability;
@@ -358,22 +358,4 @@ pub(crate) fn read_error(path: &Path, from: Offset, error: SegmentError) -> LogE
             why: why.to_string(),
         })),
     }
-}
-
-/// Whether an error means that the device, or the user's quota, is full.
-#[must_use]
-pub fn is_no_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
-/// Whether an error means that the process or the system has run out of file descriptors: nothing is wrong with the file.
-#[must_use]
-pub fn is_out_of_files(error: &io::Error) -> bool {
-    [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
-}
-
-/// Whether the cause is temporary: a lack of disk space or of file descriptors.
-#[must_use]
-pub fn is_passing(error: &io::Error) -> bool {
-    is_no_space(error) || is_out_of_files(error)
 }

@@ -14,9 +14,9 @@ use ottla_protocol::ids::Offset;
 
 use super::deleted::DeletedFiles;
 use super::journaled::Journaled;
-use super::{Log, LogCopy, LogError, is_passing};
+use super::{Log, LogCopy, LogError};
 use crate::directory::{COPY_MARK, CheckpointOffsets, LogDirectory, moved_mark};
-use crate::files::Open;
+use crate::files::{Open, is_passing};
 use crate::names::TopicPartition;
 
 /// Why a log was not moved. Unless it is `Undecided`, the copy is not needed; see [`LogCopy::dir`] for its name.

@@ -12,11 +12,10 @@ use ottla_protocol::wire::Records;
 
 use super::{Log, LogConfig, LogError, read_error};
 use crate::descriptors::{Borrower, LentFile};
-use crate::files::File;
+use crate::files::{File, read_exact_at};
+use crate::names::segment_path;
 use crate::producers::EndMarker;
-use crate::segment::{
-    BatchLocation, HeaderReader, Segment, SegmentError, read_exact_at, segment_path, timestamp_of,
-};
+use crate::segment::{BatchLocation, HeaderReader, Segment, SegmentError, timestamp_of};
 
 /// Bytes of a slice that is copied into memory because other readers hold too many files. One batch may be larger.
 const COPY_BYTES_MAX: usize = 64 * 1024;

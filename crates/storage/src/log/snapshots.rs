@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::Offset;
 
-use super::is_passing;
 use crate::checkpoint;
-use crate::files::{Files, Open};
+use crate::files::{Files, Open, is_passing};
 use crate::producers::{ACTIVE_MS, ProducerStates, snapshot_file_name};
 
 #[derive(Debug, Default)]

@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Log, LogError, is_passing};
+use super::{Log, LogError};
 use crate::checkpoint::{rename_staged, write_staged};
 use crate::epochs::LEADER_EPOCH_FILE;
-use crate::files::Files;
+use crate::files::{Files, is_passing};
 use crate::meta::PARTITION_METADATA_FILE;
 use crate::producers::snapshot_file_name;
 

@@ -3,7 +3,8 @@
 
 use ottla_protocol::ids::Offset;
 
-use super::{Log, LogError, is_passing};
+use super::{Log, LogError};
+use crate::files::is_passing;
 use crate::planted::{Bug, planted};
 use crate::producers::ProducerStates;
 

@@ -8,11 +8,12 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 
 use super::trim::file_ms;
-use super::{Log, LogError, RemovedSegment, ScanRange, Unstable, is_passing};
+use super::{Log, LogError, RemovedSegment, ScanRange, Unstable};
 use crate::checkpoint::write_atomically;
-use crate::files::remove_if_there;
+use crate::files::{is_passing, remove_if_there};
+use crate::names::segment_path;
 use crate::producers::{EndMarker, ProducerStates, snapshot_file_name};
-use crate::segment::{Segment, segment_path};
+use crate::segment::Segment;
 
 /// A segment with records, or its last part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

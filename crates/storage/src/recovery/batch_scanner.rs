@@ -5,8 +5,8 @@ use std::io;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, verify_crc};
 
-use crate::files::File;
-use crate::segment::{FILLER, RELATIVE_MAX, read_into};
+use crate::files::{File, read_into};
+use crate::segment::{FILLER, RELATIVE_MAX};
 
 /// Size of one read; a larger batch is read whole.
 const SCAN_BYTES: usize = 1 << 20;

@@ -7,8 +7,8 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::BatchHeader;
 
 use super::{each_header, list, sync_dir};
-use crate::files::{Entry, Files};
-use crate::log::{Log, LogError, is_no_space};
+use crate::files::{Entry, Files, is_no_space};
+use crate::log::{Log, LogError};
 use crate::planted::{Bug, planted};
 use crate::producers::{
     CompletedTransaction, ProducerStates, Replay, SnapshotError, snapshot_file_name, snapshot_offset,

@@ -5,11 +5,12 @@ use std::io;
 
 use ottla_protocol::ids::Offset;
 
-use super::{OnDamage, base_offset_of, list, remove, sync_dir};
+use super::{OnDamage, list, remove, sync_dir};
 use crate::aborts::remove_index;
 use crate::files::{Entry, Open};
 use crate::log::{Log, LogError, RecoveryReport, SIDE_EXTENSIONS, SWAPPED_EXTENSIONS, read_error};
-use crate::segment::{HeaderReader, SegmentError, segment_path};
+use crate::names::{base_offset_of, segment_path};
+use crate::segment::{HeaderReader, SegmentError};
 
 /// Finishes the swaps that were committed. Returns the directory's entries after that.
 pub(super) fn finish(

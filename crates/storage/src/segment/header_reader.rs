@@ -5,7 +5,7 @@ use std::io;
 use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use super::SegmentError;
-use crate::files::File;
+use crate::files::{File, read_into};
 use crate::producers::EndMarker;
 
 /// Size of one read when batches are small.
@@ -95,30 +95,4 @@ impl<'a> HeaderReader<'a> {
         };
         Ok(&self.buf[at..at + HEADER_BYTES])
     }
-}
-
-/// Reads `len` bytes, which replace the contents of `buf`; `UnexpectedEof` if the file ends before.
-pub(crate) fn read_into(file: &dyn File, buf: &mut Vec<u8>, len: usize, position: u64) -> io::Result<()> {
-    if buf.len() < len {
-        // New memory is zeroed by the system. `resize` writes each zero, which is slow in a test build.
-        *buf = vec![0; len];
-    }
-    buf.truncate(len);
-    read_exact_at(file, buf, position)
-}
-
-/// Fills `buf`; `UnexpectedEof` if the file ends before.
-pub(crate) fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> io::Result<()> {
-    while !buf.is_empty() {
-        match file.read_at(buf, position) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => {
-                buf = &mut buf[count..];
-                position += count as u64;
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }

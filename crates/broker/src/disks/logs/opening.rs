@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use ottla_partition::PartitionKey;
 use ottla_partition::partition::{OpenLog, OpenedLog};
 use ottla_protocol::ids::{Offset, Uuid};
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, is_no_space};
+use ottla_storage::files::is_no_space;
+use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::meta::{MetaError, PARTITION_METADATA_FILE, PartitionMetadata};
 
 use super::{Logs, name_of};
