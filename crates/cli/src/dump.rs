@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::failure::{Failures, is_broken_pipe, unreadable};
 use crate::options::{Color, OutputFormat};
+use crate::output::remark;
 use crate::platform;
 use crate::progress::Progress;
 use crate::settings::Settings;
@@ -143,6 +144,7 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
     let filter = filter(args.filter)?;
     let options = FileOptions { kind, show_secrets: args.show.show_secrets, filter };
     let (mut is_whole, mut failures) = (true, Failures::default());
+    let notices = file::journal_notices(&args.files);
     for path in &args.files {
         match file::show(path, &options, &mut printer).map_err(anyhow::Error::from) {
             Ok(is_fine) => is_whole &= is_fine,
@@ -151,6 +153,11 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
         }
     }
     printer.flush()?;
+    // This ends the line of the progress.
+    drop(printer);
+    for notice in notices {
+        remark(&format!("warning: {notice}"));
+    }
     failures.end()?;
     Ok(exit_code(is_whole))
 }

@@ -2,6 +2,7 @@
 //! Ottla's and Kafka's have the same formats, except for the entries of the metadata log and for tiered topics.
 
 mod indexes;
+mod journal;
 mod producers;
 mod recording;
 mod segment;
@@ -15,6 +16,7 @@ use crate::filter::Filter;
 use crate::printer::Printer;
 
 pub use crate::contents::Contents;
+pub use journal::{JournalNotice, journal_notices};
 pub use recording::{FrameWriter, Recording};
 pub use segment::RecordRow;
 

@@ -39,3 +39,6 @@ pub const PROXY_ROUTES_MAX: usize = 1_000;
 pub const PROXY_QUEUE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of these frames.
 pub const PROXY_QUEUE_FRAMES_MAX: usize = 65_536;
+
+/// Segments of a partition's directory that are compared with the journal: the newest ones.
+pub const JOURNALED_SEGMENTS_MAX: usize = 64;
