@@ -242,7 +242,8 @@ fn copied_positions_give_way_to_those_of_clients_between_its_programs_and_these(
 
 #[test]
 fn rule_sets_are_never_dropped_by_its_leader_and_its_guids_still_resolve() {
-    let mut cluster = Cluster::prepare(&[]);
+    // Otherwise the controller adds replicas to `_schemas`, and a broker of the release may take over when its leader is upgraded.
+    let mut cluster = Cluster::prepare(&[("offsets.topic.replication.factor", "1")]);
     let ports = [(); 3].map(|()| broker::free_port());
     for (node, port) in cluster.brokers.iter_mut().zip(ports) {
         node.set(&format!("ottla.registry.listener=127.0.0.1:{port}"));
