@@ -15,6 +15,7 @@ use ottla_protocol::generated::ErrorCode;
 use crate::rd;
 
 const T0: i64 = 1_700_000_000_000;
+/// Too few for the journal to take over, whose replay would undo the damage that these tests do.
 const BATCHES: i64 = 50;
 
 /// A broker that was killed, and a topic of which it has some batches on disk.

@@ -204,7 +204,7 @@ fn topics_come_by_themselves_unless_forbidden() {
 
 #[test]
 fn the_broker_stamps_and_recompresses_where_the_topic_says_so() {
-    let broker = Broker::start_default();
+    let mut broker = Broker::start_default();
     rd::create_topic(&broker, "stamped", 1, &[("message.timestamp.type", "LogAppendTime")]);
     rd::create_topic(&broker, "repacked", 1, &[("compression.type", "gzip")]);
     let records = rd::varied(200, 1);
@@ -218,6 +218,7 @@ fn the_broker_stamps_and_recompresses_where_the_topic_says_so() {
     );
     assert_eq!(stamped[5].1.value, records[5].value);
     rd::assert_holds(&broker, "repacked", &records);
+    assert!(broker.stop().success());
     let log = broker.directory().join("repacked-0/00000000000000000000.log");
     let bytes = std::fs::read(log).expect("the log");
     assert_eq!(bytes[22] & 7, 1, "the first stored batch is compressed by gzip");

@@ -1,6 +1,8 @@
 //! A cluster of the last release becomes one of this version, and what that release has stored opens. `make test-upgrade` builds it and runs
 //! these tests.
 
+mod journals;
+
 use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;

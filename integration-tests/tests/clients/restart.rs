@@ -209,6 +209,7 @@ fn ten_thousand_partitions() {
             })
             .count()
     };
+    wait_until(rd::TIMEOUT, "the directories", || (directories() >= 1_000).then_some(()));
     assert_eq!(directories(), 1_000, "only partitions that were written to have a directory");
     broker.restart();
     let (rss_mib, threads) = (process::rss_bytes(broker.pid()) >> 20, process::threads(broker.pid()));

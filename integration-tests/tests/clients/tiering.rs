@@ -39,8 +39,14 @@ fn a_store_that_is_down_delays_only_its_readers_and_restores_the_topic_by_itself
     let mut load = Load::begin(&bootstrap);
     load.until("the first segments to leave all disks", || {
         let mut directories = cluster.brokers.iter().map(|broker| broker.directory());
-        !directories
-            .any(|directory| PARTITIONS.iter().any(|index| has_first_segment(directory, TOPIC, *index)))
+        // A new partition may have no files yet.
+        let has_left = |directory: &Path, index: i32| {
+            let mut files =
+                directory.join(format!("{TOPIC}-{index}")).read_dir().into_iter().flatten().flatten();
+            files.any(|file| file.path().extension().is_some_and(|it| it == "log"))
+                && !has_first_segment(directory, TOPIC, index)
+        };
+        directories.all(|directory| PARTITIONS.iter().all(|index| has_left(directory, *index)))
     });
     let described = ottla(&server, &bootstrap, &format!("topic describe {TOPIC}")).expect("a description");
     assert!(described.to_lowercase().contains("local"), "{described}");

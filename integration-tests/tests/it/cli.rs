@@ -4,6 +4,7 @@ mod cluster;
 mod consume;
 mod group_types;
 mod habits;
+mod journal;
 mod quotas;
 mod restore;
 mod schemas;

@@ -1,6 +1,7 @@
 //! The data directories, backups and buckets that releases have written open, whole. Those of the first release are in
 //! `tests/clients/upgrade.rs`, since it had neither transactions nor backups.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,6 +13,10 @@ fn opens(release: &str, level: i64) {
     let place = tempfile::tempdir_in(work_directory()).expect("a directory");
     let status = Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(place.path()).status();
     assert!(status.expect("tar is there").success());
+    // As after a power cut, these records are only in the release's journal.
+    let data = place.path().join("killed/data");
+    fs::remove_dir_all(data.join("wide-0")).expect("a partition");
+    fs::write(data.join("wide-1/00000000000000000000.log"), b"").expect("a segment");
     for end in ["clean", "killed"] {
         release_data::check(level, &place.path().join(end));
     }

@@ -1,0 +1,80 @@
+//! Journals that a kill leaves behind, between the last release and this version.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_integration_tests::cluster::Node;
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, broker, cli, wait_until};
+
+use super::WAIT_MAX;
+use crate::cluster::history::History;
+
+/// The journal's files that have been written to, with their contents.
+fn journal(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let entries = fs::read_dir(directory).expect("a log directory").flatten();
+    entries
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with(".ottla-journal-"))
+        .filter_map(|entry| Some((entry.path(), fs::read(entry.path()).ok()?)))
+        .filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0))
+        .collect()
+}
+
+#[test]
+fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_with_every_record() {
+    let (released, present) = (broker::released(), broker::programs());
+    let mut cluster = Cluster::prepare(&[]);
+    cluster.nodes().for_each(|node| node.use_programs(&released));
+    let mut cluster = cluster.begin();
+    let histories = ["a", "b", "c", "d"]
+        .map(|topic| History::begin_at(&cluster.bootstrap(), topic, Duration::from_millis(20)));
+    let settle = || {
+        histories.iter().for_each(History::wait_for_full_isrs);
+        histories.iter().for_each(History::wait_for_progress);
+    };
+    for node in cluster.nodes() {
+        node.stop();
+        node.use_programs(&present);
+        node.start();
+        node.wait_in_sync();
+        histories.iter().for_each(History::wait_for_progress);
+    }
+    settle();
+    let has_journal = |node: &Node| !journal(node.directory()).is_empty();
+    wait_until(WAIT_MAX, "the journals", || cluster.brokers.iter().all(has_journal).then_some(()));
+    cluster.nodes().for_each(Node::kill);
+    assert!(cluster.brokers.iter().any(has_journal));
+
+    cluster.nodes().for_each(|node| node.use_programs(&released));
+    let cluster = cluster.begin();
+    settle();
+    for history in histories {
+        history.end();
+    }
+    // Replication would hide what one broker has lost.
+    for node in &cluster.brokers {
+        let log = node.log_text();
+        assert!(!log.contains("in the journal of") && !log.contains("damaged"), "{}", node.name);
+    }
+}
+
+#[test]
+fn it_refuses_a_journal_of_the_new_level_and_leaves_it_whole() {
+    let mut killed = Broker::start_default();
+    cli::said(&killed, &["topic", "create", "wide", "--partitions", "32"]);
+    let records: Vec<_> = (0..200).map(|key| format!("{key}:small\n")).collect();
+    for _ in 0..3 {
+        cli::said_with(&killed, &["produce", "wide", "--key-separator", ":"], records.concat().as_bytes());
+    }
+    killed.kill();
+    let left = journal(killed.directory());
+    assert!(!left.is_empty());
+
+    let release = BrokerOptions::default().programs(&broker::released()).directory(killed.directory());
+    let (status, log) = release.start_refused();
+    assert!(!status.success() && log.contains("this program is too old"), "{status}: {log}");
+    assert!(journal(killed.directory()) == left, "the release has changed the journal");
+    killed.start();
+    assert_eq!(cli::said(&killed, &["consume", "wide"]), "small\n".repeat(600));
+}
