@@ -35,7 +35,6 @@ use strays::StraySizes;
 pub use checkpoints::GatheringStamp;
 pub use locked::{DIRECTORY_ID_FILE, LockedDirectory};
 pub use moves::MoveMarks;
-pub(crate) use moves::{COPY_MARK, moved_mark};
 pub use pace::{SLOW_WRITE, WritePace};
 pub use space::{RESERVE_BYTES, RESERVE_FILE};
 pub use strays::Strays;

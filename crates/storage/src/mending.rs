@@ -19,16 +19,11 @@ use crate::log::{
     CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, UNSYNCED_MARK,
     read_gaps_below, write_gaps_below,
 };
-use crate::names::{base_offset_of, segment_path};
-use crate::recovery::batch_scanner::BatchScanner;
-use crate::segment::RELATIVE_MAX;
+use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, base_offset_of, segment_path};
+use crate::segment::{BatchScanner, RELATIVE_MAX};
 
-/// A file with the offset from which on a repaired log lacks records.
-pub(crate) const MENDED_FILE: &str = "mended-from";
 /// First line of that file. Early files have no such line, only the offset, and are read as well.
 const MENDED_VERSION: &str = "0";
-/// Begins the extension of files with the bytes that were taken out of a segment.
-pub(crate) const DAMAGED_EXTENSION: &str = "damaged-";
 
 /// A place where a log does not continue as it should.
 #[derive(Clone, Debug, PartialEq, Eq)]

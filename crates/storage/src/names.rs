@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{Offset, Uuid};
 
 /// Longest file name that common file systems allow, in bytes.
 pub const FILE_NAME_BYTES_MAX: usize = 255;
@@ -16,6 +16,15 @@ const DELETED_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
+
+/// A file with the offset from which on a repaired log lacks records.
+pub(crate) const MENDED_FILE: &str = "mended-from";
+/// Begins the extension of files with the bytes that were taken out of a segment.
+pub(crate) const DAMAGED_EXTENSION: &str = "damaged-";
+/// A file in a copy that was never used as a log. Opening a log removes it, like all temporary files.
+pub(crate) const COPY_MARK: &str = "copy.tmp";
+/// Begins the name of an empty file in a log that was moved; the target's id follows. It needs no disk space, and cannot be torn.
+pub(crate) const MOVED_PREFIX: &str = "moved-to-";
 
 /// A topic's name and a partition's index in it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -141,6 +150,11 @@ pub fn is_topic_name(name: &str) -> bool {
         && name != "."
         && name != ".."
         && name.bytes().all(legal)
+}
+
+/// The name of the mark in a log that was moved to the log directory `target`.
+pub(crate) fn moved_mark(target: Uuid) -> String {
+    format!("{MOVED_PREFIX}{target}")
 }
 
 /// The path of a segment's file: 20 digits of its base offset and the extension.

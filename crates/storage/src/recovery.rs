@@ -10,8 +10,8 @@
 //! A missing page reads as filler inside a batch, or as zeros where a batch should begin. A disk that returns zeros for lost data looks
 //! the same, so this rule applies only after the recovery point, to what was written in about the last minute.
 
-pub(crate) mod batch_scanner;
 mod missing;
+mod opening;
 mod producers;
 mod swaps;
 
@@ -26,34 +26,19 @@ use crate::checkpoint::CheckpointError;
 use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
+use crate::log::producer_history::{each_header, list, snapshot_offsets};
 use crate::log::{
-    CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OpenFrom, RecoveryReport, SIDE_EXTENSIONS,
-    SWAP_SUFFIX, UNSYNCED_MARK, read_gaps_below,
+    CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
+    SIDE_EXTENSIONS, SWAP_SUFFIX, UNSYNCED_MARK, read_gaps_below,
 };
-use crate::mending::{MENDED_FILE, cut_mended};
+use crate::mending::cut_mended;
 use crate::meta::PartitionMetadata;
-use crate::names::{base_offset_of, segment_path};
+use crate::names::{MENDED_FILE, base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
-use crate::producers::EndMarker;
-use crate::segment::{HeaderReader, RELATIVE_MAX, Segment, SegmentError};
+use crate::segment::{BatchScanner, RELATIVE_MAX, Segment, SegmentError};
 
-use batch_scanner::BatchScanner;
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
-pub(crate) use producers::{
-    count_below_snapshot, keep_snapshot, newest_snapshot, producers_before, replay_transactions,
-    snapshot_offsets,
-};
 use producers::{rebuild, remove_snapshots_above};
-
-/// What to do about damage that is not a torn end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnDamage {
-    /// The log is not opened. Only its indexes may have been changed.
-    Refuse,
-    /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For a
-    /// replica that can fetch it from a leader, or an operator who has decided to lose it.
-    Cut,
-}
 
 impl OnDamage {
     /// Handles damage that was found: returns it as an error, or adds it to the report for the caller to cut.
@@ -70,13 +55,13 @@ impl OnDamage {
 
 /// Whether the files that recovery finds are on disk. A killed process may have left them in the page cache only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+enum Found {
     MaybeUnsynced,
     Synced,
 }
 
 /// Opens the segments of `log`, which has none yet, and rebuilds its state.
-pub(crate) fn recover(
+fn recover(
     mut log: Log,
     mut from: OpenFrom,
     found: Found,
@@ -585,37 +570,4 @@ fn collect_epochs(log: &Log) -> Result<LeaderEpochs, LogError> {
         epochs.assign(header.partition_leader_epoch, header.base_offset.max(log.start_offset()));
     })?;
     Ok(epochs)
-}
-
-/// Calls `take` with the header, and the marker if it has one, of every batch that ends at or above `from` and lies before `end`,
-/// which is a batch boundary.
-fn each_header(
-    log: &Log,
-    from: Offset,
-    end: Offset,
-    mut take: impl FnMut(&BatchHeader, Option<EndMarker>),
-) -> Result<(), LogError> {
-    for (i, segment) in log.segments.iter().enumerate().take_while(|(_, segment)| segment.base_offset < end) {
-        if log.segments.get(i + 1).is_some_and(|next| next.base_offset <= from) {
-            continue;
-        }
-        let mut walk = || {
-            let Some(first) = segment.locate(from.max(segment.base_offset))? else { return Ok(()) };
-            let until = segment.locate(end)?.map_or(segment.size_bytes, |batch| batch.position);
-            let file = segment.log.get()?;
-            let mut headers = HeaderReader::new(&*file, first.position, until);
-            while let Some((header, marker)) = headers.next_with_marker()? {
-                take(&header, marker);
-            }
-            Ok(())
-        };
-        let walked: Result<(), SegmentError> = walk();
-        walked.map_err(|error| log.segment_error(segment, from.max(segment.base_offset), error))?;
-    }
-    Ok(())
-}
-
-fn list(log: &Log) -> Result<Vec<Entry>, LogError> {
-    let listed = log.descriptors.with_reclaim(|| log.files().list(&log.dir));
-    listed.map_err(|error| LogError::io(format!("cannot list {}", log.dir.display()), error))
 }

@@ -15,8 +15,10 @@ use crate::files::{File, Open};
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 
+mod batch_scanner;
 mod header_reader;
 
+pub(crate) use batch_scanner::BatchScanner;
 pub(crate) use header_reader::HeaderReader;
 use header_reader::READ_BYTES;
 

@@ -21,9 +21,9 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, DecompressLimit, HEADER_BYTES, rewrite::RewriteError};
 
 use crate::files::is_no_space;
+use crate::log::producer_history::newest_snapshot;
 use crate::log::{CleaningPlan, DamagedRange, IndexSource, Indexing, Log, LogError, SourceSegment, Swapped};
 use crate::names::segment_path;
-use crate::recovery::newest_snapshot;
 use crate::segment::{RELATIVE_MAX, Segment, SegmentError};
 
 use batches::SegmentBatches;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
+use super::producer_history::{newest_snapshot, snapshot_offsets};
 use super::segments::Segments;
 use super::{Log, LogError, read_error};
 use crate::aborts::{
@@ -18,7 +19,6 @@ use crate::files::Entry;
 use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::producers::Replay;
-use crate::recovery::{newest_snapshot, snapshot_offsets};
 use crate::segment::{HeaderReader, SegmentError};
 
 /// Entries of closed segments that a log keeps in memory, 2 MiB, besides those of transactions that span segments.

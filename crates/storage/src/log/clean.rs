@@ -349,7 +349,7 @@ impl Log {
             let written = rolled.write_side_files(self.files());
             written.map_err(|error| self.fence("cannot write a producer snapshot", &error))?;
         }
-        crate::recovery::keep_snapshot(self, end, now_ms)
+        super::producer_history::keep_snapshot(self, end, now_ms)
     }
 
     fn replace(&mut self, first: usize, count: usize, cleaned: &Segment, now_ms: i64) -> io::Result<()> {

@@ -146,6 +146,16 @@ pub struct RecoveryReport {
     pub damage: Option<DamagedRange>,
 }
 
+/// What to do about damage that is not a torn end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    /// The log is not opened. Only its indexes may have been changed.
+    Refuse,
+    /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For a
+    /// replica that can fetch it from a leader, or an operator who has decided to lose it.
+    Cut,
+}
+
 /// A part of a log that is damaged or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedRange {

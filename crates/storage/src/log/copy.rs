@@ -10,11 +10,9 @@ use ottla_protocol::ids::Offset;
 use super::deleted::DELETED_SUFFIX;
 use super::{CLEANED_SUFFIX, Log, SIDE_EXTENSIONS};
 use crate::descriptors::DescriptorSlot;
-use crate::directory::COPY_MARK;
 use crate::files::{Files, Open, copy_part};
-use crate::mending::DAMAGED_EXTENSION;
 use crate::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
-use crate::names::segment_path;
+use crate::names::{COPY_MARK, DAMAGED_EXTENSION, segment_path};
 use crate::planted::{Bug, planted};
 use crate::segment::Segment;
 
@@ -27,7 +25,7 @@ const REST_SEGMENTS_MAX: usize = 16;
 pub struct LogCopy {
     files: Arc<dyn Files>,
     source_dir: PathBuf,
-    pub(super) dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// As of the last plan, in offset order.
     segments: Vec<SegmentCopy>,
     /// The segment at which the round continues; `None` before its first step.

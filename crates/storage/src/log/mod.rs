@@ -17,6 +17,7 @@ mod epoch_file;
 mod invariants;
 mod journaled;
 mod moving;
+pub(crate) mod producer_history;
 mod read;
 mod rolled;
 mod segments;
@@ -43,7 +44,6 @@ use crate::meta::PartitionMetadata;
 use crate::names::segment_path;
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerError, ProducerStates, SequenceCheck};
-use crate::recovery::Found;
 use crate::segment::{Segment, SegmentError};
 
 use deleted::DeletedFiles;
@@ -55,7 +55,6 @@ use shared_files::SharedFiles;
 use snapshots::Snapshots;
 use stable::Unstable;
 
-pub use crate::recovery::OnDamage;
 pub(crate) use abort_indexes::{IndexSource, Indexing};
 pub(crate) use clean::{
     CLEANED_SUFFIX, GAPS_FILE, SWAP_SUFFIX, SWAPPED_EXTENSIONS, SourceSegment, read_gaps_below,
@@ -63,7 +62,9 @@ pub(crate) use clean::{
 };
 pub use clean::{Cleanable, CleaningPlan, PlanStamp, Swapped};
 pub use committed::{CommittedRead, READ_ABORTS_MAX};
-pub use config::{COPIED_OFFSET_MAX, CopyState, DamagedRange, LogConfig, LogError, OpenFrom, RecoveryReport};
+pub use config::{
+    COPIED_OFFSET_MAX, CopyState, DamagedRange, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport,
+};
 pub use copy::{CopyProgress, LogCopy};
 pub use deleted::Removal;
 pub use moving::MoveError;
@@ -106,57 +107,8 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens the log in `dir`, which may be absent (the first append makes it). After an unclean stop, everything from
-    /// `from.recovery_point` on is read and checked, and a torn end is cut off.
-    ///
-    /// # Errors
-    /// `Damaged` if more than a torn end was lost: only indexes were changed then (see [`Log::open_with`]). `Io`.
-    pub fn open(
-        descriptors: &Arc<Descriptors>,
-        dir: PathBuf,
-        config: LogConfig,
-        from: OpenFrom,
-        now_ms: i64,
-    ) -> Result<(Self, RecoveryReport), LogError> {
-        Self::open_with(descriptors, dir, config, from, OnDamage::Refuse, now_ms)
-    }
-
-    /// Like [`Log::open`], but `on_damage` decides about damage that is not a torn end.
-    ///
-    /// # Errors
-    /// `Damaged` unless it is cut; `Io`.
-    pub fn open_with(
-        descriptors: &Arc<Descriptors>,
-        dir: PathBuf,
-        config: LogConfig,
-        from: OpenFrom,
-        on_damage: OnDamage,
-        now_ms: i64,
-    ) -> Result<(Self, RecoveryReport), LogError> {
-        let log = Self::without_segments(descriptors, dir, config, from);
-        crate::recovery::recover(log, from, Found::MaybeUnsynced, on_damage, now_ms)
-    }
-
-    /// Like [`Log::open_with`], if [`Files::sync_file_system`] has succeeded since the log was last written to: what a killed process
-    /// has left is not synced once more, unless it is on another file system.
-    ///
-    /// # Errors
-    /// As [`Log::open_with`].
-    pub fn open_synced(
-        descriptors: &Arc<Descriptors>,
-        dir: PathBuf,
-        config: LogConfig,
-        from: OpenFrom,
-        on_damage: OnDamage,
-        now_ms: i64,
-    ) -> Result<(Self, RecoveryReport), LogError> {
-        let log = Self::without_segments(descriptors, dir, config, from);
-        let found =
-            if log.files().is_on_other_file_system(&log.dir) { Found::MaybeUnsynced } else { Found::Synced };
-        crate::recovery::recover(log, from, found, on_damage, now_ms)
-    }
-
-    fn without_segments(
+    /// The log that recovery begins with.
+    pub(crate) fn without_segments(
         descriptors: &Arc<Descriptors>,
         dir: PathBuf,
         config: LogConfig,

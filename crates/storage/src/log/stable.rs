@@ -108,9 +108,10 @@ impl Log {
     fn read_unstable(&self, end: Offset, now_ms: i64) -> Result<Unstable, LogError> {
         let committed = self.unstable.committed.min(end);
         let mut unstable = Unstable { unseen_end: committed, ..Unstable::above(committed) };
-        let replayed = crate::recovery::replay_transactions(self, committed, end, now_ms, |header, ended| {
-            unstable.note(header, ended);
-        });
+        let replayed =
+            super::producer_history::replay_transactions(self, committed, end, now_ms, |header, ended| {
+                unstable.note(header, ended);
+            });
         match replayed {
             // What follows the damage is unknown, so that nothing is stable before all of it is committed.
             Err(LogError::Damaged(_)) => unstable.ended = [(end.plus(-1), self.start_offset())].into(),

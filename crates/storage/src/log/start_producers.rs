@@ -37,7 +37,7 @@ impl Log {
         if offset == end {
             return Ok(self.producers.clone());
         }
-        Ok(crate::recovery::producers_before(self, self.batch_boundary(offset)?, now_ms)?.0)
+        Ok(super::producer_history::producers_before(self, self.batch_boundary(offset)?, now_ms)?.0)
     }
 
     /// Takes the leader's [`Log::start_producers`], durably, if this log has neither records nor producers of its own.

@@ -141,7 +141,7 @@ impl Log {
         let count = match self.write_snapshots_below(count, now_ms) {
             Err(LogError::NoSpace) => match self.snapshots.note_no_room(end, now_ms) {
                 true => count,
-                false => crate::recovery::count_below_snapshot(self, count, now_ms)?,
+                false => super::producer_history::count_below_snapshot(self, count, now_ms)?,
             },
             written => written.map(|()| count)?,
         };
@@ -171,7 +171,7 @@ impl Log {
         if !self.may_have_had_producers() {
             return Ok(());
         }
-        crate::recovery::keep_snapshot(self, first_kept, now_ms)
+        super::producer_history::keep_snapshot(self, first_kept, now_ms)
     }
 
     /// The log is about to be cut at `end`: cancels the snapshots above it that a ticket has yet to write.
@@ -274,7 +274,7 @@ impl Log {
         }
         // Damage in the remaining part is found here, before anything is changed. The replica may be in the ISR, so that others rely on
         // what it has.
-        let (producers, snapshot_at) = crate::recovery::producers_before(self, end, now_ms)?;
+        let (producers, snapshot_at) = super::producer_history::producers_before(self, end, now_ms)?;
         let unstable = self.unstable_before(end, now_ms)?;
         self.leave_journal(Offset(i64::MAX))?;
         self.truncations += 1;

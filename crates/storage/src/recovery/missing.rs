@@ -5,9 +5,10 @@
 use ottla_protocol::ids::Offset;
 
 use super::{OnDamage, remove, sync_dir};
-use crate::directory::{MoveMarks, moved_mark};
+use crate::directory::MoveMarks;
 use crate::files::Entry;
 use crate::log::{DamagedRange, Log, LogError, RecoveryReport};
+use crate::names::moved_mark;
 
 /// Recovers a log without a directory. That is right if it was never written to; if it had records, they are lost. If all its
 /// records had been deleted, a leader's log continues after them, so that no offset is assigned twice. A follower's begins at 0:

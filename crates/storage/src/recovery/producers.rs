@@ -1,65 +1,13 @@
-//! Rebuilds a log's producer state: from the newest snapshot that is whole, and the batches after it.
-
-use std::ops::RangeInclusive;
-use std::path::Path;
+//! Gives a log that is being opened its producers, and removes the snapshots that it cannot use.
 
 use ottla_protocol::ids::Offset;
-use ottla_protocol::records::BatchHeader;
 
-use super::{each_header, list, sync_dir};
-use crate::files::{Entry, Files, is_no_space};
+use super::sync_dir;
+use crate::files::Entry;
+use crate::log::producer_history::{producers_at, snapshot_offsets};
 use crate::log::{Log, LogError};
 use crate::planted::{Bug, planted};
-use crate::producers::{
-    CompletedTransaction, ProducerStates, Replay, SnapshotError, snapshot_file_name, snapshot_offset,
-};
-
-/// The producer state for a log that will be cut at `end`, which is a batch boundary, and `end` itself if there is a snapshot for
-/// it. Reads all headers of the segment that will be the last, so that damage in it is found before the log is cut.
-pub(crate) fn producers_before(
-    log: &Log,
-    end: Offset,
-    now_ms: i64,
-) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    let mut offsets = snapshot_offsets(&list(log)?);
-    let (producers, found) = producers_at(log, &mut offsets, end, log.segment_start(end), now_ms)?;
-    Ok((producers, found.filter(|&offset| offset == end)))
-}
-
-/// Makes sure that there is a whole producer snapshot at `offset`, where a segment begins: what lies before it is about to be removed
-/// or cleaned. It is missing if the process was killed, or the disk was full, when it was due, or if too little had been written for
-/// another one. After an error, such as `NoSpace`, only the segments before `offset` show their producers.
-pub(crate) fn keep_snapshot(log: &Log, offset: Offset, now_ms: i64) -> Result<(), LogError> {
-    if matches!(ProducerStates::read_snapshot(log.files(), &log.dir, offset, now_ms), Ok(Some(_))) {
-        return Ok(());
-    }
-    let mut offsets = snapshot_offsets(&list(log)?);
-    // A snapshot that is damaged or cannot be read is written anew.
-    offsets.retain(|&other| other != offset);
-    let producers = match producers_at(log, &mut offsets, offset, offset, now_ms) {
-        // What is damaged says nothing about producers, and must not stay forever because of that.
-        Err(LogError::Damaged(_)) => return Ok(()),
-        found => found?.0,
-    };
-    match log.descriptors.with_reclaim(|| producers.write_snapshot(log.files(), &log.dir, offset)) {
-        Ok(()) => Ok(()),
-        Err(error) if !is_no_space(&error) => {
-            let path = log.dir.join(snapshot_file_name(offset));
-            Err(LogError::io(format!("cannot write {}", path.display()), error))
-        }
-        Err(_) if producers.is_empty() || planted(Bug::RemovedWithoutSnapshot) => Ok(()),
-        Err(_) => Err(LogError::NoSpace),
-    }
-}
-
-/// How many of the first `count` segments can be removed without writing anything, since a whole producer snapshot follows them.
-pub(crate) fn count_below_snapshot(log: &Log, count: usize, now_ms: i64) -> Result<usize, LogError> {
-    let mut offsets = snapshot_offsets(&list(log)?);
-    offsets.retain(|&offset| log.segment_start(offset) == offset);
-    let within = log.segments.first_base()..=log.segments[count].base_offset;
-    let (_, found) = newest_snapshot(log.files(), &log.dir, &mut offsets, within, now_ms)?;
-    Ok(found.map_or(0, |offset| log.segments.index_of(offset)))
-}
+use crate::producers::{ProducerStates, snapshot_file_name};
 
 /// Sets the log's producers. Returns whether there was a snapshot of them.
 pub(super) fn rebuild(log: &mut Log, entries: &[Entry], now_ms: i64) -> Result<bool, LogError> {
@@ -77,86 +25,6 @@ pub(super) fn rebuild(log: &mut Log, entries: &[Entry], now_ms: i64) -> Result<b
     log.producers = if planted(Bug::ProducersForgotten) { ProducerStates::default() } else { producers };
     log.snapshots.set_last(found.filter(|&offset| offset == end));
     Ok(found.is_some())
-}
-
-/// The producer state at `end`, where a batch begins or the log ends, and the offset of the snapshot that it is based on. `offsets`
-/// are those of all snapshots, ascending; those older than that one stay in it. Headers from `read_from` on are read even if the
-/// snapshot covers them.
-fn producers_at(
-    log: &Log,
-    offsets: &mut Vec<Offset>,
-    end: Offset,
-    read_from: Offset,
-    now_ms: i64,
-) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    // Batches in the first segment that DeleteRecords hides still show what their producers wrote. Earlier snapshots do not help:
-    // the batches after them are gone, so that the producers' next batches would look out of order.
-    let first = log.segments.first_base();
-    let (producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
-    let from = found.unwrap_or(first);
-    let mut replay = Replay::new(producers, from, &log.copied());
-    let read_from = read_from.min(from);
-    if read_from < end {
-        each_header(log, read_from, end, |header, marker| {
-            if header.base_offset >= from {
-                replay.take(header, marker, now_ms);
-            }
-        })?;
-    }
-    Ok((replay.finish(end), found))
-}
-
-/// Calls `take` with each transactional batch and marker up to `end`, and with the transaction that it ends. Begins at the last
-/// snapshot at or below `from`.
-pub(crate) fn replay_transactions(
-    log: &Log,
-    from: Offset,
-    end: Offset,
-    now_ms: i64,
-    mut take: impl FnMut(&BatchHeader, Option<CompletedTransaction>),
-) -> Result<(), LogError> {
-    let (first, mut offsets) = (log.segments.first_base(), snapshot_offsets(&list(log)?));
-    let (producers, found) =
-        newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
-    let from = found.unwrap_or(first);
-    let mut replay = Replay::new(producers, from, &log.copied());
-    each_header(log, from, end, |header, marker| {
-        if header.attributes.is_transactional() {
-            take(header, replay.take(header, marker, now_ms));
-        }
-    })
-}
-
-/// The newest whole snapshot `within` these offsets, and its offset; without one, no producers. `offsets` are those of all
-/// snapshots, ascending; those older than that one stay in it.
-pub(crate) fn newest_snapshot(
-    files: &dyn Files,
-    dir: &Path,
-    offsets: &mut Vec<Offset>,
-    within: RangeInclusive<Offset>,
-    now_ms: i64,
-) -> Result<(ProducerStates, Option<Offset>), LogError> {
-    while let Some(offset) = offsets.pop_if(|offset| *offset >= *within.start()) {
-        if offset > *within.end() {
-            continue;
-        }
-        match ProducerStates::read_snapshot(files, dir, offset, now_ms) {
-            Ok(Some(states)) => return Ok((states, Some(offset))),
-            // An older snapshot, or the log itself, holds the same information.
-            Ok(None) | Err(SnapshotError::Damaged { .. }) => {}
-            Err(SnapshotError::Io { path, source }) => {
-                return Err(LogError::io(format!("cannot read {}", path.display()), source));
-            }
-        }
-    }
-    Ok((ProducerStates::default(), None))
-}
-
-/// The offsets of all producer snapshots, ascending.
-pub(crate) fn snapshot_offsets(entries: &[Entry]) -> Vec<Offset> {
-    let mut offsets: Vec<Offset> = entries.iter().filter_map(|entry| snapshot_offset(&entry.name)).collect();
-    offsets.sort_unstable();
-    offsets
 }
 
 /// Removes the snapshots of what has been cut off, durably, before the log grows there again with other batches.

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerId, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 
 use super::*;
 use crate::checkpoint::{read_whole, write_atomically};
 use crate::compaction::{Cleaning, CleaningOptions, KeyHash};
 use crate::descriptors::Descriptors;
-use crate::directory::Identity;
+use crate::directory::{Identity, LogDirectory};
 use crate::files::Files as _;
 use crate::files::faulty::{FaultyFiles, Survival};
 use crate::log::{LogConfig, OpenFrom};
 use crate::meta::PartitionMetadata;
+use crate::names::TopicPartition;
 
 const TOPIC: Uuid = Uuid([7; 16]);
 const SEEDS: u64 = 60;
