@@ -34,6 +34,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::AckBeforeSync), 0),
             (Storage(storage::Bug::RecoveryCuts), 0),
             (Storage(storage::Bug::ProducersForgotten), 0),
+            (Storage(storage::Bug::ResumeForgetsProducers), 0),
             (Storage(storage::Bug::EarlierBatchesForgotten), 0),
             (Storage(storage::Bug::SyncCoversCut), 8),
             (Storage(storage::Bug::JournalLeavesGap), 0),

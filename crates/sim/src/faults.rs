@@ -292,7 +292,7 @@ impl World {
         }
         if loses_power && self.env.random.one_in(3) {
             // Files that can be rebuilt from the log may be damaged.
-            let suffixes = [".index", ".timeindex", ".snapshot", ".txnindex", ".txnseal"];
+            let suffixes = [".index", ".timeindex", ".snapshot", ".txnindex", ".txnseal", "resume-point-0"];
             let suffix = *self.env.random.pick(&suffixes).expect("there are some");
             if let Some(path) = broker.disk.flip(suffix, &mut self.env.random) {
                 self.env.trace.count("flips");

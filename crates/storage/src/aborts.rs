@@ -93,6 +93,11 @@ impl AbortIndex {
         if !is_needed || self.is_shrunk {
             return None;
         }
+        Some(SealedIndex { dir: dir.to_owned(), base_offset: extent.base_offset, bytes: self.encode(extent) })
+    }
+
+    /// The seal, then the entries.
+    pub(crate) fn encode(&self, extent: Extent) -> Vec<u8> {
         let mut bytes = vec![0, 0, 0, 0, 0, u8::from(self.has_transactions)];
         let (size_bytes, count) = (extent.size_bytes.cast_signed(), self.entries.len() as i64);
         let fields = [size_bytes, extent.end.0, self.complete_from.0, self.open_from.0, count];
@@ -104,7 +109,7 @@ impl AbortIndex {
         }
         let crc = crc_fast::crc32_iscsi(&bytes[4..]);
         bytes[..4].copy_from_slice(&crc.to_be_bytes());
-        Some(SealedIndex { dir: dir.to_owned(), base_offset: extent.base_offset, bytes })
+        bytes
     }
 
     /// Reads a segment's index. If its files are missing, damaged or out of date, nothing is known of the segment.
@@ -118,15 +123,21 @@ impl AbortIndex {
         if bytes.len() != SEAL_BYTES {
             return Ok(unknown);
         }
-        let [size_bytes, end, complete_from, open_from, count] = fields(&bytes[6..]);
+        let [.., count] = fields::<5>(&bytes[6..]);
         if count != 0 {
             bytes.extend(read(INDEX_EXTENSION)?);
         }
+        Ok(Self::decode(&bytes, extent).unwrap_or(unknown))
+    }
+
+    /// Reads what [`AbortIndex::encode`] has made; `None` if it is damaged, or for another extent.
+    pub(crate) fn decode(bytes: &[u8], extent: Extent) -> Option<Self> {
+        let [size_bytes, end, complete_from, open_from] = fields(bytes.get(6..SEAL_BYTES)?);
         if bytes[..4] != crc_fast::crc32_iscsi(&bytes[4..]).to_be_bytes()
             || bytes[4] != 0
             || (size_bytes, end) != (extent.size_bytes.cast_signed(), extent.end.0)
         {
-            return Ok(unknown);
+            return None;
         }
         let entries = bytes[SEAL_BYTES..].chunks_exact(ENTRY_BYTES).map(|entry| {
             let [producer_id, first, last, last_stable] = fields(&entry[2..]);
@@ -137,7 +148,7 @@ impl AbortIndex {
                 last_stable_offset: Offset(last_stable),
             }
         });
-        Ok(Self {
+        Some(Self {
             entries: entries.collect(),
             complete_from: Offset(complete_from),
             open_from: Offset(open_from),

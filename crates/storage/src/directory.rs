@@ -310,11 +310,17 @@ impl LogDirectory {
     /// their recovery point is left: this shows that they are lost.
     #[must_use]
     pub fn open_from(&self, partition: &TopicPartition) -> OpenFrom {
-        let mut checkpoints = lock(&self.checkpoints);
         // An error here occurs again, and is reported, when the log is opened.
         if matches!(self.files.exists(&self.partition_dir(partition)), Ok(false)) {
-            checkpoints.forget_lost(partition);
+            lock(&self.checkpoints).forget_lost(partition);
         }
+        self.open_existing_from(partition)
+    }
+
+    /// Like [`LogDirectory::open_from`], for a caller that has just seen the partition's directory. Accesses no file.
+    #[must_use]
+    pub fn open_existing_from(&self, partition: &TopicPartition) -> OpenFrom {
+        let checkpoints = lock(&self.checkpoints);
         OpenFrom {
             log_start_offset: checkpoints.log_start_offsets.now.get(partition).unwrap_or_default(),
             recovery_point: checkpoints.recovery_points.now.get(partition).unwrap_or_default(),

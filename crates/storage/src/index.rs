@@ -7,8 +7,10 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use crc_fast::{CrcAlgorithm, Digest};
+
 use crate::descriptors::{DescriptorSlot, Descriptors};
-use crate::files::Open;
+use crate::files::{Open, read_into};
 
 /// Entries of a block. A block is read and kept in memory as a whole.
 const BLOCK_ENTRIES: usize = 512;
@@ -16,6 +18,8 @@ const BLOCK_ENTRIES: usize = 512;
 const FLUSH_ENTRIES: usize = 128;
 /// With this many unwritten entries, they are written without waiting for the next sync: it may be far off, and there are many logs.
 const PENDING_MAX: usize = 512;
+/// Entries that are read at once for a checksum.
+const CHECKSUM_ENTRIES: usize = 8192;
 
 /// An entry of one of the two indexes.
 pub(crate) trait IndexEntry: Copy + std::fmt::Debug + Send + Sync + 'static {
@@ -313,6 +317,18 @@ impl Indexes {
         self.times.retire();
     }
 
+    /// Whether the files of offsets and times hold at least so many entries.
+    pub(crate) fn have_written(&self, [offsets, times]: [usize; 2]) -> bool {
+        let has_offsets = self.offsets.lock().in_file >= Some(offsets);
+        has_offsets && self.times.lock().in_file >= Some(times)
+    }
+
+    /// Takes so many entries in the files of offsets and times as valid again, after [`SparseIndex::clear`].
+    pub(crate) fn keep_written(&self, [offsets, times]: [usize; 2]) {
+        self.offsets.lock().in_file = Some(offsets);
+        self.times.lock().in_file = Some(times);
+    }
+
     /// The files were renamed. `path` gives their new paths by their extensions.
     pub(crate) fn moved_to(&self, path: impl Fn(&str) -> PathBuf) {
         self.offsets.moved_to(&path("index"));
@@ -323,6 +339,38 @@ impl Indexes {
     pub(crate) fn copied_to(&self, path: impl Fn(&str) -> PathBuf) {
         self.offsets.slot.copied_to(&path("index"));
         self.times.slot.copied_to(&path("timeindex"));
+    }
+}
+
+/// Running checksums of the files of offsets and times, each with the number of entries that it covers.
+#[derive(Debug)]
+pub(crate) struct IndexChecksums([(usize, Digest); 2]);
+
+impl Default for IndexChecksums {
+    fn default() -> Self {
+        Self([(0, Digest::new(CrcAlgorithm::Crc32Iscsi)); 2])
+    }
+}
+
+impl IndexChecksums {
+    /// The checksums of so many entries. Reads only those that earlier calls have not read.
+    pub(crate) fn advance(&mut self, indexes: &Indexes, entries: [usize; 2]) -> io::Result<[u32; 2]> {
+        let files = [(&indexes.offsets.slot, OffsetEntry::BYTES), (&indexes.times.slot, TimeEntry::BYTES)];
+        let mut bytes = Vec::new();
+        for (((done, digest), (slot, entry_bytes)), wanted) in self.0.iter_mut().zip(files).zip(entries) {
+            while *done < wanted {
+                let count = CHECKSUM_ENTRIES.min(wanted - *done);
+                read_into(
+                    &*slot.get_existing()?,
+                    &mut bytes,
+                    count * entry_bytes,
+                    (*done * entry_bytes) as u64,
+                )?;
+                digest.update(&bytes);
+                *done += count;
+            }
+        }
+        Ok(self.0.map(|(_, digest)| digest.finalize() as u32))
     }
 }
 

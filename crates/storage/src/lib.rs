@@ -18,4 +18,5 @@ pub mod names;
 pub mod planted;
 pub mod producers;
 mod recovery;
+mod resume_point;
 mod segment;

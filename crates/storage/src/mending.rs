@@ -19,7 +19,7 @@ use crate::log::{
     CLEANED_SUFFIX, DamagedRange, Log, LogError, RecoveryReport, SIDE_EXTENSIONS, UNSYNCED_MARK,
     read_gaps_below, write_gaps_below,
 };
-use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, base_offset_of, segment_path};
+use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
 use crate::segment::{BatchScanner, RELATIVE_MAX};
 
 /// First line of that file. Early files have no such line, only the offset, and are read as well.
@@ -265,6 +265,9 @@ fn wrong_offset(header: &BatchHeader, expected: Offset) -> String {
 pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogError> {
     let Some(last) = found.holes.last() else { return Ok(()) };
     let mend = || -> io::Result<()> {
+        for name in RESUME_FILES {
+            remove_if_there(files, &dir.join(name))?;
+        }
         for hole in found.holes.iter().filter(|hole| !hole.bytes.is_empty()) {
             let kept = hole.file.with_extension(format!("{DAMAGED_EXTENSION}{}", hole.bytes.start));
             copy(files, &hole.file, std::slice::from_ref(&hole.bytes), &kept)?;

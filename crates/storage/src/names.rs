@@ -17,6 +17,8 @@ const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of the copy of a log that is being moved into this log directory.
 const FUTURE_SUFFIX: &str = "-future";
 
+/// The two files that take turns in holding a log's resume points.
+pub(crate) const RESUME_FILES: [&str; 2] = ["resume-point-0", "resume-point-1"];
 /// A file with the offset from which on a repaired log lacks records.
 pub(crate) const MENDED_FILE: &str = "mended-from";
 /// Begins the extension of files with the bytes that were taken out of a segment.

@@ -33,6 +33,8 @@ pub enum Bug {
     JournalDroppedEarly,
     /// Offsets count as durable before the journal is synced.
     AckBeforeJournalSync,
+    /// Recovery from a resume point knows only the producers that have written since.
+    ResumeForgetsProducers,
     /// A move between log directories does not sync the segments that it copies.
     MovedUnsynced,
     /// A log keeps the producers of another cluster when its copy has ended.

@@ -3,6 +3,8 @@
 //! cut off, if no whole batch follows it or if a page was never written there. Anything else is damage, which is cut off only on
 //! request. A read error is neither.
 //!
+//! The segment that holds the recovery point is read from its start, unless it has a [resume point](crate::resume_point).
+//!
 //! After a power loss, a later page of a file may be on disk while an earlier one is missing. No fdatasync has covered what follows the
 //! missing page, so the log ends there. The checksum of a batch covers neither its base offset nor its leader epoch: the offset is judged
 //! by the neighbouring batches.
@@ -13,6 +15,7 @@
 mod missing;
 mod opening;
 mod producers;
+mod shortcut;
 mod swaps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +42,7 @@ use crate::segment::{BatchScanner, RELATIVE_MAX, Segment, SegmentError};
 
 use missing::{recover_moved, recover_without_directory, recover_without_segments};
 use producers::{rebuild, remove_snapshots_above};
+use shortcut::{FoundPoints, Shortcut, remove_points};
 
 impl OnDamage {
     /// Handles damage that was found: returns it as an error, or adds it to the report for the caller to cut.
@@ -85,21 +89,32 @@ fn recover(
     let marked = marked_segments(&entries);
     log.deleted.adopt(&log.dir, &entries);
     remove_leftovers(&log, &entries)?;
+    let (mut points, mut shortcut) = (FoundPoints::read(&log, &entries, now_ms), Shortcut::None);
     if log.segments.is_empty() {
         recover_without_segments(&mut log, from.recovery_point, on_damage, now_ms, &mut report)?;
         // Leftovers of a log that was emptied say nothing about its next records.
         log.epochs.load(LeaderEpochs::default());
         log.cleaned_to = log.start_offset();
+        points.hand_over(&mut log, &shortcut, &report)?;
         remove_snapshots_above(&log, &snapshot_offsets(&entries), Offset(-1))?;
         return Ok((log, report));
     }
     if from.clean && load_end(&mut log) && log.end_offset() >= from.recovery_point {
         log.durability.reset(log.durable_start(), log.end_offset());
     } else {
-        scan(&mut log, &marked, from.recovery_point, found, on_damage, &mut report)?;
+        shortcut = Shortcut::choose(&log, &mut points, &entries, from, now_ms);
+        while let Err(error) =
+            scan(&mut log, &marked, from.recovery_point, &mut shortcut, found, on_damage, &mut report)
+        {
+            // Cutting a torn end reads headers before the resume point. If one is damaged, a whole scan decides.
+            if std::mem::take(&mut shortcut).point().is_none() || !is_bad_header(&error) {
+                return Err(error);
+            }
+        }
     }
+    points.hand_over(&mut log, &shortcut, &report)?;
     remove_marks(&log, &marked)?;
-    complete_or_cut(&mut log, from, entries, &epochs, on_damage, now_ms, &mut report)?;
+    complete_or_cut(&mut log, from, SideFiles { entries, epochs, shortcut }, on_damage, now_ms, &mut report)?;
     if planted(Bug::RecoveryCuts) && log.end_offset() > log.start_offset() {
         log.truncate_to(log.end_offset().plus(-1), now_ms)?;
     }
@@ -108,22 +123,34 @@ fn recover(
     Ok((log, report))
 }
 
+fn is_bad_header(error: &LogError) -> bool {
+    let LogError::Io { source, .. } = error else { return false };
+    matches!(source.get_ref().and_then(|inner| inner.downcast_ref()), Some(SegmentError::Bad { .. }))
+}
+
+/// What recovery has found beside the segments.
+struct SideFiles {
+    entries: Vec<Entry>,
+    /// The content of the epoch file.
+    epochs: LeaderEpochs,
+    shortcut: Shortcut,
+}
+
 /// Completes the log. If damage is to be cut, also cuts a log that an operator has repaired at its first hole. Both may find damage
 /// in a segment that was not scanned. Then that segment and all later ones are scanned, which ends the log before the damage, and
 /// completing begins again: there may be more damage before that.
 fn complete_or_cut(
     log: &mut Log,
     from: OpenFrom,
-    mut entries: Vec<Entry>,
-    epochs: &LeaderEpochs,
+    mut side: SideFiles,
     on_damage: OnDamage,
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    let was_mended = entries.iter().any(|entry| entry.name == MENDED_FILE);
+    let was_mended = side.entries.iter().any(|entry| entry.name == MENDED_FILE);
     let mut scanned_from = Offset(i64::MAX);
     loop {
-        let mut completed = complete(log, from, &entries, epochs, now_ms, report);
+        let mut completed = complete(log, from, &mut side, now_ms, report);
         if completed.is_ok() && was_mended && on_damage == OnDamage::Cut {
             completed = cut_mended(log, report, now_ms);
         }
@@ -138,22 +165,34 @@ fn complete_or_cut(
         }
         scanned_from = segment_start;
         on_damage.handle(*damage, report)?;
-        scan(log, &BTreeSet::new(), segment_start.plus(1), Found::MaybeUnsynced, on_damage, report)?;
-        entries = list(log)?;
+        side.shortcut = Shortcut::None;
+        remove_points(log, |_| true)?;
+        scan(
+            log,
+            &BTreeSet::new(),
+            segment_start.plus(1),
+            &mut side.shortcut,
+            Found::MaybeUnsynced,
+            on_damage,
+            report,
+        )?;
+        side.entries = list(log)?;
     }
 }
 
-/// Rebuilds the log's state from its segments, whose end is known, and from their side files. `epochs` is the content of the epoch file.
+/// Rebuilds the log's state from its segments, whose end is known, and from their side files.
 fn complete(
     log: &mut Log,
     from: OpenFrom,
-    entries: &[Entry],
-    epochs: &LeaderEpochs,
+    SideFiles { entries, epochs, shortcut }: &mut SideFiles,
     now_ms: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
     check_indexes(log, entries, from.clean, report)?;
     check_bounds(log, from, now_ms)?;
+    if log.segments.is_empty() {
+        *shortcut = Shortcut::None;
+    }
     if !epochs.entries().is_empty() || log.segments.iter().all(Segment::was_scanned) {
         log.epochs.truncate_from_start(log.start_offset());
         log.epochs.truncate_from_end(log.end_offset());
@@ -163,12 +202,12 @@ fn complete(
     log.epochs.note_recovered(epochs, log.segment_start(log.end_offset()), from.clean);
     // Cutting removes files, so they are listed again.
     report.producers_from_snapshot = if report.cut_at.is_none() {
-        rebuild(log, entries, now_ms)?
+        rebuild(log, entries, shortcut, now_ms)?
     } else {
         let entries = list(log)?;
-        rebuild(log, &entries, now_ms)?
+        rebuild(log, &entries, shortcut, now_ms)?
     };
-    log.recover_abort_indexes(entries)
+    log.recover_abort_indexes(entries, shortcut.point())
 }
 
 /// The offset below which there may be gaps: 0 for most logs, which have no file for it.
@@ -266,18 +305,23 @@ fn load_end(log: &mut Log) -> bool {
     is_loaded
 }
 
+/// The segment that holds the recovery point, or the last. A segment that ends exactly there is read, too: what its closing left to the
+/// next sync may be missing.
+fn first_to_scan(log: &Log, recovery_point: Offset) -> usize {
+    let below = log.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
+    below.min(log.segments.len() - 1)
+}
+
 fn scan(
     log: &mut Log,
     marked: &BTreeSet<Offset>,
     recovery_point: Offset,
+    shortcut: &mut Shortcut,
     found: Found,
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
-    // From the segment that holds the recovery point on, and always the last. A segment that ends exactly there is read, too: what
-    // its closing left to the next sync may be missing.
-    let below = log.segments.iter().skip(1).take_while(|next| next.base_offset < recovery_point).count();
-    let first = below.min(log.segments.len() - 1);
+    let first = first_to_scan(log, recovery_point);
     log.is_changed = true;
     let scan_start = log.segments[first].base_offset;
     log.epochs.truncate_from_end(scan_start);
@@ -293,7 +337,7 @@ fn scan(
             end_at(log, marked, index - 1, torn, recovery_point, on_damage, report)?;
             return sync_scanned(log, first);
         }
-        if let Some(torn) = scan_segment(log, index, report)? {
+        if let Some(torn) = scan_segment(log, index, shortcut, report)? {
             is_filler_cut = cut_filler(log, index, &torn, recovery_point)?;
             if !is_filler_cut {
                 end_at(log, marked, index, torn, recovery_point, on_damage, report)?;
@@ -374,9 +418,17 @@ struct Torn {
     why: String,
 }
 
-/// Reads a whole segment, and verifies checksums and order. Rebuilds its indexes and adds its leader epochs.
-fn scan_segment(log: &mut Log, index: usize, report: &mut RecoveryReport) -> Result<Option<Torn>, LogError> {
+/// Reads a segment to its end, and verifies checksums and order. Rebuilds its indexes and adds its leader epochs.
+fn scan_segment(
+    log: &mut Log,
+    index: usize,
+    shortcut: &mut Shortcut,
+    report: &mut RecoveryReport,
+) -> Result<Option<Torn>, LogError> {
     let interval_bytes = log.config.index_interval_bytes;
+    if !shortcut.begin_scan(log, index) {
+        report.indexes_rebuilt += 2;
+    }
     let dir = log.dir.clone();
     let gaps_below = if log.config.compact_enabled { Offset(i64::MAX) } else { log.gaps_below };
     let segment = log.segments.at_mut(index);
@@ -384,8 +436,6 @@ fn scan_segment(log: &mut Log, index: usize, report: &mut RecoveryReport) -> Res
     let read_error = |error| LogError::io(format!("cannot read {}", path.display()), error);
     let file = segment.log.get().map_err(read_error)?;
     let size_bytes = file.size_bytes().map_err(read_error)?;
-    segment.begin_scan();
-    report.indexes_rebuilt += 2;
     let mut scanner = BatchScanner::new(&*file, size_bytes);
     while segment.size_bytes < size_bytes {
         let batch = match scanner.batch_at(segment.size_bytes).map_err(read_error)? {
@@ -397,6 +447,7 @@ fn scan_segment(log: &mut Log, index: usize, report: &mut RecoveryReport) -> Res
         match batch {
             Ok(header) => {
                 segment.note(&header, interval_bytes);
+                shortcut.note(&header);
                 report.scanned_bytes += header.size_bytes() as u64;
                 log.epochs.assign(header.partition_leader_epoch, header.base_offset);
             }

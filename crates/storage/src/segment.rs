@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::aborts::AbortIndex;
+use crate::aborts::{AbortIndex, Extent};
 use crate::descriptors::{DescriptorSlot, Descriptors};
 use crate::files::{File, Open};
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
@@ -97,6 +97,17 @@ pub(crate) struct Segment {
 pub(crate) struct MaxTimestamp {
     pub(crate) timestamp: i64,
     pub(crate) offset: Offset,
+}
+
+/// What a scan knows of a segment when it has read the batches of `extent`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ScanState {
+    pub(crate) extent: Extent,
+    pub(crate) first_timestamp: i64,
+    pub(crate) max_timestamp: MaxTimestamp,
+    pub(crate) bytes_since_index: u64,
+    /// The number of entries in the offset index, and in the time index.
+    pub(crate) index_entries: [usize; 2],
 }
 
 impl Segment {
@@ -235,7 +246,31 @@ impl Segment {
         self.was_scanned = true;
     }
 
-    /// Whether the whole segment was read and checked.
+    /// The state at the end of the active segment; `None` if it is empty, or something is not known now.
+    pub(crate) fn scan_state(&self) -> Option<ScanState> {
+        Some(ScanState {
+            extent: Extent {
+                base_offset: self.base_offset,
+                end: self.next_offset,
+                size_bytes: self.size_bytes,
+            },
+            first_timestamp: self.first_timestamp?,
+            max_timestamp: self.known_max_timestamp()?,
+            bytes_since_index: self.bytes_since_index,
+            index_entries: [self.indexes.offsets.len().ok()?, self.indexes.times.len().ok()?],
+        })
+    }
+
+    /// Has a scan that has just begun continue with this state.
+    pub(crate) fn skip_to(&mut self, state: &ScanState) {
+        self.indexes.keep_written(state.index_entries);
+        (self.size_bytes, self.next_offset) = (state.extent.size_bytes, state.extent.end);
+        self.first_timestamp = Some(state.first_timestamp);
+        self.max_timestamp = Arc::new(Mutex::new(Some(state.max_timestamp)));
+        self.bytes_since_index = state.bytes_since_index;
+    }
+
+    /// Whether the segment was read and checked, from its start or from a resume point.
     pub(crate) fn was_scanned(&self) -> bool {
         self.was_scanned
     }

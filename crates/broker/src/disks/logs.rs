@@ -8,6 +8,7 @@ mod moving;
 mod opening;
 mod placing;
 mod removing;
+mod resume_points;
 #[cfg(test)]
 mod tests;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_partition::Partition;
 use ottla_partition::partition::SyncUrgency;
+use ottla_storage::log::ResumeThreshold;
 use ottla_storage::producers::ACTIVE_MS;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval_at};
@@ -35,9 +36,15 @@ pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> V
     let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
     let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
     partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
+    let recovered = partitions.clone();
     vec![
+        // A second crash should not have to read again what this start has read.
+        tokio::task::spawn_blocking(move || advance_resume_points(&recovered)),
         every(config.log_retention_check_interval, partitions, stop, retain),
-        every(config.log_flush_offset_checkpoint_interval, partitions, stop, checkpoint),
+        every(config.log_flush_offset_checkpoint_interval, partitions, stop, |partitions| {
+            checkpoint(partitions);
+            advance_resume_points(partitions);
+        }),
         every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.retire_journals()),
         every(REMOVAL_CHECK, partitions, stop, remove_deleted),
         every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
@@ -132,6 +139,13 @@ pub(crate) fn remove_deleted(partitions: &Partitions) {
 pub(super) fn checkpoint(partitions: &Partitions) {
     // Errors have been logged, and the next round retries.
     let _written = partitions.checkpoint();
+}
+
+/// Writes resume points, and then the recovery points that make them count.
+fn advance_resume_points(partitions: &Partitions) {
+    if partitions.write_resume_points(ResumeThreshold::RUNNING) {
+        checkpoint(partitions);
+    }
 }
 
 /// Forgets idempotent producers that have been inactive for `producer.id.expiration.ms`.

@@ -16,9 +16,11 @@ pub(crate) mod topics;
 
 use std::sync::Arc;
 
+use ottla_cluster::features::{OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
+use ottla_storage::log::ResumeThreshold;
 use tokio::sync::watch;
 
 use crate::config::BrokerConfig;
@@ -85,9 +87,16 @@ impl Partitions {
         self.logs.checkpoint(|| self.topics.partitions())
     }
 
+    /// Writes the resume points that are due, once no older broker can come back to these files. True if there was any.
+    fn write_resume_points(&self, threshold: ResumeThreshold) -> bool {
+        self.image().feature(OTTLA_FEATURE) >= WRITE_BEHIND_LEVEL
+            && self.logs.write_resume_points(&self.topics.partitions(), threshold)
+    }
+
     /// Syncs and closes all logs, and marks their directories as clean.
     pub(crate) fn close(&self, broker_epoch: i64) {
         self.observer.syncs.stop();
+        self.write_resume_points(ResumeThreshold::CLOSING);
         self.logs.close(&self.topics.partitions(), broker_epoch);
         self.observer.outbox.clear();
     }

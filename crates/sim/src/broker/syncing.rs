@@ -6,7 +6,7 @@ use ottla_partition::Partition;
 use ottla_partition::error::Fault;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
-use ottla_storage::log::SyncTicket;
+use ottla_storage::log::{ResumeThreshold, SyncTicket};
 use ottla_storage::names::TopicPartition;
 
 use super::Process;
@@ -165,6 +165,7 @@ impl Process {
     pub(super) fn checkpoint(&mut self, env: &mut Env) -> bool {
         let mut all_written = true;
         for directory in self.owner.directories.iter().filter(|directory| directory.fenced().is_none()) {
+            self.write_resume_points(env, directory);
             let written = directory.write_checkpoints(self.progress(directory));
             if let Err(error) = &written {
                 env.trace.tell(|| format!("broker {} cannot write its checkpoints: {error}", self.id));
@@ -175,6 +176,20 @@ impl Process {
             all_written &= written.is_ok();
         }
         all_written
+    }
+
+    fn write_resume_points(&self, env: &mut Env, directory: &Arc<LogDirectory>) {
+        let threshold = ResumeThreshold { segment_bytes: 256, growth_bytes: 1 };
+        for partition in self.partitions.values().filter(|p| Arc::ptr_eq(self.directory_of(p), directory)) {
+            if partition.is_damaged() {
+                drop(partition.with_open_log(|log| log.forget_resume_points()));
+            } else if let Some(write) =
+                partition.with_open_log(|log| log.take_resume_point(threshold)).flatten()
+                && matches!(write.run(), Ok(true))
+            {
+                env.trace.count("resume points");
+            }
+        }
     }
 
     fn progress(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, CheckpointOffsets)> {

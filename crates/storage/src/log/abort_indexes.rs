@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::producer_history::{newest_snapshot, snapshot_offsets};
+use super::producer_history::{each_header, newest_snapshot, snapshot_offsets};
 use super::segments::Segments;
 use super::{Log, LogError, read_error};
 use crate::aborts::{
@@ -19,6 +19,7 @@ use crate::files::Entry;
 use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::producers::Replay;
+use crate::resume_point::ResumePoint;
 use crate::segment::{HeaderReader, SegmentError};
 
 /// Entries of closed segments that a log keeps in memory, 2 MiB, besides those of transactions that span segments.
@@ -197,12 +198,24 @@ impl Log {
         }
     }
 
-    /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held.
-    pub(crate) fn recover_abort_indexes(&mut self, entries: &[Entry]) -> Result<(), LogError> {
+    /// Sets the indexes of the active segment and of those that recovery has scanned. `entries` is what the directory held, and
+    /// `resumed` where the scan began.
+    pub(crate) fn recover_abort_indexes(
+        &mut self,
+        entries: &[Entry],
+        resumed: Option<&ResumePoint>,
+    ) -> Result<(), LogError> {
         let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
         let mut is_removed = false;
         let failed = |error| LogError::io("cannot remove an index of aborted transactions", error);
-        for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)) {
+        // The seal of a clean stop at the resume point is still true, and removing it would take a sync for each log.
+        let kept = resumed.map(|point| point.scan.extent).filter(|&extent| {
+            of(SEAL_EXTENSION).any(|sealed| sealed == extent.base_offset)
+                && AbortIndex::read(self.files(), &self.dir, extent)
+                    .is_ok_and(|read| read.complete_from < extent.end)
+        });
+        let may_be_stale = |base_offset: &Offset| kept.is_none_or(|kept| kept.base_offset != *base_offset);
+        for base_offset in of(SEAL_EXTENSION).chain(of(INDEX_EXTENSION)).filter(may_be_stale) {
             let segment = self.segments.holding(base_offset);
             if segment.is_some_and(|segment| segment.base_offset == base_offset && segment.was_scanned()) {
                 is_removed |= remove_index(self.files(), &self.dir, base_offset).map_err(failed)?;
@@ -218,6 +231,8 @@ impl Log {
             if segment.was_scanned() && (!segment.has_transactions || planted(Bug::AbortForgotten)) {
                 segment.aborts = Some(AbortIndex::empty_from(base_offset));
                 self.keep_abort_index(index);
+            } else if let Some(point) = resumed.filter(|point| point.scan.extent.base_offset == base_offset) {
+                self.resume_abort_index(index, point)?;
             } else if segment.was_scanned() {
                 segment.aborts = Some(AbortIndex::empty_from(end));
                 self.index_now(index, IndexSource::Batches)?;
@@ -227,6 +242,21 @@ impl Log {
                 segment.aborts = Some(AbortIndex::empty_from(end));
             }
         }
+        Ok(())
+    }
+
+    /// Sets the index of the segment at `index` from its resume point and the batches after that.
+    fn resume_abort_index(&mut self, index: usize, point: &ResumePoint) -> Result<(), LogError> {
+        let (mut aborts, end) = (point.aborts.clone(), self.segments.extent(index).end);
+        let mut replay = Replay::new(point.producers.clone(), point.end(), &self.copied());
+        each_header(self, point.end(), end, |header, marker| {
+            if header.attributes.is_transactional() {
+                aborts.note(replay.take(header, marker, 0));
+            }
+        })?;
+        aborts.open_from = replay.finish(end).first_open_offset().unwrap_or(end);
+        self.segments.at_mut(index).aborts = Some(aborts);
+        self.keep_abort_index(index);
         Ok(())
     }
 

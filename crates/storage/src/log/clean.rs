@@ -311,6 +311,8 @@ impl Log {
         let (base_offset, end) = (cleaned.base_offset, self.segments[first + group.len()].base_offset);
         self.leave_journal(end)?;
         self.keep_producers(end, now_ms)?;
+        let removed = self.remove_resume_points(|at| at <= end);
+        removed.map_err(|error| LogError::io("cannot remove a resume point", error))?;
         if cleaned.has_transactions {
             // The snapshot of a clean stop may hold an open transaction whose marker a later cleaning removes. Those at the
             // beginnings of segments go with them.

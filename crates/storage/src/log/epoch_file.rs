@@ -1,5 +1,5 @@
 //! A log's leader epochs, and how far their file lags behind. It is due only when a segment is closed: until then the active
-//! segment's batches hold them, and every unclean opening reads those.
+//! segment's batches hold them, and every unclean opening reads those, or a resume point that has them.
 
 use std::io;
 

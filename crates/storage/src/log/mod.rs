@@ -19,6 +19,7 @@ mod journaled;
 mod moving;
 pub(crate) mod producer_history;
 mod read;
+mod resume_files;
 mod rolled;
 mod segments;
 mod shared_files;
@@ -71,6 +72,8 @@ pub use moving::MoveError;
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,
 };
+pub(crate) use resume_files::ResumeFiles;
+pub use resume_files::{ResumeThreshold, ResumeWrite};
 pub(crate) use rolled::UNSYNCED_MARK;
 pub use staged::StagedFiles;
 pub use sync::SyncTicket;
@@ -96,6 +99,7 @@ pub struct Log {
     pub(crate) epochs: EpochFile,
     pub(crate) producers: ProducerStates,
     pub(crate) snapshots: Snapshots,
+    pub(crate) resume_files: ResumeFiles,
     unstable: Unstable,
     pub(crate) deleted: DeletedFiles,
     shared_files: Arc<SharedFiles>,
@@ -127,6 +131,7 @@ impl Log {
             epochs: EpochFile::default(),
             producers: ProducerStates::default(),
             snapshots: Snapshots::default(),
+            resume_files: ResumeFiles::default(),
             unstable: Unstable::default(),
             deleted: DeletedFiles::default(),
             shared_files: Arc::default(),

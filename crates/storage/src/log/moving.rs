@@ -52,6 +52,7 @@ impl Log {
             self.make_dir()?;
             self.durability.note_directory();
         }
+        self.forget_resume_points().map_err(|error| LogError::io("cannot remove a resume point", error))?;
         self.sync()?;
         copy.complete(self).map_err(MoveError::Copy)
     }

@@ -65,7 +65,7 @@ pub(crate) fn count_below_snapshot(log: &Log, count: usize, now_ms: i64) -> Resu
 /// The producer state at `end`, where a batch begins or the log ends, and the offset of the snapshot that it is based on. `offsets`
 /// are those of all snapshots, ascending; those older than that one stay in it. Headers from `read_from` on are read even if the
 /// snapshot covers them.
-pub(crate) fn producers_at(
+fn producers_at(
     log: &Log,
     offsets: &mut Vec<Offset>,
     end: Offset,
@@ -76,7 +76,18 @@ pub(crate) fn producers_at(
     // the batches after them are gone, so that the producers' next batches would look out of order.
     let first = log.segments.first_base();
     let (producers, found) = newest_snapshot(log.files(), &log.dir, offsets, first..=end, now_ms)?;
-    let from = found.unwrap_or(first);
+    Ok((replay_producers(log, producers, found.unwrap_or(first), end, read_from, now_ms)?, found))
+}
+
+/// Brings `producers`, the state at `from`, up to `end`. See [`producers_at`] for `read_from`.
+pub(crate) fn replay_producers(
+    log: &Log,
+    producers: ProducerStates,
+    from: Offset,
+    end: Offset,
+    read_from: Offset,
+    now_ms: i64,
+) -> Result<ProducerStates, LogError> {
     let mut replay = Replay::new(producers, from, &log.copied());
     let read_from = read_from.min(from);
     if read_from < end {
@@ -86,11 +97,11 @@ pub(crate) fn producers_at(
             }
         })?;
     }
-    Ok((replay.finish(end), found))
+    Ok(replay.finish(end))
 }
 
 /// Calls `take` with each transactional batch and marker up to `end`, and with the transaction that it ends. Begins at the last
-/// snapshot at or below `from`.
+/// snapshot or resume point at or below `from`.
 pub(crate) fn replay_transactions(
     log: &Log,
     from: Offset,
@@ -101,7 +112,9 @@ pub(crate) fn replay_transactions(
     let (first, mut offsets) = (log.segments.first_base(), snapshot_offsets(&list(log)?));
     let (producers, found) =
         newest_snapshot(log.files(), &log.dir, &mut offsets, first..=from.max(first), now_ms)?;
-    let from = found.unwrap_or(first);
+    let snapshot_at = found.unwrap_or(first);
+    let point = log.resume_point_within(&(snapshot_at.plus(1)..=from), now_ms);
+    let (from, producers) = point.map_or((snapshot_at, producers), |point| (point.end(), point.producers));
     let mut replay = Replay::new(producers, from, &log.copied());
     each_header(log, from, end, |header, marker| {
         if header.attributes.is_transactional() {

@@ -328,8 +328,11 @@ impl Log {
         cut.map_err(|error| LogError::io("cannot write leader epochs", error))
     }
 
-    /// Removes the producer snapshots for whose offset `goes` is true.
+    /// Removes the producer snapshots and resume points for whose offset `goes` is true.
     pub(super) fn remove_snapshots(&mut self, goes: impl Fn(Offset) -> bool) -> io::Result<()> {
+        if self.remove_resume_points(&goes)? {
+            self.durability.note_names();
+        }
         for entry in self.descriptors.with_reclaim(|| self.files().list(&self.dir))? {
             if snapshot_offset(&entry.name).is_some_and(&goes) {
                 self.files().remove_file(&self.dir.join(&entry.name))?;

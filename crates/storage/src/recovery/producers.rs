@@ -2,19 +2,31 @@
 
 use ottla_protocol::ids::Offset;
 
-use super::sync_dir;
+use super::{Shortcut, sync_dir};
 use crate::files::Entry;
-use crate::log::producer_history::{producers_at, snapshot_offsets};
+use crate::log::producer_history::{newest_snapshot, replay_producers, snapshot_offsets};
 use crate::log::{Log, LogError};
 use crate::planted::{Bug, planted};
 use crate::producers::{ProducerStates, snapshot_file_name};
 
 /// Sets the log's producers. Returns whether there was a snapshot of them.
-pub(super) fn rebuild(log: &mut Log, entries: &[Entry], now_ms: i64) -> Result<bool, LogError> {
+pub(super) fn rebuild(
+    log: &mut Log,
+    entries: &[Entry],
+    shortcut: &mut Shortcut,
+    now_ms: i64,
+) -> Result<bool, LogError> {
     let mut offsets = snapshot_offsets(entries);
     remove_snapshots_above(log, &offsets, log.end_offset())?;
     let end = log.end_offset();
-    let (producers, found) = producers_at(log, &mut offsets, end, end, now_ms)?;
+    let first = log.segments.first_base();
+    let (of_snapshot, found) = newest_snapshot(log.files(), &log.dir, &mut offsets, first..=end, now_ms)?;
+    let (from, known) = match shortcut {
+        Shortcut::Resume(_, point) if found < Some(point.end()) => (point.end(), point.producers.clone()),
+        Shortcut::OnePass { producers, .. } => (end, std::mem::take(producers)),
+        Shortcut::None | Shortcut::Resume(..) => (found.unwrap_or(first), of_snapshot),
+    };
+    let producers = replay_producers(log, known, from, end, end, now_ms)?;
     // An older snapshot is useful only if the log may be truncated to it: at the beginning of a segment.
     for offset in offsets {
         if !log.segments.iter().any(|segment| segment.base_offset == offset) {

@@ -17,6 +17,7 @@ mod journal_crash;
 mod journal_run;
 mod log;
 mod mending;
+mod resume;
 mod second_crash;
 mod staged_close;
 mod transactions;

@@ -22,8 +22,10 @@ const ACCEPT_LOSS_FILE: &str = "accept-loss";
 
 /// The topic that a partition's directory belongs to.
 enum DirectoryTopic {
-    /// The partition's own topic, or there is no directory yet.
+    /// The partition's own topic.
     Own,
+    /// There is no directory yet.
+    Absent,
     /// Another topic of the same name.
     Other(Uuid),
     /// Unknown. `is_blank`: the id was written, but never reached the disk.
@@ -46,12 +48,10 @@ impl Logs {
         let directory = &self.directories[place].directory;
         let (files, dir) = (&**directory.files(), directory.partition_dir(&name_of(key)));
         let failed = |source| LogError::io(format!("cannot read {}", dir.display()), source);
-        if !files.exists(&dir).map_err(failed)? {
-            return Ok(DirectoryTopic::Own);
-        }
         match PartitionMetadata::read(files, &dir) {
             Ok(Some(found)) if found.topic_id == key.topic_id => Ok(DirectoryTopic::Own),
             Ok(Some(found)) => Ok(DirectoryTopic::Other(found.topic_id)),
+            Ok(None) if !files.exists(&dir).map_err(failed)? => Ok(DirectoryTopic::Absent),
             Ok(None) => {
                 let is_blank = files.exists(&dir.join(PARTITION_METADATA_FILE)).map_err(failed)?;
                 Ok(DirectoryTopic::Nothing { is_blank })
@@ -108,10 +108,15 @@ impl Logs {
 
     /// Sets aside the logs of another topic of the same name, which was deleted while this broker was not running: the metadata has only
     /// one topic of a name. Includes the old topic's other partitions, since the checkpoints are rewritten each time.
-    fn set_aside_predecessor(&self, key: &PartitionKey, place: usize) -> Result<(), LogError> {
+    fn set_aside_predecessor(
+        &self,
+        key: &PartitionKey,
+        place: usize,
+        topic: &DirectoryTopic,
+    ) -> Result<(), LogError> {
         let directory = &self.directories[place].directory;
-        let (topic_id, moved) = match self.named(key, place)? {
-            DirectoryTopic::Own => return Ok(()),
+        let (topic_id, moved) = match *topic {
+            DirectoryTopic::Own | DirectoryTopic::Absent => return Ok(()),
             DirectoryTopic::Other(other) => {
                 (Some(other), directory.set_aside_others(&key.topic, key.topic_id))
             }
@@ -159,12 +164,18 @@ impl Logs {
             let is_synced =
                 place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
             let open_log = if is_synced { Log::open_synced } else { Log::open_with };
-            self.set_aside_predecessor(key, index)?;
-            self.accept_loss(key, index)?;
+            let topic = self.named(key, index)?;
+            self.set_aside_predecessor(key, index, &topic)?;
+            if !matches!(topic, DirectoryTopic::Absent) {
+                self.accept_loss(key, index)?;
+            }
             directory
                 .prepare_open(&name)
                 .map_err(|error| LogError::io("cannot write the checkpoints", error))?;
-            let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
+            let is_there = matches!(topic, DirectoryTopic::Own);
+            let from =
+                if is_there { directory.open_existing_from(&name) } else { directory.open_from(&name) };
+            let dir = directory.partition_dir(&name);
             let opened = open_log(&self.descriptors, dir, config.clone(), from, on_damage, now_ms);
             // It may have cut a file before it failed, which the next attempt would take for synced.
             opened.inspect_err(|_| place.is_found_synced.store(false, Ordering::Release))
@@ -189,7 +200,7 @@ impl OpenLog for Logs {
     fn write_topic_id(&self, key: &PartitionKey) -> Result<(), LogError> {
         let place = self.place(&name_of(key));
         let other = match self.named(key, place)? {
-            DirectoryTopic::Own => return Ok(()),
+            DirectoryTopic::Own | DirectoryTopic::Absent => return Ok(()),
             DirectoryTopic::Nothing { .. } => return self.name(key, place),
             DirectoryTopic::Other(other) => other,
         };

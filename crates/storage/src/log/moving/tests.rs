@@ -13,7 +13,7 @@ use crate::descriptors::Descriptors;
 use crate::directory::{Identity, LogDirectory};
 use crate::files::Files as _;
 use crate::files::faulty::{FaultyFiles, Survival};
-use crate::log::{LogConfig, OpenFrom};
+use crate::log::{LogConfig, OpenFrom, ResumeThreshold};
 use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
 
@@ -110,7 +110,14 @@ impl Run {
                 self.log.advance_start_offset(start.plus(further), 0).unwrap();
             }
             3 => self.compact(),
-            4..8 => drop(self.log.sync().unwrap()),
+            4..8 => {
+                self.log.sync().unwrap();
+                if let Some(write) =
+                    self.log.take_resume_point(ResumeThreshold { segment_bytes: 1, growth_bytes: 1 })
+                {
+                    write.run().unwrap();
+                }
+            }
             8..16 => self.append(),
             _ => {}
         }

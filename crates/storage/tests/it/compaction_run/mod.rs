@@ -429,7 +429,10 @@ impl Driver {
     pub fn step(&mut self) {
         match self.random.below(60) {
             0..42 => self.append(),
-            42..48 => drop(self.log.sync().unwrap()),
+            42..48 => {
+                crate::resume::write_point(&mut self.log);
+                self.log.sync().unwrap();
+            }
             48..52 => drop(self.clean()),
             52 => self.delete_records(),
             53 => self.log.roll().unwrap(),

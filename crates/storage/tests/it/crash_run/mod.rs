@@ -277,7 +277,10 @@ impl Driver {
         match self.random.below(40) {
             choice @ 0..27 if choice + self.syncs < 27 => self.append(),
             0..27 => self.sync(),
-            27..30 => self.write_recovery_point(self.log.durable_offset()),
+            27..30 => {
+                crate::resume::write_point(&mut self.log);
+                self.write_recovery_point(self.log.durable_offset())
+            }
             30..32 => self.truncate(),
             32..34 => self.retain(),
             34..36 => self.delete_records(),
