@@ -78,8 +78,13 @@ pub fn batch() -> Vec<u8> {
 
 /// Writes each partition up to the offset `end`, and one batch more.
 pub fn fill(broker: SocketAddr, topic: &str, partitions: i32, end: i64) {
+    fill_with(broker, topic, partitions, end, &batch());
+}
+
+/// The same with this batch.
+pub fn fill_with(broker: SocketAddr, topic: &str, partitions: i32, end: i64, batch: &[u8]) {
     in_parallel(partitions, |partition| {
-        let (mut connection, body) = (Connection::open(broker), body(topic, &[partition], &batch()));
+        let (mut connection, body) = (Connection::open(broker), body(topic, &[partition], batch));
         while write(&mut connection, &body) < end {}
         0
     });

@@ -12,6 +12,7 @@ use ottla_integration_tests::wait::let_pass;
 use ottla_integration_tests::work_directory;
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::sample::Sample;
 use crate::{Options, median, ms};
 
 /// Requests that a client has in flight, as with librdkafka.
@@ -27,7 +28,7 @@ pub fn synced_mb_s(options: &Options, threads: i32) -> f64 {
     std::thread::scope(|scope| {
         for file in &files {
             scope.spawn(move || {
-                while began.elapsed() < options.time(3_000) {
+                while began.elapsed() < options.time(1_000) {
                     append_and_sync(file, chunk);
                 }
             });
@@ -46,14 +47,14 @@ pub fn sync_ms(options: &Options, bytes: &[u8], pause: Duration) -> f64 {
         append_and_sync(&file, bytes);
         ms(began.elapsed())
     };
-    median((0..options.scaled(300)).map(once).collect())
+    median((0..options.scaled(100)).map(once).collect())
 }
 
 /// Seconds of CPU per GB of a server that receives, checksums and writes, and of one that reads and sends.
-pub fn cpu_s_per_gb(options: &Options) -> [f64; 2] {
+pub fn cpu_s_per_gb(options: &Options) -> [Sample; 2] {
     let files = [(); TRIES].map(|()| file());
     let received = files.iter().map(|file| receive(options.scaled(400_000_000), file)).collect();
-    [median(received), median(files.iter().map(send).collect())]
+    [received, files.iter().map(send).collect()]
 }
 
 fn file() -> File {

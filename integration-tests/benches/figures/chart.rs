@@ -1,11 +1,11 @@
 //! Draws the ratios to Kafka as bars on a logarithmic scale, so that half and double are equally long.
 
-const WIDTH: usize = 860;
+const WIDTH: usize = 1060;
 const ROW_HEIGHT: usize = 22;
 const TOP: usize = 40;
-const NAMES_END: f64 = 440.0;
+const NAMES_END: f64 = 640.0;
 /// The position of the ratio 1.
-const MIDDLE: f64 = 635.0;
+const MIDDLE: f64 = 835.0;
 /// The length of the longest bar. Its figure needs room beside it.
 const BAR_MAX: f64 = 150.0;
 /// The chart has a background of its own, since the page's theme need not be the system's.
@@ -13,8 +13,8 @@ const STYLE: &str = "svg{font:13px sans-serif;fill:#1f2328}.back{fill:#fff}.win{
                      @media(prefers-color-scheme:dark){svg{fill:#e6edf3}.back{fill:#0d1117}}";
 
 /// One bar for each name and ratio.
-pub fn svg(ratios: &[(&str, f64)]) -> String {
-    // The page has two decimals, so a ratio can be 0.
+pub fn svg(ratios: &[(String, f64)]) -> String {
+    // A ratio of 0 has no logarithm.
     let doublings = |ratio: f64| ratio.max(0.005).log2();
     let widest = ratios.iter().map(|(_, ratio)| doublings(*ratio).abs()).fold(1.0, f64::max);
     let height = TOP + ratios.len() * ROW_HEIGHT + 10;

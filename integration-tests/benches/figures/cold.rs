@@ -18,29 +18,30 @@ const READERS: i32 = 4;
 const OLD_RECORDS: u64 = 512 * 1024;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let (pair, end) = (Pair::single(options), options.scaled(OLD_RECORDS) as i64);
+    let (pair, end) = (Pair::single(options, &[]), options.scaled(OLD_RECORDS) as i64);
     pair.create_topic(OLD, READERS);
     pair.create_topic(LIVE, 1);
     for side in [pair.ottla(), pair.kafka()] {
         batches::fill(side.address, OLD, READERS, end);
     }
-    let (ottla, kafka) = &pair.processes;
+    let (ottla, kafka) = (&pair.brokers[0], &pair.kafka_nodes[0]);
     let turn = |side: &Side| {
-        evict(if side.address == ottla.address() { ottla.directory() } else { kafka.directory() });
+        evict(if side.address == ottla.address() { ottla.directory() } else { kafka.directory() }, OLD);
         read_beside_producer(side, end)
     };
     // Filling has warmed Kafka's writes, and this warms its reads.
     sync_disk();
     pair.warm(0, |side, _| turn(side));
     let [rate, p99] = pair.measure(0, |side, _| turn(side));
-    report.beside_kafka("cold disk, 4 readers beside a producer: MB/s", rate, Better::Higher);
-    report.beside_kafka("cold disk: that producer's p99, ms", p99, Better::Lower);
+    report.beside_kafka("4 consumers reading from disk beside a producer, MB/s", &rate, Better::Higher);
+    report.beside_kafka("a write while 4 consumers read from disk, p99, ms", &p99, Better::Lower);
 }
 
-/// Drops the old records of a log directory from the page cache. That works only for pages that are on disk.
-fn evict(directory: &Path) {
+/// Drops a topic of a log directory from the page cache. That works only for pages that are on disk.
+pub fn evict(directory: &Path, topic: &str) {
     let entries = |path: &Path| fs::read_dir(path).expect("a directory").map(|it| it.expect("an entry"));
-    let partitions = entries(directory).filter(|entry| entry.file_name().to_string_lossy().starts_with(OLD));
+    let partitions =
+        entries(directory).filter(|entry| entry.file_name().to_string_lossy().starts_with(topic));
     for entry in partitions.flat_map(|partition| entries(&partition.path())) {
         let file = File::open(entry.path()).expect("a file of a partition");
         fadvise(file, 0, None, Advice::DontNeed).expect("a file on a disk");

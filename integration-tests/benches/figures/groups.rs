@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::groups;
+use ottla_integration_tests::{Broker, groups};
 
 use crate::Options;
 use crate::loads::Loads;
@@ -16,7 +16,9 @@ const QUEUE_PARTITIONS: i32 = 4;
 const QUEUE_RECORDS: u64 = 400_000;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let pair = Pair::single_with(options, &groups::PROMPT);
+    let mut pair = Pair::beside(options, Broker::start_with(&groups::PROMPT));
+    // Its groups would keep it busy.
+    pair.shares_kafka = false;
     queue(options, &pair, report);
     joins(&pair, report);
 }
@@ -28,7 +30,7 @@ fn queue(options: &Options, pair: &Pair<'_>, report: &mut Report) {
     let mut work = |side: &Side, length| java.run(&format!("queue 8 {records}"), side, "queue", length);
     pair.warm(8_000, &mut work);
     let [rate] = pair.measure(1_000, work);
-    report.beside_kafka("Java, 8 share consumers: acknowledged records/s", rate, Better::Higher);
+    report.beside_kafka("a queue with 8 share consumers, acknowledged records/s", &rate, Better::Higher);
 }
 
 fn joins(pair: &Pair<'_>, report: &mut Report) {
@@ -49,6 +51,6 @@ fn joins(pair: &Pair<'_>, report: &mut Report) {
         ("time to settle, ms", settled),
         ("broker CPU, ms/s", cpu),
     ] {
-        report.beside_kafka(&format!("one of 200 members joins: {name}"), figures, Better::Lower);
+        report.beside_kafka(&format!("a consumer joins a group of 200: {name}"), &figures, Better::Lower);
     }
 }

@@ -1,38 +1,30 @@
-//! The README's table: some rows of the page's table against Kafka, and always its worst loss.
+//! Chooses the README's rows: none in which Kafka was starved of CPU, and always the worst loss of the others.
 
-/// The end of the table's first line, by which it is found.
-const HEAD: &str = "| Ottla | Kafka 4.4 | ratio |";
+use crate::report::{Compared, Report};
+
+const ROWS_MAX: usize = 6;
+/// In order of preference. The later ones replace rows in which Kafka was starved.
 const NAMES: [&str; 9] = [
-    "librdkafka, 6 partitions: MB/s",
-    "both on disk: librdkafka, 6 partitions: MB/s",
-    "Java, 3 replicas, 6 partitions: MB/s",
-    "Java, 1,000 partitions: records/s",
-    "steady, 1 node: producer to consumer, p99, ms",
-    "steady, 3 replicas: producer to consumer, p99, ms",
-    "acks=all: to a waiting consumer, ms",
-    "transactions, 50 producers: commits/s",
-    "Java, 8 share consumers: acknowledged records/s",
+    "sustained writing until all is on disk, MB/s",
+    "writing to 1,000 partitions with Java, records/s",
+    "writing to 200 partitions with 3 replicas, MB/s",
+    "producer to consumer at a steady rate, p99, ms",
+    "1 ms added to each sync: producer to consumer at a steady rate, p99, ms",
+    "reading 6 partitions with Java, MB/s",
+    "transactions of 1 producer, commits/s",
+    "both acknowledge on disk: writing large batches, MB/s",
+    "one record with `acks=all` to a waiting consumer, ms",
 ];
 
-/// A row of the table against Kafka that has been measured.
-pub struct Compared<'a> {
-    /// Name, Ottla, Kafka and ratio, as the page shows them.
-    pub cells: [&'a str; 4],
-    pub ratio: f64,
-}
-
-/// The README with a new table; `None` if it has none.
-pub fn replace(readme: &str, rows: &[Compared], cores: usize) -> Option<String> {
-    let mut lines: Vec<String> = readme.lines().map(str::to_owned).collect();
-    let first = lines.iter().position(|line| line.ends_with(HEAD))?;
-    let count = lines[first..].iter().take_while(|line| line.starts_with('|')).count();
-
-    let losses = rows.iter().filter(|row| row.ratio < 1.0);
-    let worst = losses.min_by(|one, other| one.ratio.total_cmp(&other.ratio));
-    let chosen = NAMES.iter().filter_map(|name| rows.iter().find(|row| row.cells[0] == *name));
-    let shown = chosen.chain(worst.filter(|row| !NAMES.contains(&row.cells[0])));
-    let head = [format!("| on {cores} cores {HEAD}"), "| --- | ---: | ---: | ---: |".to_owned()];
-    let table = head.into_iter().chain(shown.map(|row| format!("| {} |", row.cells.join(" | "))));
-    lines.splice(first..first + count, table);
-    Some(lines.join("\n") + "\n")
+pub fn choose(report: &Report) -> Vec<&Compared> {
+    let mut losses: Vec<_> = report.compared.iter().filter(|row| row.is_loss()).collect();
+    losses.sort_by(|one, other| one.ratio.total_cmp(&other.ratio));
+    if let Some(row) = losses.first().filter(|row| row.is_starved()) {
+        println!("the README lacks the page's worst loss, in which Kafka was starved: {}", row.name);
+    }
+    let worst = losses.into_iter().find(|row| !row.is_starved());
+    let preferred = NAMES.iter().filter_map(|name| report.find(name));
+    let others =
+        preferred.filter(|row| !row.is_starved() && worst.is_none_or(|worst| worst.name != row.name));
+    others.take(ROWS_MAX - usize::from(worst.is_some())).chain(worst).collect()
 }

@@ -11,7 +11,8 @@ use ottla_protocol::generated::produce::ProduceResponse;
 use ottla_protocol::ids::Uuid;
 
 use crate::load::{PATIENCE, one_record};
-use crate::report::{Better, Report, number};
+use crate::report::{Better, Report};
+use crate::sample::Sample;
 use crate::turns::{Pair, Side};
 use crate::{Options, ceilings, median, ms};
 
@@ -23,21 +24,31 @@ const PAUSE: Duration = Duration::from_millis(2);
 const TURN_MS: u64 = 500;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let pair = Pair::single(options);
+    let pair = Pair::single(options, &[]);
     pair.create_topic(TOPIC, 1);
-    pair.warm(10_000, |side, length| repeat(side, length, |client| client.waiting(1, Duration::ZERO)));
+    pair.warm_further(10_000, |side, length| {
+        repeat(side, length, |client| client.waiting(1, Duration::ZERO))
+    });
 
     let [all] =
         pair.measure(TURN_MS, |side, length| repeat(side, length, |client| client.waiting(-1, PAUSE)));
-    report.beside_kafka("acks=all: to a waiting consumer, ms", all, Better::Lower);
+    report.beside_kafka("one record with `acks=all` to a waiting consumer, ms", &all, Better::Lower);
     let [one] = pair.measure(TURN_MS, |side, length| repeat(side, length, |client| client.waiting(1, PAUSE)));
-    report.beside_kafka("acks=1: to a waiting consumer, ms", one, Better::Lower);
+    report.beside_kafka("one record with `acks=1` to a waiting consumer, ms", &one, Better::Lower);
     let [polled] = pair.measure(TURN_MS, |side, length| repeat(side, length, Client::polling));
-    report.beside_kafka("acks=1: to a fetch that does not wait, ms", polled, Better::Lower);
+    report.beside_kafka(
+        "one record with `acks=1` to a consumer that polls without waiting, ms",
+        &polled,
+        Better::Lower,
+    );
 
-    let synced = number(ceilings::sync_ms(options, &one_record(), PAUSE));
-    let figures = [&number(all[0]), &format!("{synced}: a write and an fdatasync")];
-    report.row("one record on disk and at its consumer, ms", &figures.map(String::as_str));
+    let synced: Sample =
+        (0..options.turns()).map(|_| ceilings::sync_ms(options, &one_record(), PAUSE)).collect();
+    report.row(
+        "one record on disk and at its consumer, ms",
+        all.ottla(),
+        &format!("{synced}: a write and an fdatasync"),
+    );
 }
 
 /// The median milliseconds of `record`, which is repeated for this long.

@@ -58,6 +58,7 @@ pub fn flood_with(
     value: &[u8],
     settings: &[(&str, &str)],
 ) -> [f64; 2] {
+    let topic: &str = &side.topic(topic);
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", side.address.to_string()).set("enable.idempotence", "true");
     // This leaves the work for each record to librdkafka, which is optimized in every profile.

@@ -10,88 +10,106 @@ mod cold;
 mod failover;
 mod groups;
 mod headlines;
+mod kept;
 mod latency;
 mod load;
 mod loads;
 mod metadata;
 mod migrate;
+mod page;
 mod partitions;
 mod process;
 mod produce;
-mod promises;
 mod proxy;
+mod recovery;
 mod registry;
 mod report;
+mod sample;
 mod scale;
 mod sdk;
 mod shared;
 mod simulated_broker;
 mod slow_disk;
 mod slow_store;
+mod slow_sync;
+mod starvation;
 mod steady;
 mod tiering;
 mod tls;
 mod transactions;
 mod turns;
 
+use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use ottla_integration_tests::clients;
+use ottla_integration_tests::{BrokerOptions, clients, work_directory};
 
+use crate::kept::Kept;
 use crate::report::Report;
 
-type Part = (&'static str, fn(&Options, &mut Report));
+/// Its name, the nodes of the Kafka that it shares with its neighbours, and what measures it.
+type Part = (&'static str, usize, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 21] = [
-    ("partitions", partitions::figures),
-    ("produce", produce::figures),
-    ("latency", latency::figures),
-    ("steady", steady::single),
-    ("cluster-steady", steady::cluster),
-    ("promises", promises::figures),
-    ("tls", tls::figures),
-    ("cold", cold::figures),
-    ("slow-disk", slow_disk::figures),
-    ("cluster-cost", cluster::figures),
-    ("transactions", transactions::figures),
-    ("groups", groups::figures),
-    ("shared", shared::figures),
-    ("migrate", migrate::figures),
-    ("tiering", tiering::figures),
-    ("registry-lookups", registry::lookups),
-    ("registry-load", registry::loading),
-    ("registry-validation", registry::validation),
-    ("process", process::figures),
-    ("scale", scale::figures),
-    ("metadata", metadata::figures),
+const PAGE_PARTS: [Part; 22] = [
+    ("produce", 1, produce::figures),
+    ("sustained", 1, produce::sustained),
+    ("partitions", 1, partitions::figures),
+    ("steady", 1, steady::single),
+    ("latency", 1, latency::figures),
+    ("cold", 1, cold::figures),
+    ("migrate", 1, migrate::figures),
+    ("transactions", 1, transactions::figures),
+    ("tls", 1, tls::figures),
+    ("groups", 1, groups::figures),
+    ("cluster-cost", 3, cluster::figures),
+    ("cluster-steady", 3, steady::cluster),
+    ("process", 0, process::figures),
+    ("recovery", 0, recovery::figures),
+    ("slow-disk", 0, slow_disk::figures),
+    ("shared", 0, shared::figures),
+    ("tiering", 0, tiering::figures),
+    ("registry-lookups", 0, registry::lookups),
+    ("registry-load", 0, registry::loading),
+    ("registry-validation", 0, registry::validation),
+    ("metadata", 0, metadata::figures),
+    ("scale", 0, scale::figures),
 ];
 /// These only run when they are named, and only print.
 const OTHER_PARTS: [Part; 3] =
-    [("cluster-failover", failover::figures), ("sdk", sdk::figures), ("proxy", proxy::figures)];
+    [("cluster-failover", 0, failover::figures), ("sdk", 0, sdk::figures), ("proxy", 0, proxy::figures)];
+/// What `--tune` runs unless parts are named.
+const TUNED_PARTS: [&str; 7] =
+    ["produce", "partitions", "cluster-cost", "cluster-steady", "process", "recovery", "scale"];
 
-/// Options of the command line.
+/// Options of the command line, and what the parts share.
 pub struct Options {
     /// A tenth of the time and volume, to test the benchmark itself.
     pub quick: bool,
+    /// Only Ottla and the baseline, in half of the time and with a tenth of the largest sizes.
+    tune: bool,
+    /// Runs the parts that the saved run lacks.
+    resume: bool,
     /// The size of the part `scale`. The part `metadata` takes this and ten times as many.
     pub partitions: u64,
-    /// The directory of another build, which the part `scale` measures as well. Its figures are only printed.
+    /// The directory of another build, which takes turns in the parts about writing and starting. Its figures are only printed.
     pub baseline: Option<PathBuf>,
-    /// The page whose rows are replaced; `None` only prints them.
+    /// The page whose tables are replaced; `None` only prints them.
     page: Option<PathBuf>,
-    /// The README whose table is written from the page.
+    /// The README whose table is written with the page.
     readme: Option<PathBuf>,
     parts: Vec<Part>,
+    kept: Kept,
 }
 
 impl Options {
     fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
         let all = || PAGE_PARTS.into_iter().chain(OTHER_PARTS);
         let (mut quick, mut print, mut parts) = (false, false, Vec::new());
+        let (mut tune, mut resume) = (false, false);
         let (mut partitions, mut baseline, mut page, mut readme) = (None, None, None, None);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
@@ -100,36 +118,80 @@ impl Options {
                 "--bench" => {}
                 "--quick" => quick = true,
                 "--print" => print = true,
+                "--tune" => tune = true,
+                "--resume" => resume = true,
                 "--partitions" => partitions = Some(value()?.parse().context("--partitions needs a number")?),
                 "--baseline" => baseline = Some(clients::root().join(value()?)),
                 "--page" => page = Some(clients::root().join(value()?)),
                 "--readme" => readme = Some(clients::root().join(value()?)),
                 family @ ("cluster" | "registry") => {
-                    parts.extend(all().filter(|(name, _)| name.starts_with(family)))
+                    parts.extend(all().filter(|(name, ..)| name.starts_with(family)))
                 }
+                "promises" => parts.extend(all().filter(|part| ["produce", "steady"].contains(&part.0))),
                 name => match all().find(|part| part.0 == name) {
                     Some(part) => parts.push(part),
                     None => bail!(
-                        "usage: make bench ARGS=\"[--quick] [--print] [--page FILE] [--readme FILE] \
+                        "usage: make bench ARGS=\"[--quick] [--tune] [--resume] [--print] [--page FILE] [--readme FILE] \
                          [--partitions COUNT] [--baseline DIRECTORY] [{}]...\"",
                         all().map(|part| part.0).collect::<Vec<_>>().join("|")
                     ),
                 },
             }
         }
-        let partitions = partitions.unwrap_or(if quick { 2_000 } else { 100_000 });
+        let partitions = partitions.unwrap_or(if quick {
+            2_000
+        } else if tune {
+            10_000
+        } else {
+            100_000
+        });
         ensure!(partitions > 0, "--partitions needs at least 1");
         if let Some(program) = baseline.as_ref().map(|directory| directory.join("ottla-broker")) {
             ensure!(program.exists(), "--baseline: {} is missing", program.display());
         }
+        let is_whole = parts.is_empty() && !quick && !tune;
         if parts.is_empty() {
-            parts.extend(PAGE_PARTS);
+            parts.extend(PAGE_PARTS.into_iter().filter(|part| !tune || TUNED_PARTS.contains(&part.0)));
         }
-        if page.is_none() && !quick {
+        if page.is_none() && is_whole {
             page = Some(clients::root().join("docs/benchmarks.md"));
             readme.get_or_insert_with(|| clients::root().join("README.md"));
         }
-        Ok(Options { quick, partitions, baseline, page: page.filter(|_| !print), readme, parts })
+        let page = page.filter(|_| !print);
+        ensure!(!resume || page.is_some(), "--resume only continues a run that writes a page");
+        Ok(Options { quick, tune, resume, partitions, baseline, page, readme, parts, kept: Kept::new() })
+    }
+
+    fn turns(&self) -> usize {
+        if self.quick { 1 } else { 3 }
+    }
+
+    /// The measured broker, and the baseline if there is one.
+    fn builds(&self) -> impl Iterator<Item = BrokerOptions> {
+        let baseline = self.baseline.as_ref().map(|directory| BrokerOptions::default().programs(directory));
+        [BrokerOptions::default()].into_iter().chain(baseline)
+    }
+
+    /// Where the figures for this page are saved. A run with other sizes has another file.
+    fn saved_run(&self) -> Option<PathBuf> {
+        let run = format!("{:?}", (self.page.as_ref()?, self.quick, self.tune, self.partitions));
+        Some(
+            work_directory()
+                .with_file_name(format!("bench-{:08x}.json", crc_fast::crc32_iscsi(run.as_bytes()))),
+        )
+    }
+
+    /// The files to write, with their new text.
+    fn outputs(&self, report: &Report) -> Result<Vec<(PathBuf, String)>> {
+        let Some(path) = &self.page else { return Ok(Vec::new()) };
+        let mut files = vec![
+            (path.clone(), page::page(path, report, &PAGE_PARTS.map(|part| part.0))?),
+            (path.with_extension("svg"), page::chart(report)),
+        ];
+        if let Some(path) = &self.readme {
+            files.push((path.clone(), page::readme(path, report)?));
+        }
+        Ok(files)
     }
 
     /// An amount, which `--quick` reduces.
@@ -137,9 +199,9 @@ impl Options {
         if self.quick { amount / 10 } else { amount }
     }
 
-    /// A time, which `--quick` reduces.
+    /// A time, which `--quick` and `--tune` reduce.
     fn time(&self, ms: u64) -> Duration {
-        Duration::from_millis(self.scaled(ms))
+        Duration::from_millis(self.scaled(if self.tune { ms / 2 } else { ms }))
     }
 }
 
@@ -158,17 +220,44 @@ fn mb_s([bytes, seconds]: [f64; 2]) -> f64 {
 
 fn main() -> Result<()> {
     let options = Options::parse(std::env::args().skip(1))?;
-    let mut report = Report::open(options.page.as_deref(), options.readme.as_deref())?;
-    let mut failed = Vec::new();
-    for (name, figures) in &options.parts {
-        let began = Instant::now();
-        report.begin(name, PAGE_PARTS.iter().any(|part| part.0 == *name));
-        // Unwinding ends the part's processes and removes their data.
-        if catch_unwind(AssertUnwindSafe(|| figures(&options, &mut report))).is_err() {
-            failed.push(*name);
-        }
-        println!("{name} took {:.0} s\n", began.elapsed().as_secs_f64());
+    let saved = options.saved_run();
+    let mut report = saved.as_deref().filter(|_| options.resume).map_or_else(Report::new, Report::load)?;
+    // A page without its tables is noticed before the run.
+    options.outputs(&report)?;
+    if options.page.is_none() {
+        println!("this run only prints: the page is written from a whole run\n");
     }
+    let (run_began, mut failed) = (Instant::now(), Vec::new());
+    for &(name, kafka_nodes, figures) in &options.parts {
+        if options.resume && report.has_finished(name) {
+            continue;
+        }
+        let began = Instant::now();
+        options.kept.retain_kafka(kafka_nodes);
+        report.begin(name);
+        if options.resume && !report.resumed.iter().any(|part| part == name) {
+            report.resumed.push(name.to_owned());
+        }
+        // Unwinding ends the part's processes and removes their data.
+        match catch_unwind(AssertUnwindSafe(|| figures(&options, &mut report))) {
+            Ok(()) => report.finished.push(name.to_owned()),
+            Err(_) => failed.push(name),
+        }
+        if let Some(Err(error)) = saved.as_ref().map(|path| report.save(path)) {
+            eprintln!("the run cannot be resumed: {error:#}");
+        }
+        println!(
+            "{name} took {} s, the run so far {} s\n",
+            began.elapsed().as_secs(),
+            run_began.elapsed().as_secs()
+        );
+    }
+    for (path, text) in options.outputs(&report)? {
+        fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
+        println!("wrote {}", path.display());
+    }
+    drop(options);
+    println!("with the removal of its files, the run took {} s", run_began.elapsed().as_secs());
     ensure!(failed.is_empty(), "these parts failed: {}", failed.join(" "));
     Ok(())
 }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::load::PATIENCE;
 use crate::process::mib;
 use crate::report::{Report, count, number};
+use crate::sample::Sample;
 use crate::simulated_broker::{SimulatedBroker, await_entry};
 use crate::turns::sync_disk;
 use crate::{Options, ms};
@@ -29,7 +30,7 @@ pub fn figures(options: &Options, report: &mut Report) {
     let [small, large] = sizes.map(measure);
     for ((what, small), (_, large)) in small.into_iter().zip(large) {
         let name = format!("{} partitions in a cluster: {what}", count(sizes[1]));
-        report.row(&name, &[&number(large), &format!("{}: with {}", number(small), count(sizes[0]))]);
+        report.row(&name, &Sample::once(large), &format!("{}: with {}", number(small), count(sizes[0])));
     }
 }
 

@@ -1,46 +1,84 @@
-//! Writes large batches with librdkafka and reads them again, beside Kafka and beside the ceilings of the machine.
+//! Writes large batches with librdkafka and reads them again, beside Kafka and beside the ceilings of the machine. Each load has a
+//! pair of its own, so that the disk holds the records of only one.
+
+use std::time::Instant;
 
 use crate::loads::Loads;
-use crate::report::{Better, Report, number};
-use crate::turns::{Pair, sync_disk};
-use crate::{Options, ceilings, load};
+use crate::report::{Better, Report};
+use crate::turns::{Measured, Pair, Role, VARIANTS, sync_disk};
+use crate::{Options, ceilings, load, mb_s};
 
+pub const WRITING: &str = "writing large batches, MB/s";
+pub const READING: &str = "reading 6 partitions with Java, MB/s";
 const TOPIC: &str = "large";
 const PARTITIONS: i32 = 6;
+const WARM_MS: u64 = 8_000;
+const SUSTAINED_MS: u64 = 10_000;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let pair = Pair::single(options);
-    pair.create_topic(TOPIC, PARTITIONS);
-    pair.warm(8_000, |side, length| load::flood(side, TOPIC, length));
+    let read_cpu = (!options.tune).then(|| linger_and_read(options, report));
+    let pair = start(options, &VARIANTS);
+    pair.warm(1_000, |side, length| load::flood(side, TOPIC, length));
     let [written, write_cpu] =
-        pair.measure(2_000, |side, length| side.cost(|| load::flood(side, TOPIC, length)));
-    report.beside_kafka("librdkafka, 6 partitions: MB/s", written, Better::Higher);
-    report.beside_kafka("librdkafka, 6 partitions: broker CPU, s/GB", write_cpu, Better::Lower);
-    let [lingering, _] = pair.measure(4_000, |side, length| {
-        side.cost(|| load::flood_with(side, TOPIC, length, &load::VALUE, &[("linger.ms", "1000")]))
-    });
-    report.beside_kafka("librdkafka, 6 partitions, `linger.ms=1000`: MB/s", lingering, Better::Higher);
-
-    let mut java = Loads::java();
-    pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));
-    let [read, read_cpu] =
-        pair.measure(1_000, |side, length| side.cost(|| java.run("read", side, TOPIC, length)));
-    report.beside_kafka("Java, reading 6 partitions: MB/s", read, Better::Higher);
-    report.beside_kafka("Java, reading 6 partitions: broker CPU, s/GB", read_cpu, Better::Lower);
-    drop((pair, java));
+        pair.measure(1_500, |side, length| side.cost(|| load::flood(side, TOPIC, length)));
+    report.beside_kafka(WRITING, &written, Better::Higher);
+    report.beside_kafka("writing large batches, broker CPU, s/GB", &write_cpu.defaults(), Better::Lower);
+    drop(pair);
+    let Some(read_cpu) = read_cpu else { return };
 
     sync_disk();
-    let mut row = |name, ottla, ceiling, how| {
-        report.row(name, &[&number(ottla), &format!("{}: {how}", number(ceiling))]);
-    };
-    let synced = ceilings::synced_mb_s(options, PARTITIONS);
-    row("writing 6 partitions, MB/s", written[0], synced, "6 threads that write and sync 1 MiB at a time");
+    let synced = (0..options.turns()).map(|_| ceilings::synced_mb_s(options, PARTITIONS)).collect();
     let [received, sent] = ceilings::cpu_s_per_gb(options);
-    row(
-        "writing, CPU s/GB",
-        write_cpu[0],
-        received,
-        "a loop that receives, checksums and writes, without sync",
-    );
-    row("reading, CPU s/GB", read_cpu[0], sent, "a loop that reads the page cache and sends");
+    for (name, measured, ceiling, how) in [
+        (WRITING, written, synced, "6 threads that write and sync 1 MiB at a time"),
+        (
+            "writing, CPU s/GB",
+            write_cpu,
+            received,
+            "a loop that receives, checksums and writes, without sync",
+        ),
+        ("reading, CPU s/GB", read_cpu, sent, "a loop that reads the page cache and sends"),
+    ] {
+        report.row(name, measured.ottla(), &format!("{ceiling}: {how}"));
+    }
+}
+
+/// Long turns that end when the page cache is written out, so that Kafka has to use the disk too.
+pub fn sustained(options: &Options, report: &mut Report) {
+    let mut rate = [Measured::default()];
+    for turn in 0..options.turns() {
+        let pair = start(options, &[]);
+        if !pair.is_kafka_warm {
+            pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
+        }
+        pair.take_turn(turn, &mut rate, |side| {
+            let [bytes, seconds] = load::flood(side, TOPIC, options.time(SUSTAINED_MS));
+            let began = Instant::now();
+            sync_disk();
+            [mb_s([bytes, seconds + began.elapsed().as_secs_f64()])]
+        });
+    }
+    report.beside_kafka("sustained writing until all is on disk, MB/s", &rate[0], Better::Higher);
+}
+
+fn start<'a>(options: &'a Options, variants: &[Role]) -> Pair<'a> {
+    let pair = Pair::single(options, variants);
+    pair.create_topic(TOPIC, PARTITIONS);
+    pair
+}
+
+/// Returns the brokers' CPU time for reading.
+fn linger_and_read(options: &Options, report: &mut Report) -> Measured {
+    let pair = start(options, &[]);
+    pair.warm(WARM_MS, |side, length| load::flood(side, TOPIC, length));
+    let [lingering] = pair.measure(4_000, |side, length| {
+        [mb_s(load::flood_with(side, TOPIC, length, &load::VALUE, &[("linger.ms", "1000")]))]
+    });
+    let mut java = Loads::java();
+    pair.warm(4_000, |side, length| java.run::<2>("read", side, TOPIC, length));
+    let [read, cpu] = pair.measure(1_000, |side, length| side.cost(|| java.run("read", side, TOPIC, length)));
+    report.beside_kafka(READING, &read, Better::Higher);
+    report.beside_kafka("reading 6 partitions with Java, broker CPU, s/GB", &cpu, Better::Lower);
+    report.beside_kafka("writing large batches with `linger.ms=1000`, MB/s", &lingering, Better::Higher);
+    cpu
 }

@@ -13,13 +13,13 @@ use serde_json::json;
 
 use crate::batches::{Flood, acknowledged};
 use crate::load::{self, PATIENCE, RECORD_BYTES, now_ms};
-use crate::report::{Report, number};
+use crate::report::Report;
+use crate::sample::Sample;
 use crate::turns::{Side, sync_disk};
-use crate::{Options, median, ms};
+use crate::{Options, ms};
 
 const SCHEMAS: usize = 10_000;
 const CONNECTIONS: usize = 8;
-const TURNS: usize = 5;
 const SMALL_RECORD_BYTES: usize = 100;
 /// The topics of the part `registry-validation`, with their settings.
 const TOPICS: [(&str, &[(&str, &str)]); 3] = [
@@ -77,27 +77,23 @@ impl Host {
     }
 }
 
-fn turns(options: &Options) -> usize {
-    if options.quick { 1 } else { TURNS }
-}
-
 pub fn lookups(options: &Options, report: &mut Report) {
     let (host, length) = (Host::with_many_schemas(), options.time(1_000));
     let (mut found, mut ceiling) = (Vec::new(), Vec::new());
-    for _ in 0..turns(options) {
+    for _ in 0..options.turns() {
         found.push(requests_per_second(host.registry_port, length, |n| {
             format!("/schemas/ids/{}", n % SCHEMAS + 1)
         }));
         ceiling.push(requests_per_second(host.health_port, length, |_| "/healthz".to_owned()));
     }
-    let ceiling = format!("{}: `/healthz`", number(median(ceiling)));
-    report.row("schema registry: lookups by id/s", &[&number(median(found)), &ceiling]);
+    let ceiling = format!("{}: `/healthz`", Sample(ceiling));
+    report.row("schema registry: lookups by id/s", &Sample(found), &ceiling);
 }
 
 pub fn loading(options: &Options, report: &mut Report) {
     let mut host = Host::with_many_schemas();
     let (mut loaded, mut started) = (Vec::new(), Vec::new());
-    for _ in 0..turns(options) {
+    for _ in 0..options.turns() {
         host.broker.stop();
         let began = Instant::now();
         host.broker.start();
@@ -105,10 +101,11 @@ pub fn loading(options: &Options, report: &mut Report) {
         loaded.push(ms(began.elapsed()));
         started.push(ms(host.broker.ready_after()));
     }
-    let started = format!("{}: until the broker serves", number(median(started)));
+    let started = format!("{}: until the broker serves", Sample(started));
     report.row(
         "schema registry: start until the last of 10,000 schemas is served, ms",
-        &[&number(median(loaded)), &started],
+        &Sample(loaded),
+        &started,
     );
 }
 
@@ -132,7 +129,7 @@ fn compare(
     load: impl Fn(&Side, &Topic, i32) -> [f64; 2],
 ) {
     let mut measured = [Vec::new(), Vec::new(), Vec::new()];
-    for turn in 0..turns(options) {
+    for turn in 0..options.turns() {
         // A new one, so that the disk does not fill up.
         let host = Host::start(TOPICS.iter().map(|(name, _)| format!("{name}-value")));
         let side = Side::of(&host.broker);
@@ -143,16 +140,10 @@ fn compare(
             measured[index].push(side.cost(|| load(&side, &topic, id)));
         }
     }
-    let [none, ids, records] = measured
-        .map(|turns| [0, 1].map(|figure| median(turns.iter().map(|figures| figures[figure]).collect())));
+    let [[plain_rate, plain_cpu], ids, records] = measured.map(|turns| Sample::columns(&turns));
     for (what, [rate, cpu]) in [("checking ids", ids), ("decoding records", records)] {
-        let beside = format!(
-            "{} MB/s without; broker CPU {} s/GB, and {} without",
-            number(none[0]),
-            number(cpu),
-            number(none[1])
-        );
-        report.row(&format!("{what}, {name}: rate / rate without"), &[&number(rate / none[0]), &beside]);
+        let beside = format!("{}: broker CPU / CPU without", cpu.over(&plain_cpu));
+        report.row(&format!("{what}, {name}: rate / rate without"), &rate.over(&plain_rate), &beside);
     }
 }
 

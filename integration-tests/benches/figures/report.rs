@@ -1,23 +1,24 @@
-//! Prints figures, and keeps the page, its chart and the README's table up to date with each one. The text of the page and
-//! the order of its rows are written by hand: a row begins with its name and ends with the part that measures it. A new
-//! row follows the others of its part, or ends its table.
+//! Prints the figures of one run, and collects them for the page. They can be saved, so that a run that has failed can be resumed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use ottla_integration_tests::broker;
+use serde_json::json;
 
-use crate::chart;
-use crate::headlines::{self, Compared};
+use crate::sample::Sample;
+use crate::starvation::WAITING_THREADS_MAX;
+use crate::turns::{Measured, Role};
 
-const MACHINE: &str = "Machine: ";
-const DATE: &str = "Last run: ";
-const MISSING: &str = "-";
-/// Name, Ottla, Kafka, ratio and part.
-const KAFKA_COLUMNS: usize = 5;
-/// Name, Ottla, what it is compared with, and part.
-const OTHER_COLUMNS: usize = 4;
+/// The rows that a measurement gives if it has both roles, with the beginning of their names.
+const PAIRINGS: [(&str, Role, Role); 4] = [
+    ("", Role::Ottla, Role::Kafka),
+    ("both acknowledge in memory: ", Role::InMemory, Role::Kafka),
+    ("both acknowledge on disk: ", Role::Ottla, Role::OnDisk),
+    ("1 ms added to each sync: ", Role::SlowSync, Role::Kafka),
+];
 
 /// Which way a figure is better.
 #[derive(Clone, Copy)]
@@ -26,119 +27,175 @@ pub enum Better {
     Lower,
 }
 
+impl Better {
+    fn ratio(self, own: &Sample, other: &Sample) -> f64 {
+        match self {
+            Better::Higher => own.median() / other.median(),
+            Better::Lower => other.median() / own.median(),
+        }
+    }
+}
+
+/// A row of the table against Kafka.
+pub struct Compared {
+    pub part: String,
+    pub name: String,
+    pub ottla: Sample,
+    pub kafka: Sample,
+    /// Above 1 where Ottla is better.
+    pub ratio: f64,
+    /// Kafka's threads that waited for a core.
+    waiting: f64,
+}
+
+impl Compared {
+    pub fn is_starved(&self) -> bool {
+        self.waiting > WAITING_THREADS_MAX
+    }
+
+    pub fn is_loss(&self) -> bool {
+        self.ratio < 0.995
+    }
+
+    pub fn marked_name(&self) -> String {
+        format!("{}{}", self.name, if self.is_starved() { " †" } else { "" })
+    }
+
+    pub fn ratio_text(&self) -> String {
+        if self.is_loss() { format!("**{:.2}**", self.ratio) } else { format!("{:.2}", self.ratio) }
+    }
+}
+
+#[derive(Default)]
 pub struct Report {
-    /// `None` only prints.
-    path: Option<PathBuf>,
-    readme: Option<PathBuf>,
-    lines: Vec<String>,
-    /// The last cell of the rows of the part that runs.
+    pub machine: String,
+    pub date: String,
+    /// The checksum of the measured broker.
+    program: u32,
+    pub compared: Vec<Compared>,
+    /// Name, Ottla, what it is compared with, and part.
+    pub others: Vec<[String; 4]>,
+    /// The parts that have ended without a failure.
+    pub finished: Vec<String>,
+    /// The parts that `--resume` has run.
+    pub resumed: Vec<String>,
+    /// The part that runs.
     part: String,
 }
 
 impl Report {
-    pub fn open(path: Option<&Path>, readme: Option<&Path>) -> Result<Report> {
-        let read =
-            |path| fs::read_to_string(path).with_context(|| format!("reading {}", Path::display(path)));
-        let text = path.map(read).transpose()?.unwrap_or_default();
-        if let Some(readme) = readme {
-            let has_table = headlines::replace(&read(readme)?, &[], cores()).is_some();
-            ensure!(has_table, "{} has no table of figures", readme.display());
-        }
-        let [path, readme] = [path, readme].map(|path| path.map(Path::to_owned));
-        Ok(Report { path, readme, lines: text.lines().map(str::to_owned).collect(), part: String::new() })
+    pub fn new() -> Result<Report> {
+        let program = crc_fast::crc32_iscsi(&fs::read(broker::binary())?);
+        Ok(Report {
+            machine: machine(),
+            date: output("date", &["-u", "+%Y-%m-%d"]),
+            program,
+            ..Report::default()
+        })
     }
 
-    /// Empties the rows of a part, so that a failure leaves no old figure under a new date; and all rows if they are of
-    /// another machine.
-    pub fn begin(&mut self, part: &str, has_rows: bool) {
-        println!("{part}");
-        self.part = format!("`{part}`");
-        if !has_rows {
-            return;
-        }
-        let machine = format!("{MACHINE}{}.", machine());
-        let is_same_machine = self.lines.contains(&machine);
-        for line in &mut self.lines {
-            if line.starts_with(MACHINE) {
-                line.clone_from(&machine);
-            } else if line.starts_with(DATE) {
-                *line = format!("{DATE}{}.", output("date", &["-u", "+%Y-%m-%d"]));
-            } else if let [name, figures @ .., last] = &cells(line)[..]
-                && !figures.is_empty()
-                && last.starts_with('`')
-                && (*last == self.part || !is_same_machine)
-            {
-                *line = format!("| {name} | {} | {last} |", vec![MISSING; figures.len()].join(" | "));
-            }
-        }
-        self.write();
+    pub fn save(&self, path: &Path) -> Result<()> {
+        let row = |it: &Compared| json!([it.part, it.name, it.ottla.0, it.kafka.0, it.ratio, it.waiting]);
+        let compared: Vec<_> = self.compared.iter().map(row).collect();
+        let all = json!([
+            self.machine,
+            self.date,
+            self.program,
+            compared,
+            self.others,
+            self.finished,
+            self.resumed
+        ]);
+        fs::write(path, all.to_string()).with_context(|| format!("writing {}", path.display()))
     }
 
-    /// A row of the table against Kafka. The ratio is above 1 where Ottla is better.
-    pub fn beside_kafka(&mut self, name: &str, [ottla, kafka]: [f64; 2], better: Better) {
-        let ratio = match better {
-            Better::Higher => ottla / kafka,
-            Better::Lower => kafka / ottla,
+    /// Fails unless the saved run is of this machine and this broker.
+    pub fn load(path: &Path) -> Result<Report> {
+        let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+        let (machine, date, program, compared, others, finished, resumed): (_, _, _, Vec<_>, _, _, _) =
+            serde_json::from_str(&text)?;
+        let row = |(part, name, ottla, kafka, ratio, waiting)| Compared {
+            part,
+            name,
+            ottla: Sample(ottla),
+            kafka: Sample(kafka),
+            ratio,
+            waiting,
         };
-        let ratio = if ratio < 0.995 { format!("**{ratio:.2}**") } else { format!("{ratio:.2}") };
-        self.fill(name, &[&number(ottla), &number(kafka), &ratio], KAFKA_COLUMNS);
+        let compared = compared.into_iter().map(row).collect();
+        let saved =
+            Report { machine, date, program, compared, others, finished, resumed, part: String::new() };
+        let now = Report::new()?;
+        ensure!(saved.machine == now.machine, "the last run was on another machine");
+        ensure!(saved.program == now.program, "the last run measured another ottla-broker");
+        Ok(saved)
     }
 
-    /// Fills a row from the left. A new one goes to the table without Kafka.
-    pub fn row(&mut self, name: &str, figures: &[&str]) {
-        self.fill(name, figures, OTHER_COLUMNS);
+    pub fn has_finished(&self, part: &str) -> bool {
+        self.finished.iter().any(|finished| finished == part)
     }
 
-    fn fill(&mut self, name: &str, figures: &[&str], columns: usize) {
-        println!("  {name}: {}", figures.join(" | "));
-        if self.path.is_none() {
-            return;
+    /// Forgets the rows of an earlier attempt at this part.
+    pub fn begin(&mut self, part: &str) {
+        println!("{part}");
+        self.compared.retain(|row| row.part != part);
+        self.others.retain(|[.., of]| of != part);
+        part.clone_into(&mut self.part);
+    }
+
+    /// Adds a row against Kafka for each variant that was measured. The baseline is only printed.
+    pub fn beside_kafka(&mut self, name: &str, measured: &Measured, better: Better) {
+        for (variant, own, other) in PAIRINGS {
+            let [Some(ottla), Some(kafka)] = [own, other].map(|role| measured.values.get(&role).cloned())
+            else {
+                continue;
+            };
+            let (ratio, waiting) = (better.ratio(&ottla, &kafka), measured.waiting[&other].median());
+            let row = Compared {
+                part: self.part.clone(),
+                name: format!("{variant}{name}"),
+                ottla,
+                kafka,
+                ratio,
+                waiting,
+            };
+            println!(
+                "  {}: {} | Kafka {} | {ratio:.2} | {waiting:.2} threads waited",
+                row.marked_name(),
+                row.ottla,
+                row.kafka
+            );
+            self.compared.push(row);
         }
-        // The number with which a name begins is an option.
-        let key = |name: &str| name.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',').to_owned();
-        let is_named = |line: &String| cells(line).first().is_some_and(|old| key(old) == key(name));
-        let index = self.lines.iter().position(is_named).unwrap_or_else(|| self.add_row(columns));
-        let mut row = cells(&self.lines[index]);
-        row[0] = name;
-        row[1..=figures.len()].copy_from_slice(figures);
-        self.lines[index] = format!("| {} |", row.join(" | "));
-        self.write();
+        if let Some(baseline) = measured.values.get(&Role::Baseline) {
+            print_baseline(name, measured.ottla(), baseline, better);
+        } else if measured.values.len() == 1 {
+            println!("  {name}: {}", measured.ottla());
+        }
     }
 
-    /// Adds an empty row to the table with this many columns, and returns the index of its line.
-    fn add_row(&mut self, columns: usize) -> usize {
-        let is_in_table = |line: &String| cells(line).len() == columns;
-        let is_own = |line: &String| is_in_table(line) && cells(line)[columns - 1] == self.part;
-        let last = self.lines.iter().rposition(is_own).or_else(|| self.lines.iter().rposition(is_in_table));
-        let index = last.expect("the page has both tables") + 1;
-        self.lines.insert(index, format!("| {} | {} |", vec![MISSING; columns - 1].join(" | "), self.part));
-        index
+    /// Adds a row to the table without Kafka.
+    pub fn row(&mut self, name: &str, ottla: &impl ToString, compared_with: &str) {
+        let ottla = ottla.to_string();
+        println!("  {name}: {ottla} | {compared_with}");
+        self.others.push([name.to_owned(), ottla, compared_with.to_owned(), self.part.clone()]);
     }
 
-    fn write(&self) {
-        let Some(path) = &self.path else { return };
-        let rows: Vec<_> = self.lines.iter().filter_map(|line| compared(line)).collect();
-        let ratios: Vec<_> = rows.iter().map(|row| (row.cells[0], row.ratio)).collect();
-        fs::write(path, self.lines.join("\n") + "\n").expect("the page can be written");
-        fs::write(path.with_extension("svg"), chart::svg(&ratios)).expect("the chart can be written");
-        let Some(readme) = &self.readme else { return };
-        // Read each time, since somebody may edit it during the run.
-        let text = fs::read_to_string(readme).expect("the README can be read");
-        let text = headlines::replace(&text, &rows, cores()).expect("the README still has its table");
-        fs::write(readme, text).expect("the README can be written");
+    /// The same for a cost, with a sample for each of [`crate::Options::builds`].
+    pub fn cost(&mut self, name: &str, builds: &[Sample]) {
+        self.row(name, &builds[0], "-");
+        if let [own, baseline] = builds {
+            print_baseline(name, own, baseline, Better::Lower);
+        }
+    }
+
+    pub fn find(&self, name: &str) -> Option<&Compared> {
+        self.compared.iter().find(|row| row.name == name)
     }
 }
 
-/// `None` unless the line is a row against Kafka that has figures.
-fn compared(line: &str) -> Option<Compared<'_>> {
-    let [name, ottla, kafka, ratio, _] = cells(line)[..] else { return None };
-    Some(Compared { cells: [name, ottla, kafka, ratio], ratio: ratio.trim_matches('*').parse().ok()? })
-}
-
-/// Empty unless the line is a row of a table.
-fn cells(line: &str) -> Vec<&str> {
-    let inner = line.strip_prefix("| ").and_then(|line| line.strip_suffix(" |"));
-    inner.map(|inner| inner.split(" | ").collect()).unwrap_or_default()
+pub fn print_baseline(name: &str, own: &Sample, baseline: &Sample, better: Better) {
+    println!("  {name}: {own} | baseline {baseline} | {:.2}", better.ratio(own, baseline));
 }
 
 /// With fewer decimals the larger it is, and commas between thousands.
@@ -169,7 +226,7 @@ fn field(path: &str, key: &str) -> String {
     line.split_once(':').map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
 }
 
-fn cores() -> usize {
+pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(0, std::num::NonZero::get)
 }
 

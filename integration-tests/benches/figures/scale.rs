@@ -1,5 +1,6 @@
 //! Very many partitions on one broker, and the same for another build.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use ottla_integration_tests::batch::Batch;
@@ -11,23 +12,29 @@ use ottla_protocol::generated::produce::{PartitionProduceData, ProduceResponse};
 use crate::Options;
 use crate::load::now_ms;
 use crate::process::mib;
-use crate::report::{Report, count, number};
+use crate::report::{Better, Report, count, print_baseline};
+use crate::sample::Sample;
 use crate::turns::sync_disk;
 
 const TOPIC_PARTITIONS: u64 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(600);
+pub const PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn figures(options: &Options, report: &mut Report) {
     let name = |what: &str| format!("{} partitions: {what}", count(options.partitions));
-    // Removing its files can take minutes, so that waits until the last figure is written.
-    let _stopped = measure(BrokerOptions::default(), options.partitions, |what, figure| {
-        report.row(&name(what), &[&number(figure)]);
-    });
-    let Some(directory) = &options.baseline else { return };
-    println!("the baseline {}", directory.display());
-    measure(BrokerOptions::default().programs(directory), options.partitions, |what, figure| {
-        println!("  {}: {}", name(what), number(figure));
-    });
+    let mut own = HashMap::new();
+    for broker in options.builds() {
+        let stopped = measure(broker, options.partitions, |what, figure| {
+            let (name, figure) = (name(what), Sample::once(figure));
+            if let Some(own) = own.get(&name) {
+                print_baseline(&name, own, &figure, Better::Lower);
+            } else {
+                report.row(&name, &figure, "-");
+                own.insert(name, figure);
+            }
+        });
+        // Removing its files can take minutes.
+        options.kept.remove_last(stopped);
+    }
 }
 
 fn measure(broker: BrokerOptions, partitions: u64, mut tell: impl FnMut(&str, f64)) -> Broker {
@@ -39,7 +46,7 @@ fn measure(broker: BrokerOptions, partitions: u64, mut tell: impl FnMut(&str, f6
         (connection.create_topic(&format!("from-{first}"), count, &[]), count)
     };
     let topics: Vec<_> = (0..partitions).step_by(TOPIC_PARTITIONS as usize).map(create).collect();
-    tell("the first record to each, which creates its files, s", round(&broker, &topics));
+    tell("the first record to each, s", round(&broker, &topics));
     tell("one more record to each, s", round(&broker, &topics));
     tell("memory (RSS), MiB", mib(process::rss_bytes(broker.pid())));
 

@@ -22,7 +22,8 @@ use ottla_protocol::generated::produce::ProduceResponse;
 
 use crate::Options;
 use crate::load::{PATIENCE, RECORD_BYTES, now_ms};
-use crate::report::{Report, number};
+use crate::report::Report;
+use crate::sample::Sample;
 
 /// Bytes per second of every quota and throttle.
 const RATE: u32 = 2_000_000;
@@ -35,19 +36,28 @@ const BROKER: i8 = 4;
 
 pub fn figures(options: &Options, report: &mut Report) {
     let batch = Batch::of(&[&[b'x'; RECORD_BYTES][..]; BATCH_RECORDS], now_ms()).encode();
-    let mut row = |name: &str, bytes_per_second: f64| {
-        report.row(
-            &format!("{name}: measured rate / configured rate"),
-            &[&number(bytes_per_second / f64::from(RATE))],
-        );
-    };
-    let [leader, both, follower] = throttles(options.time(MEASURED_MS), &batch);
-    row("replication throttle of the leader", leader);
-    row("replication throttle of the follower", follower);
-    row("replication throttle of both", both);
-    let [produced, fetched] = quotas(options.time(MEASURED_MS), &batch);
-    row("produce quota", produced);
-    row("fetch quota", fetched);
+    let (length, turns) = (options.time(MEASURED_MS), 0..options.turns());
+    // These loads mostly wait, so all turns run at once, each with its own brokers.
+    let (throttled, limited): (Vec<_>, Vec<_>) = std::thread::scope(|scope| {
+        let spawn = |_| (scope.spawn(|| throttles(length, &batch)), scope.spawn(|| quotas(length, &batch)));
+        let threads: Vec<_> = turns.map(spawn).collect();
+        threads
+            .into_iter()
+            .map(|(one, other)| (one.join().expect("it succeeds"), other.join().expect("it succeeds")))
+            .unzip()
+    });
+    let ([leader, both, follower], [produced, fetched]) =
+        (Sample::columns(&throttled), Sample::columns(&limited));
+    for (name, rates) in [
+        ("produce quota", produced),
+        ("fetch quota", fetched),
+        ("replication throttle of the leader", leader),
+        ("replication throttle of the follower", follower),
+        ("replication throttle of both", both),
+    ] {
+        let ratios: Sample = rates.0.iter().map(|rate| rate / f64::from(RATE)).collect();
+        report.row(&format!("{name}: measured rate / configured rate"), &ratios, "-");
+    }
 }
 
 /// Writes one batch. Returns the throttle time.

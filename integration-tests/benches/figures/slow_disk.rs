@@ -13,7 +13,8 @@ use ottla_integration_tests::{BrokerOptions, wait_until, work_directory};
 use ottla_protocol::generated::produce::ProduceResponse;
 
 use crate::load::{PATIENCE, one_record};
-use crate::report::{Report, number};
+use crate::report::Report;
+use crate::sample::Sample;
 use crate::{Options, ms};
 
 const DELAY: Duration = Duration::from_millis(200);
@@ -47,9 +48,9 @@ pub fn figures(options: &Options, report: &mut Report) {
         is_slow.then_some(tracer)
     });
     let Some(_tracer) = tracer else {
-        return report.row(BESIDE, &["skipped: needs strace, and the permission to trace"]);
+        return report.row(BESIDE, &"-", "skipped: needs strace, and the permission to trace");
     };
-    let alone = mean_ms(&mut connection, &topic, quick_ones[0], options.time(2_000));
+    let alone = means_ms(&mut connection, &topic, quick_ones[0], options.time(2_000));
     let (length, began) = (options.time(5_000), Instant::now());
     let beside = std::thread::scope(|scope| {
         for &partition in &slow_ones {
@@ -60,10 +61,15 @@ pub fn figures(options: &Options, report: &mut Report) {
                 }
             });
         }
-        mean_ms(&mut connection, &topic, quick_ones[0], length)
+        means_ms(&mut connection, &topic, quick_ones[0], length)
     });
-    report.row(BESIDE, &[&number(beside)]);
-    report.row(ALONE, &[&number(alone)]);
+    report.row(BESIDE, &beside, "-");
+    report.row(ALONE, &alone, "-");
+}
+
+/// The mean of each third of this time.
+fn means_ms(connection: &mut Connection, topic: &Topic, partition: i32, length: Duration) -> Sample {
+    (0..3).map(|_| mean_ms(connection, topic, partition, length / 3)).collect()
 }
 
 /// A median would hide stalls, since each is only one sample however long it lasts.

@@ -11,40 +11,30 @@ use crate::Options;
 use crate::load::PATIENCE;
 use crate::loads::Loads;
 use crate::report::{Better, Report};
-use crate::turns::{Pair, Side, sync_disk};
+use crate::starvation::Waits;
+use crate::turns::{Measured, Pair, Role, Side, VARIANTS, sync_disk};
 
-pub const PARTITIONS: i32 = 24;
+const PARTITIONS: i32 = 24;
 const TOPIC: &str = "steady";
-const TURN_MS: u64 = 5_000;
-/// Between a node's return to the ISRs and the stop of the next one.
-const REST_MS: u64 = 3_000;
+const TURN_MS: u64 = 3_000;
+/// Between a node's return to the ISRs and the end of its turn.
+const REST_MS: u64 = 2_000;
 
 pub fn single(options: &Options, report: &mut Report) {
-    percentiles(&Pair::single(options), &mut Loads::calm_java(), 15_000, "1 node", report);
+    percentiles(&Pair::single(options, &VARIANTS), &mut Loads::calm_java(), 15_000, "", report);
 }
 
 pub fn cluster(options: &Options, report: &mut Report) {
-    let (mut pair, mut java) = (Pair::clusters(options), Loads::calm_java());
+    let (pair, mut java) = (Pair::clusters(options, &[Role::Baseline, Role::SlowSync]), Loads::calm_java());
     // Three compilers share the machine.
-    percentiles(&pair, &mut java, 30_000, "3 replicas", report);
-
-    let sides = [pair.ottla().clone(), pair.kafka().clone()];
-    let (ottla, kafka) = &mut pair.processes;
-    let own = rolling(options, &mut java, &sides[0], |index| {
-        let node = &mut ottla.brokers[index];
-        node.stop();
-        node.start();
-        node.wait_ready();
-    });
-    let kafkas = rolling(options, &mut java, &sides[1], |index| kafka[index].restart());
-    for (figure, name) in [(1, "p99"), (2, "longest wait")] {
-        let name = format!("steady, rolling restart of 3 nodes: {name}, ms");
-        report.beside_kafka(&name, [own[figure], kafkas[figure]], Better::Lower);
+    percentiles(&pair, &mut java, 30_000, " with 3 replicas", report);
+    if !options.tune {
+        rolling(options, pair, &mut java, report);
     }
 }
 
 /// The median, the 99th percentile and the maximum of the records' milliseconds, in a turn of this length.
-pub fn turn(java: &mut Loads, side: &Side, topic: &str, length: Duration) -> [f64; 3] {
+fn turn(java: &mut Loads, side: &Side, topic: &str, length: Duration) -> [f64; 3] {
     during(java, side, topic, || let_pass(length))
 }
 
@@ -54,31 +44,57 @@ fn during(java: &mut Loads, side: &Side, topic: &str, work: impl FnOnce()) -> [f
     java.run("steady-end", side, topic, Duration::ZERO)
 }
 
-fn percentiles<P>(pair: &Pair<P>, java: &mut Loads, warm_ms: u64, nodes: &str, report: &mut Report) {
+fn percentiles(pair: &Pair, java: &mut Loads, warm_ms: u64, replicas: &str, report: &mut Report) {
     pair.create_topic(TOPIC, PARTITIONS);
-    pair.warm(warm_ms, |side, length| turn(java, side, TOPIC, length));
+    pair.warm_further(warm_ms, |side, length| turn(java, side, TOPIC, length));
     let [p50, p99, _] = pair.measure(TURN_MS, |side, length| turn(java, side, TOPIC, length));
     for (name, figures) in [("p50", p50), ("p99", p99)] {
-        let name = format!("steady, {nodes}: producer to consumer, {name}, ms");
-        report.beside_kafka(&name, figures, Better::Lower);
+        let name = format!("producer to consumer at a steady rate{replicas}, {name}, ms");
+        report.beside_kafka(&name, &figures, Better::Lower);
     }
 }
 
-/// The figures of [`turn`], while each node is restarted as soon as the one before it is in sync again.
-fn rolling(options: &Options, java: &mut Loads, side: &Side, mut restart: impl FnMut(usize)) -> [f64; 3] {
-    sync_disk();
-    during(java, side, TOPIC, || {
-        for index in 0..side.nodes() {
-            restart(index);
-            let mut connection = Connection::open(side.address);
-            wait_until(PATIENCE, "full ISRs", || {
-                // Asking more often would be a load of its own.
-                let_pass(Duration::from_millis(200));
-                let partitions = connection.metadata(TOPIC).topics.remove(0).partitions;
-                let full = partitions.iter().filter(|partition| partition.isr_nodes.len() == side.nodes());
-                (full.count() == PARTITIONS as usize).then_some(())
+/// Each turn restarts the next node.
+fn rolling(options: &Options, mut pair: Pair, java: &mut Loads, report: &mut Report) {
+    // The restarts leave it cold.
+    pair.shares_kafka = false;
+    pair.clusters.truncate(1);
+    let (mut p99s, mut longests) = (Measured::default(), Measured::default());
+    // Ottla first, so that it does not share the cores with the compilers of new JVMs.
+    for side in [pair.ottla().clone(), pair.kafka().clone()] {
+        sync_disk();
+        for index in 0..options.turns() {
+            let before = Waits::of(&pair.kafka_nodes);
+            let [_, p99, longest] = during(java, &side, TOPIC, || {
+                if side.role == Role::Kafka {
+                    pair.kafka_nodes[index].restart();
+                } else {
+                    let node = &mut pair.clusters[0].brokers[index];
+                    node.stop();
+                    node.start();
+                    node.wait_ready();
+                }
+                await_full_isrs(&side);
+                let_pass(options.time(REST_MS));
             });
-            let_pass(options.time(REST_MS));
+            let waiting = Waits::of(&pair.kafka_nodes).threads_since(&before);
+            p99s.add(side.role, p99, waiting);
+            longests.add(side.role, longest, waiting);
         }
-    })
+    }
+    for (name, figures) in [("p99", p99s), ("longest wait", longests)] {
+        let name = format!("producer to consumer while 1 of 3 nodes restarts, {name}, ms");
+        report.beside_kafka(&name, &figures, Better::Lower);
+    }
+}
+
+fn await_full_isrs(side: &Side) {
+    let mut connection = Connection::open(side.address);
+    wait_until(PATIENCE, "full ISRs", || {
+        // Asking more often would be a load of its own.
+        let_pass(Duration::from_millis(200));
+        let partitions = connection.metadata(TOPIC).topics.remove(0).partitions;
+        let full = partitions.iter().filter(|partition| partition.isr_nodes.len() == side.nodes());
+        (full.count() == PARTITIONS as usize).then_some(())
+    });
 }

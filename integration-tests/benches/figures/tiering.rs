@@ -17,15 +17,15 @@ use rustix::process::Signal;
 use crate::batches::{self, BATCH_RECORDS, batch};
 use crate::process::mib;
 use crate::report::{Better, Report, count, number};
+use crate::sample::Sample;
 use crate::slow_store::SlowStore;
 use crate::turns::{Pair, sync_disk};
-use crate::{Options, mb_s, median, scale};
+use crate::{Options, kept, mb_s, scale};
 
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The timestamp for which ListOffsets tells the local start.
 const EARLIEST_LOCAL: i64 = -4;
 const MIB: usize = 1 << 20;
-const TURNS: usize = 3;
 const SETTINGS: [(&str, &str); 3] = [
     ("remote.log.storage.system.enable", "true"),
     ("remote.log.manager.task.interval.ms", "500"),
@@ -73,24 +73,21 @@ pub fn figures(options: &Options, report: &mut Report) {
     let slow = SlowStore::start(server.address(), DELAY);
     for (endpoint, what) in [(server.address(), "S3"), (slow.address, "S3 with 50 ms a request")] {
         let mut broker = start(endpoint);
-        let [read, plain] = medians(options, || [old.read(broker.address()), old.read_plain(endpoint)]);
-        let compared = format!("0.70: the aim; {} and {} MB/s", number(read), number(plain));
-        report.row(
-            &format!("old records from {what}: rate / plain requests"),
-            &[&number(read / plain), &compared],
-        );
+        let [read, plain] = samples(options, || [old.read(broker.address()), old.read_plain(endpoint)]);
+        let compared = format!("{plain}: plain requests");
+        report.row(&format!("old records from {what}, MB/s"), &read, &compared);
         broker.stop();
     }
 
     let mut broker = start(server.address());
-    let compared = format!("256: the aim; they read {} MB/s", number(wide.read(broker.address())));
-    let peak = number(mib(process::rss_peak_bytes(broker.pid())));
-    report
-        .row("old records, 100 readers of different partitions: peak memory (RSS), MiB", &[&peak, &compared]);
+    let compared = format!("they read {} MB/s", number(wide.read(broker.address())));
+    let peak = Sample::once(mib(process::rss_peak_bytes(broker.pid())));
+    report.row("old records, 100 readers of different partitions: peak memory (RSS), MiB", &peak, &compared);
     broker.stop();
 
     let counted = SlowStore::start(server.address(), Duration::ZERO);
     idle(options, report, &start(counted.address), &counted);
+    kept::remove_partitions(data.path());
 }
 
 fn beside_kafka(options: &Options, report: &mut Report) {
@@ -123,10 +120,18 @@ fn beside_kafka(options: &Options, report: &mut Report) {
         }
     });
     let [read] = pair.measure(0, |side, _| [old.read(side.address)]);
-    report.beside_kafka("old records from a directory, 4 readers: MB/s", read, Better::Higher);
+    report.beside_kafka(
+        "4 consumers reading from tiered storage in a directory, MB/s",
+        &read,
+        Better::Higher,
+    );
     pair.warm(8_000, |side, length| LIVE.produce(side.address, length, || {}));
     let [p99] = pair.measure(PRODUCING_MS, |side, length| [LIVE.produce(side.address, length, || {})]);
-    report.beside_kafka("acks=all during uploads to a directory: p99, ms", p99, Better::Lower);
+    report.beside_kafka(
+        "a write during uploads to tiered storage in a directory, p99, ms",
+        &p99,
+        Better::Lower,
+    );
 }
 
 fn producers(options: &Options, report: &mut Report, broker: &Broker, server: &S3Server) {
@@ -134,15 +139,15 @@ fn producers(options: &Options, report: &mut Report, broker: &Broker, server: &S
     let local = Shape { name: "local", ..LIVE };
     local.create(address, &NOT_TIERED);
     LIVE.create(address, &TIERED);
-    let [without, running, hanging] = medians(options, || {
+    let [without, running, hanging] = samples(options, || {
         let [without, running] = [&local, &LIVE].map(|shape| shape.produce(address, length, || {}));
         server.signal(Signal::STOP);
         [without, running, LIVE.produce(address, length, || server.signal(Signal::CONT))]
     });
     for (what, p99) in [("run", running), ("hang", hanging)] {
-        let compared = format!("1.20: the aim; {} and {} ms", number(p99), number(without));
-        let name = format!("acks=all while uploads to S3 {what}: p99 / p99 without");
-        report.row(&name, &[&number(p99 / without), &compared]);
+        let compared = format!("{without}: a topic that is not tiered");
+        let name = format!("a write while uploads to S3 {what}, p99, ms");
+        report.row(&name, &p99, &compared);
     }
 }
 
@@ -164,23 +169,24 @@ fn idle(options: &Options, report: &mut Report, broker: &Broker, store: &SlowSto
     let_pass(options.time(2_000));
     let before = store.requests();
     let_pass(options.time(10_000));
-    let compared = format!("0: the aim; {} until each had a record there", count(before));
+    let compared = format!("{} until each had a record there", count(before));
     report.row(
         "10,000 idle tiered partitions: requests to S3 in 10 s",
-        &[&count(store.requests() - before), &compared],
+        &format!("{} (once)", count(store.requests() - before)),
+        &compared,
     );
 }
 
-fn medians<const FIGURES: usize>(
+fn samples<const FIGURES: usize>(
     options: &Options,
     mut turn: impl FnMut() -> [f64; FIGURES],
-) -> [f64; FIGURES] {
+) -> [Sample; FIGURES] {
     let synced_turn = |_| {
         sync_disk();
         turn()
     };
-    let turns: Vec<_> = (0..if options.quick { 1 } else { TURNS }).map(synced_turn).collect();
-    std::array::from_fn(|figure| median(turns.iter().map(|figures| figures[figure]).collect()))
+    let turns: Vec<_> = (0..options.turns()).map(synced_turn).collect();
+    Sample::columns(&turns)
 }
 
 /// Waits until the disk has nothing below this offset in any partition.

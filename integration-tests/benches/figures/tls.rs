@@ -4,14 +4,12 @@ use std::time::{Duration, Instant};
 
 use ottla_integration_tests::BrokerOptions;
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::kafka::Kafka;
-use ottla_integration_tests::unauthenticated::Tls;
 
 use crate::Options;
 use crate::batches::{self, Flood};
 use crate::load::VALUE;
 use crate::report::{Better, Report};
-use crate::turns::{Pair, Side};
+use crate::turns::{Pair, Role, Side};
 
 /// The requests of librdkafka.
 const FLOOD: Flood =
@@ -22,20 +20,14 @@ const READERS: i32 = 4;
 const READ_RECORDS: u64 = 16 * 1024;
 
 pub fn figures(options: &Options, report: &mut Report) {
-    let tls = Tls::issue();
-    let store = tls.store().display().to_string();
-    let settings = [
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL"),
-        ("ssl.keystore.type", "PEM"),
-        ("ssl.keystore.location", &store),
-    ];
-    let (plain, ports) = (free_port(), [free_port(), free_port()]);
-    let [own, kafkas] = ports.map(|port| format!("SSL://127.0.0.1:{port}"));
+    let (tls, settings) = (&options.kept.tls, options.kept.tls_settings());
+    let (plain, ports) = (free_port(), [free_port(), options.kept.kafka_tls_port]);
+    let own = format!("SSL://127.0.0.1:{}", ports[0]);
     let ottla = BrokerOptions::default().port(plain);
     let ottla = ottla.set("listeners", format!("PLAINTEXT://127.0.0.1:{plain},{own}"));
     let ottla = settings.iter().fold(ottla, |ottla, (key, value)| ottla.set(key, value)).start();
-    let pair = Pair::of(options, ottla, Kafka::start_with_listener(&kafkas, &settings));
-    let open = |side: &Side| tls.open(ports[usize::from(side.address == pair.kafka().address)]);
+    let pair = Pair::beside(options, ottla);
+    let open = |side: &Side| tls.open(ports[usize::from(side.role == Role::Kafka)]);
 
     let end = options.scaled(READ_RECORDS) as i64;
     pair.create_topic(FLOOD.topic, FLOOD.partitions);
@@ -55,11 +47,11 @@ pub fn figures(options: &Options, report: &mut Report) {
     };
     let mut rows = |what: &str, load: &dyn Fn(&Side, Duration) -> [f64; 2]| {
         // The JVM uses the processor's instructions for AES only in code that it has compiled.
-        pair.warm(12_000, load);
-        let [rate, cpu] = pair.measure(2_000, |side, length| side.cost(|| load(side, length)));
-        report.beside_kafka(&format!("TLS, {what}: MB/s"), rate, Better::Higher);
-        report.beside_kafka(&format!("TLS, {what}: broker CPU, s/GB"), cpu, Better::Lower);
+        pair.warm(11_500, load);
+        let [rate, cpu] = pair.measure(1_500, |side, length| side.cost(|| load(side, length)));
+        report.beside_kafka(&format!("{what} over TLS, MB/s"), &rate, Better::Higher);
+        report.beside_kafka(&format!("{what} over TLS, broker CPU, s/GB"), &cpu, Better::Lower);
     };
-    rows("writing ready batches", &write);
-    rows("4 readers", &read);
+    rows("writing", &write);
+    rows("4 consumers reading", &read);
 }

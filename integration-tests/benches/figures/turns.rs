@@ -1,31 +1,98 @@
-//! Runs Ottla and Kafka side by side and measures them in turns, so that a change in the machine's speed affects both.
+//! Runs Ottla, Kafka and their variants side by side and measures them in turns, so that a change in the machine's speed affects all.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, mem, thread};
 
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::wire::Connection;
-use ottla_integration_tests::{Broker, Cluster, process, work_directory};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, Node, process, work_directory};
 
-use crate::{Options, mb_s, median};
+use crate::kept::{IN_SYNC, remove_partitions};
+use crate::sample::Sample;
+use crate::starvation::Waits;
+use crate::{Options, mb_s, slow_sync};
 
-const TURNS: usize = 3;
 /// Ottla has no compiler to warm, but its files and buffers have to exist.
 const OTTLA_WARM_MS: u64 = 1_000;
 
-pub type TopicSettings = &'static [(&'static str, &'static str)];
+/// A configuration that takes turns. Each is measured once for a load, however many rows show it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    Kafka,
+    Ottla,
+    /// The programs of `--baseline`.
+    Baseline,
+    /// Ottla with 1 ms added to each sync.
+    SlowSync,
+    /// A topic of Ottla that acknowledges what is in memory.
+    InMemory,
+    /// A topic of Kafka that acknowledges what is on disk.
+    OnDisk,
+}
+
+pub const VARIANTS: [Role; 4] = [Role::Baseline, Role::SlowSync, Role::InMemory, Role::OnDisk];
+
+impl Role {
+    fn is_kafka(self) -> bool {
+        matches!(self, Role::Kafka | Role::OnDisk)
+    }
+
+    fn topic_setting(self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Role::InMemory => Some(("ottla.durability", "replicated")),
+            Role::OnDisk => Some(("flush.messages", "1")),
+            Role::Kafka | Role::Ottla | Role::Baseline | Role::SlowSync => None,
+        }
+    }
+}
+
+/// One figure of all who took turns.
+#[derive(Clone, Default)]
+pub struct Measured {
+    pub values: BTreeMap<Role, Sample>,
+    /// Kafka's threads that waited for a core during these turns.
+    pub waiting: BTreeMap<Role, Sample>,
+}
+
+impl Measured {
+    pub fn add(&mut self, role: Role, value: f64, waiting: f64) {
+        self.values.entry(role).or_default().0.push(value);
+        self.waiting.entry(role).or_default().0.push(waiting);
+    }
+
+    pub fn ottla(&self) -> &Sample {
+        &self.values[&Role::Ottla]
+    }
+
+    /// Only those with default settings and an ordinary disk.
+    pub fn defaults(&self) -> Measured {
+        let mut all = self.clone();
+        all.values.retain(|role, _| matches!(role, Role::Kafka | Role::Ottla | Role::Baseline));
+        all
+    }
+}
 
 /// The broker or cluster that a load goes to.
 #[derive(Clone)]
 pub struct Side {
+    pub role: Role,
     pub address: SocketAddr,
     pids: Vec<u32>,
 }
 
 impl Side {
     pub fn of(broker: &Broker) -> Self {
-        Side { address: broker.address(), pids: vec![broker.pid()] }
+        Side { role: Role::Ottla, address: broker.address(), pids: vec![broker.pid()] }
+    }
+
+    /// Its name for a topic: a role with a topic setting shares its broker with another role.
+    pub fn topic(&self, name: &str) -> String {
+        if self.role.topic_setting().is_some() { format!("{name}-variant") } else { name.to_owned() }
     }
 
     pub fn nodes(&self) -> usize {
@@ -49,89 +116,219 @@ impl Side {
     }
 }
 
-/// Ottla and Kafka. Dropping it ends their processes.
-pub struct Pair<'a, Processes = (Broker, Kafka)> {
+/// Ottla and Kafka, with their variants. Dropping it ends Ottla, and passes a shared Kafka on without its topics.
+pub struct Pair<'a> {
     options: &'a Options,
-    sides: [Side; 2],
-    pub processes: Processes,
+    sides: Vec<Side>,
+    /// The first is that of [`Role::Ottla`], here and in `clusters`.
+    pub brokers: Vec<Broker>,
+    pub clusters: Vec<Cluster>,
+    pub kafka_nodes: Vec<Kafka>,
+    kafka_topics: RefCell<Vec<String>>,
+    /// Whether the next part gets this Kafka.
+    pub shares_kafka: bool,
+    /// Whether it has served earlier loads.
+    pub is_kafka_warm: bool,
 }
 
 impl<'a> Pair<'a> {
-    /// One broker each, with its defaults.
-    pub fn single(options: &'a Options) -> Self {
-        Self::single_with(options, &[])
+    /// One broker each, with its defaults, and those of these variants that the options allow.
+    pub fn single(options: &'a Options, variants: &[Role]) -> Self {
+        Self::start(options, 1, variants)
     }
 
-    /// One broker each, with these settings.
+    /// The same with three nodes each, which are also the quorum.
+    pub fn clusters(options: &'a Options, variants: &[Role]) -> Self {
+        Self::start(options, 3, variants)
+    }
+
+    /// This Ottla, and the shared Kafka.
+    pub fn beside(options: &'a Options, ottla: Broker) -> Self {
+        let mut pair = Self::with_shared_kafka(options, 1);
+        pair.add_broker(Role::Ottla, ottla);
+        pair
+    }
+
+    /// One broker each with these settings. No other part uses this Kafka.
     pub fn single_with(options: &'a Options, settings: &[(&str, &str)]) -> Self {
-        Self::of(options, Broker::start_with(settings), Kafka::start(settings))
+        let mut pair = Self::with_kafka(options, vec![Kafka::start(settings)]);
+        pair.add_broker(Role::Ottla, Broker::start_with(settings));
+        pair
     }
 
-    pub fn of(options: &'a Options, ottla: Broker, kafka: Kafka) -> Self {
-        let sides = [Side::of(&ottla), Side { address: kafka.address(), pids: vec![kafka.pid()] }];
-        Pair { options, sides, processes: (ottla, kafka) }
-    }
-}
-
-impl<'a> Pair<'a, (Cluster, [Kafka; 3])> {
-    /// Three nodes each, which are also the quorum.
-    pub fn clusters(options: &'a Options) -> Self {
-        let settings = [("min.insync.replicas", "2")];
-        let kafka: [Kafka; 3] = Kafka::start_cluster(&settings);
-        let ottla = Cluster::combined(&settings);
-        let pids = ottla.brokers.iter().map(|node| node.pid()).collect();
-        let sides = [
-            Side { address: ottla.brokers[0].socket_address(), pids },
-            Side { address: kafka[0].address(), pids: kafka.iter().map(Kafka::pid).collect() },
-        ];
-        Pair { options, sides, processes: (ottla, kafka) }
-    }
-}
-
-impl<Processes> Pair<'_, Processes> {
-    pub fn ottla(&self) -> &Side {
-        &self.sides[0]
-    }
-
-    pub fn kafka(&self) -> &Side {
-        &self.sides[1]
-    }
-
-    /// Creates a topic on both sides, with a replica on each node.
-    pub fn create_topic(&self, name: &str, partitions: i32) {
-        self.create_topic_with(name, partitions, [&[], &[]]);
-    }
-
-    /// The same with these settings for Ottla and for Kafka.
-    pub fn create_topic_with(&self, name: &str, partitions: i32, settings: [TopicSettings; 2]) {
-        for (side, settings) in self.sides.iter().zip(settings) {
-            let replicas = i16::try_from(side.nodes()).expect("few nodes");
-            Connection::open(side.address).create_replicated_topic(name, partitions, replicas, settings);
+    fn with_kafka(options: &'a Options, kafka_nodes: Vec<Kafka>) -> Self {
+        let pids = kafka_nodes.iter().map(Kafka::pid).collect();
+        let side = kafka_nodes.first().map(|node| Side { role: Role::Kafka, address: node.address(), pids });
+        Pair {
+            options,
+            sides: side.into_iter().collect(),
+            brokers: Vec::new(),
+            clusters: Vec::new(),
+            kafka_nodes,
+            kafka_topics: RefCell::default(),
+            shares_kafka: false,
+            is_kafka_warm: false,
         }
     }
 
-    /// Runs a load without measuring it: on Kafka for this long, which also warms a Java client, and then on Ottla.
-    pub fn warm<T>(&self, kafka_ms: u64, mut load: impl FnMut(&Side, Duration) -> T) {
-        load(&self.sides[1], self.options.time(kafka_ms));
-        load(&self.sides[0], self.options.time(OTTLA_WARM_MS));
+    fn with_shared_kafka(options: &'a Options, nodes: usize) -> Self {
+        if options.tune {
+            return Self::with_kafka(options, Vec::new());
+        }
+        let (nodes, is_warm) = options.kept.take_kafka(nodes);
+        let mut pair = Self::with_kafka(options, nodes);
+        (pair.shares_kafka, pair.is_kafka_warm) = (true, is_warm);
+        pair
     }
 
-    /// Runs a load in turns of this length. Returns for each of its figures the median of Ottla and that of Kafka.
+    fn start(options: &'a Options, nodes: usize, variants: &[Role]) -> Self {
+        let mut pair = Self::with_shared_kafka(options, nodes);
+        pair.start_ottla(Role::Ottla, nodes, None);
+        for &role in variants.iter().filter(|role| !options.tune || **role == Role::Baseline) {
+            match role {
+                Role::Baseline => {
+                    if let Some(programs) = &options.baseline {
+                        pair.start_ottla(role, nodes, Some(programs));
+                    }
+                }
+                Role::SlowSync => {
+                    if let Some(programs) = slow_sync::programs() {
+                        pair.start_ottla(role, nodes, Some(programs.path()));
+                    }
+                }
+                Role::InMemory => pair.sides.push(Side { role, ..pair.ottla().clone() }),
+                Role::OnDisk => pair.sides.push(Side { role, ..pair.kafka().clone() }),
+                Role::Kafka | Role::Ottla => unreachable!("these are no variants"),
+            }
+        }
+        pair
+    }
+
+    fn start_ottla(&mut self, role: Role, nodes: usize, programs: Option<&Path>) {
+        if nodes == 1 {
+            let broker = programs.into_iter().fold(BrokerOptions::default(), BrokerOptions::programs);
+            return self.add_broker(role, broker.start());
+        }
+        let mut cluster = Cluster::combined(&[IN_SYNC]);
+        if let Some(programs) = programs {
+            for node in cluster.nodes() {
+                node.kill();
+                // Older programs may be unable to read it.
+                fs::remove_dir_all(node.directory()).expect("its directory is removed");
+                node.use_programs(programs);
+            }
+            cluster = cluster.begin();
+        }
+        let pids = cluster.brokers.iter().map(Node::pid).collect();
+        self.sides.push(Side { role, address: cluster.brokers[0].socket_address(), pids });
+        self.clusters.push(cluster);
+    }
+
+    fn add_broker(&mut self, role: Role, broker: Broker) {
+        self.sides.push(Side { role, ..Side::of(&broker) });
+        self.brokers.push(broker);
+    }
+
+    /// Leaves a role out of the further turns.
+    pub fn dismiss(&mut self, role: Role) {
+        self.sides.retain(|side| side.role != role);
+    }
+
+    pub fn ottla(&self) -> &Side {
+        self.sides.iter().find(|side| side.role == Role::Ottla).expect("Ottla always takes part")
+    }
+
+    pub fn kafka(&self) -> &Side {
+        self.sides.iter().find(|side| side.role == Role::Kafka).expect("this part needs Kafka: omit --tune")
+    }
+
+    /// Creates a topic on all sides, with a replica on each node.
+    pub fn create_topic(&self, name: &str, partitions: i32) {
+        for side in &self.sides {
+            let (name, setting) = (side.topic(name), side.role.topic_setting());
+            let replicas = i16::try_from(side.nodes()).expect("few nodes");
+            Connection::open(side.address).create_replicated_topic(
+                &name,
+                partitions,
+                replicas,
+                setting.as_slice(),
+            );
+            if side.role.is_kafka() {
+                self.kafka_topics.borrow_mut().push(name);
+            }
+        }
+    }
+
+    /// Runs a load without measuring it: on Kafka for this long, which also warms a Java client, and then on the others.
+    pub fn warm<T>(&self, kafka_ms: u64, mut load: impl FnMut(&Side, Duration) -> T) {
+        for side in &self.sides {
+            let ms = match side.role {
+                Role::Kafka => kafka_ms,
+                Role::OnDisk => OTTLA_WARM_MS.max(kafka_ms / 3),
+                // Without Kafka, the client is warmed here.
+                _ if self.options.tune => OTTLA_WARM_MS.max(kafka_ms / 5),
+                Role::Ottla | Role::Baseline | Role::SlowSync | Role::InMemory => OTTLA_WARM_MS,
+            };
+            load(side, self.options.time(ms));
+        }
+    }
+
+    /// The same for plain writes and reads, which need half of the time in a Kafka that has served earlier parts.
+    pub fn warm_further<T>(&self, kafka_ms: u64, load: impl FnMut(&Side, Duration) -> T) {
+        self.warm(if self.is_kafka_warm || self.options.tune { kafka_ms / 2 } else { kafka_ms }, load);
+    }
+
+    /// Runs a load in turns of this length, and returns its figures.
     pub fn measure<const FIGURES: usize>(
         &self,
         turn_ms: u64,
         mut load: impl FnMut(&Side, Duration) -> [f64; FIGURES],
-    ) -> [[f64; 2]; FIGURES] {
-        let mut turns = [Vec::new(), Vec::new()];
-        for turn in 0..if self.options.quick { 1 } else { TURNS } {
-            for side in [turn % 2, 1 - turn % 2] {
-                sync_disk();
-                turns[side].push(load(&self.sides[side], self.options.time(turn_ms)));
+    ) -> [Measured; FIGURES] {
+        let mut figures = std::array::from_fn(|_| Measured::default());
+        for turn in 0..self.options.turns() {
+            self.take_turn(turn, &mut figures, |side| load(side, self.options.time(turn_ms)));
+        }
+        figures
+    }
+
+    /// Runs a load once on each side. The order alternates, since Kafka's compilers may still be busy in the turn after its own.
+    pub fn take_turn<const FIGURES: usize>(
+        &self,
+        turn: usize,
+        figures: &mut [Measured; FIGURES],
+        mut load: impl FnMut(&Side) -> [f64; FIGURES],
+    ) {
+        let mut sides: Vec<_> = self.sides.iter().collect();
+        if turn.is_multiple_of(2) {
+            sides.reverse();
+        }
+        for side in sides {
+            sync_disk();
+            let before = Waits::of(&self.kafka_nodes);
+            let values = load(side);
+            let waiting = Waits::of(&self.kafka_nodes).threads_since(&before);
+            for (figure, value) in figures.iter_mut().zip(values) {
+                figure.add(side.role, value, waiting);
             }
         }
-        std::array::from_fn(|figure| {
-            turns.each_ref().map(|turns| median(turns.iter().map(|figures| figures[figure]).collect()))
-        })
+    }
+}
+
+impl Drop for Pair<'_> {
+    fn drop(&mut self) {
+        if self.shares_kafka && !thread::panicking() {
+            let (kept, nodes) = (&self.options.kept, mem::take(&mut self.kafka_nodes));
+            let topics = self.kafka_topics.take();
+            // Removing files is mostly waiting for the disk.
+            thread::scope(|scope| {
+                scope.spawn(|| kept.return_kafka(nodes, &topics));
+                for mut broker in self.brokers.drain(..) {
+                    broker.kill();
+                    remove_partitions(broker.directory());
+                }
+                self.clusters.clear();
+            });
+        }
     }
 }
 

@@ -1,0 +1,31 @@
+//! A broker whose syncs take 1 ms longer, as on a cloud's disk. The program is static, so strace adds the time.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::process::Command;
+
+use ottla_integration_tests::{broker, work_directory};
+use tempfile::TempDir;
+
+/// With `-D` the broker keeps the script's process id. With the seccomp filter, strace stops a thread only at the traced calls,
+/// but only from the first of them on. So two calls are traced with which threads begin: otherwise a thread that never syncs would
+/// be stopped at every call.
+const SCRIPT: &str = r#"#!/bin/sh
+syncs=fdatasync,fsync,syncfs
+exec strace -D -f --seccomp-bpf -qq -o /dev/null --trace=$syncs,set_robust_list,prctl --inject=$syncs:delay_exit=1000 "$0.real" "$@"
+"#;
+
+/// A directory with such an `ottla-broker`; `None` without strace or the permission to trace.
+pub fn programs() -> Option<TempDir> {
+    let directory = tempfile::tempdir_in(work_directory()).expect("a directory");
+    let script = directory.path().join("ottla-broker");
+    symlink(broker::binary(), script.with_extension("real")).expect("a new link");
+    fs::write(&script, SCRIPT).expect("room on the disk");
+    fs::set_permissions(&script, Permissions::from_mode(0o755)).expect("own file");
+    let tried = Command::new(script).arg("--version").output().expect("a shell");
+    if tried.status.success() && tried.stderr.is_empty() {
+        return Some(directory);
+    }
+    println!("  no rows with slower syncs: {}", String::from_utf8_lossy(&tried.stderr).trim());
+    None
+}
