@@ -119,6 +119,8 @@ pub(crate) const BROKER_CONNECTIONS_SHARE: usize = 16;
 /// A broker whose connection limit is lower than this logs that at its start.
 pub(crate) const CONNECTIONS_EXPECTED: usize = 10_000;
 
+/// Memory for small batches that wait behind the journals. Beyond it, they are written to their segments at once.
+pub(crate) const WRITE_BUFFERS_BYTES_MAX: usize = 64 << 20;
 /// How much of a cgroup's memory limit the budgets may take. The rest is for metadata, partitions, producers, connections and the page cache.
 pub(crate) const BUDGETS_MEMORY_PERCENT: u64 = 75;
 

@@ -103,6 +103,8 @@ pub(crate) struct LogsView {
     pub journal_bytes: u64,
     /// Syncs of those journals.
     pub journal_syncs: u64,
+    /// Memory of the write buffers behind them.
+    pub write_buffer_bytes: u64,
     /// Space in all log directories.
     pub log_dirs: Vec<DirectorySpace>,
     /// What was set aside in each online directory, with the directory's path.

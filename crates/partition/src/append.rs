@@ -220,10 +220,11 @@ impl Partition {
         acks: Acks,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
+        let acknowledged = inner.acknowledged(acks == Acks::All);
         let log = self.log(inner, now_ms)?;
         let (log_start_offset, base_offset) = (log.log_start_offset(), log.end_offset());
         let header = BatchHeader { base_offset, partition_leader_epoch: epoch, ..header.clone() };
-        if let Err(error) = self.writing(|| log.append(&header, payload, now_ms)) {
+        if let Err(error) = self.writing(|| log.append_as(acknowledged, &header, payload, now_ms)) {
             if let (LogError::NoSpace, Some(directory)) = (&error, inner.slot.directory()) {
                 self.observers.health().no_room(directory, header.size_bytes());
             }
@@ -324,7 +325,8 @@ impl Partition {
             return;
         }
         inner.waiters.commits.add(beyond, waiter);
-        if inner.hides_unsynced() {
+        // Otherwise the flush that is running covers it.
+        if inner.hides_unsynced() && (inner.unsynced.is_waiting() || !self.flushing.is_taken()) {
             syncs.wants_flush(self, SyncUrgency::Now);
         }
     }

@@ -10,8 +10,8 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::tiering::TierRequest;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::{Batch, BatchHeader, Batches, emptied};
+use ottla_storage::log::{Acknowledged, LogConfig, LogError};
 pub use ottla_storage::log::{COPIED_OFFSET_MAX, CopyState};
-use ottla_storage::log::{LogConfig, LogError};
 use ottla_storage::producers::{EndMarker, PRODUCERS_MAX};
 
 use crate::append::{Acks, Appended};
@@ -325,7 +325,7 @@ impl Partition {
         let size_bytes: usize = batches.iter().map(|batch| batch.header().size_bytes()).sum();
         let log = self.log(inner, now_ms)?;
         let before = log.end_offset();
-        let written = self.writing(|| log.append_fetched(&stamped, before, now_ms));
+        let written = self.writing(|| log.append_fetched(Acknowledged::BeforeSync, &stamped, before, now_ms));
         let end = log.end_offset();
         if let (Err(LogError::NoSpace), Some(directory)) = (&written, inner.slot.directory()) {
             self.observers.health().no_room(directory, size_bytes);

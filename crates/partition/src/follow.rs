@@ -305,9 +305,10 @@ impl Partition {
             self.begin_before(inner, first.header().base_offset, now_ms)?;
             self.adopt_producers(inner, data, now_ms)?;
         }
+        let acknowledged = inner.acknowledged(true);
         let log = self.log(inner, now_ms)?;
         let bytes = new.iter().map(|batch| batch.header().size_bytes()).sum();
-        let appended = self.writing(|| log.append_fetched(new, data.high_watermark, now_ms));
+        let appended = self.writing(|| log.append_fetched(acknowledged, new, data.high_watermark, now_ms));
         appended.map_err(|error| self.copying_error(inner, error, bytes))?;
         inner.unsynced.add_bytes(bytes);
         let ends = std::iter::once(end).chain(new.iter().map(|batch| batch.header().next_offset()));

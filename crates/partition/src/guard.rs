@@ -45,6 +45,7 @@ pub(crate) struct PartitionGuard<'a, S = ()> {
     inner: Option<MutexGuard<'a, Inner>>,
     partition: &'a Partition,
     before: Option<Before>,
+    syncs: &'a dyn SyncObserver,
     sync: S,
 }
 
@@ -56,7 +57,7 @@ pub(crate) struct WantedSync<'a>(&'a Arc<Partition>, Option<SyncUrgency>, &'a dy
 
 impl Partition {
     pub(crate) fn lock(&self) -> PartitionGuard<'_> {
-        self.lock_with(())
+        self.lock_with(self.observers.syncs(), ())
     }
 
     pub(crate) fn lock_syncing(self: &Arc<Self>) -> SyncingGuard<'_> {
@@ -64,7 +65,7 @@ impl Partition {
     }
 
     pub(crate) fn lock_syncing_in<'a>(self: &'a Arc<Self>, syncs: &'a dyn SyncObserver) -> SyncingGuard<'a> {
-        self.lock_with(WantedSync(self, None, syncs))
+        self.lock_with(syncs, WantedSync(self, None, syncs))
     }
 
     /// Takes a lock that is held while this partition is written to: waiting for it may be waiting for the disk.
@@ -84,10 +85,10 @@ impl Partition {
         self.lock_held_in_writes(&self.inner).expect("a panic under the partition's lock ends the process")
     }
 
-    fn lock_with<S>(&self, sync: S) -> PartitionGuard<'_, S> {
+    fn lock_with<'a, S>(&'a self, syncs: &'a dyn SyncObserver, sync: S) -> PartitionGuard<'a, S> {
         let mut inner = self.lock_to_look();
         let before = if ARE_CHECKED { Before::of(&mut inner) } else { None };
-        PartitionGuard { inner: Some(inner), partition: self, before, sync }
+        PartitionGuard { inner: Some(inner), partition: self, before, syncs, sync }
     }
 }
 
@@ -128,6 +129,6 @@ impl<S> Drop for PartitionGuard<'_, S> {
         self.partition.published.is_stale_leader.store(inner.replica.is_stale_leader(), Ordering::Release);
         let released = inner.waiters.take_released();
         drop(inner);
-        released.wake();
+        released.wake(|followers| self.syncs.wake_followers(followers));
     }
 }

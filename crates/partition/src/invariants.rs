@@ -31,10 +31,9 @@ impl Before {
 impl Partition {
     pub(crate) fn assert_invariants(&self, inner: &mut Inner, before: Option<Before>) {
         assert_eq!(self.write_under_way(), None, "a write holds the lock");
-        assert_eq!(
-            inner.replica.durability(),
-            inner.settings.durability,
-            "the replica has the topic's durability"
+        assert!(
+            [inner.settings.durability, Durability::Durable].contains(&inner.replica.durability()),
+            "the replica has at least the topic's durability"
         );
         inner.damage.assert_invariants(&self.published);
         if inner.slot.failure().is_some() {

@@ -7,6 +7,7 @@ extern crate self as ottla_partition;
 
 pub mod append;
 pub mod clean;
+pub mod commit;
 pub mod copied;
 pub mod damage;
 pub mod error;
@@ -30,6 +31,7 @@ pub mod sessions;
 mod slot;
 pub mod tiered;
 pub mod transactions;
+mod unsynced;
 pub mod wait;
 mod writing;
 

@@ -6,16 +6,22 @@ use std::time::Duration;
 use ottla_cluster::replica::{Following, Proposal};
 use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
+use ottla_storage::journal::Journal;
 use ottla_storage::log::RecoveryReport;
 
 use crate::error::Fault;
 use crate::partition::{Partition, PartitionKey, SyncUrgency};
+use crate::wait::FollowerWakeUps;
 
 /// Schedules syncs. Operations that are done on many partitions in a row take one as an argument, so that the caller can gather
 /// their requests in a batch.
 pub trait SyncObserver {
     /// Have `partition` flushed: bytes in memory must not become visible before they are synced.
     fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency);
+    /// Wake these followers. A batch does that at its end, so that they fetch and sync its partitions together.
+    fn wake_followers(&self, followers: FollowerWakeUps) {
+        followers.wake();
+    }
 }
 
 /// Deals with disks that are slow or hang.
@@ -24,8 +30,8 @@ pub trait DiskObserver {
     fn flush_begins(&self, _key: &PartitionKey) {}
     /// The flush is about to sync this many bytes.
     fn sync_begins(&self, _key: &PartitionKey, _size_bytes: u64) {}
-    /// A sync was done.
-    fn synced(&self, _took: Duration) {}
+    /// A sync was done. If its time shows what syncs cost, it comes with the arguments for [`Journal::note_sync`].
+    fn synced(&self, _took: Duration, _sample: Option<(&Journal, u64)>) {}
     /// The flush has ended, successfully or not.
     fn flush_ends(&self, _key: &PartitionKey) {}
     /// A write to the log begins. Check [`Partition::write_under_way`] regularly until [`Partition::forget_writes`] returns true. Not

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use ottla_cluster::replica::{Durability, Leadership, Progress, Replica};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_storage::directory::LogDirectory;
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, RecoveryReport};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport};
 use ottla_storage::names::TopicPartition;
 
 use crate::append::is_disk_error;
@@ -14,7 +14,7 @@ use crate::clean::Gate;
 use crate::copied::CopyStatus;
 use crate::damage::Damage;
 use crate::error::{Fault, PartitionError};
-use crate::flush::{FlushMarks, Flushing, Unsynced};
+use crate::flush::Flushing;
 use crate::guard::{Published, SyncingGuard};
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
@@ -23,6 +23,7 @@ use crate::sessions::throttle::Throttling;
 use crate::slot::Slot;
 use crate::tiered::Tiering;
 use crate::transactions::RecentMarkers;
+use crate::unsynced::Unsynced;
 use crate::wait::PartitionWaiters;
 use crate::writing::Writes;
 
@@ -108,7 +109,6 @@ pub struct Partition {
     pub(crate) observers: Arc<dyn Observers>,
     pub(crate) opener: Arc<dyn OpenLog>,
     pub(crate) flushing: Flushing,
-    pub(crate) flush_marks: FlushMarks,
     pub(crate) writes: Writes,
     pub(crate) published: Published,
     /// Guards the log, the replica machine and the waiters together, so that appends, syncs and acknowledgements have one order.
@@ -165,6 +165,25 @@ impl Inner {
         durable < end && self.replica.needs_disk()
     }
 
+    /// Gives the replica the topic's durability. Batches count without a sync only once none is merely in this process's memory: if the
+    /// buffer cannot be written, that is left to the sync which was requested for it.
+    pub(crate) fn apply_durability(&mut self) {
+        let wanted = self.settings.durability;
+        let is_safe = |log: &mut Log| log.durable_offset() == log.end_offset() || log.write_buffer().is_ok();
+        if wanted != self.replica.durability()
+            && (wanted == Durability::Durable || self.slot.log().is_none_or(is_safe))
+        {
+            self.replica.handle_durability(wanted);
+            self.release();
+        }
+    }
+
+    /// When an append counts as stored. `awaits_commit`: nobody is told of it before it is committed.
+    pub(crate) fn acknowledged(&self, awaits_commit: bool) -> Acknowledged {
+        let is_synced_first = awaits_commit && self.settings.durability == Durability::Durable;
+        if is_synced_first { Acknowledged::AfterSync } else { Acknowledged::BeforeSync }
+    }
+
     /// See [`Partition::commits_alone`].
     pub(crate) fn commits_alone(&self) -> bool {
         self.replica.leadership().is_some_and(|led| led.isr.len() <= 1 && led.has_enough_replicas())
@@ -218,12 +237,11 @@ impl Partition {
             throttling: Throttling::default(),
             tiering: None,
         };
-        Arc::new(Self {
+        Arc::new_cyclic(|partition| Self {
             key,
             observers,
             opener,
-            flushing: Flushing::default(),
-            flush_marks: FlushMarks::default(),
+            flushing: Flushing::of(partition.clone()),
             writes: Writes::default(),
             published: Published::default(),
             inner: Mutex::new(inner),
@@ -415,16 +433,15 @@ impl Partition {
     pub fn configure(self: &Arc<Self>, settings: Arc<TopicSettings>) {
         let mut inner = self.lock();
         let before = inner.replica.durability();
-        inner.replica.handle_durability(settings.durability);
         if before == Durability::Replicated && settings.durability == Durability::Durable {
             self.observers.syncs().wants_flush(self, SyncUrgency::Later);
         }
         inner.settings = settings;
+        self.waiting_for_disk(|| inner.apply_durability());
         let config = inner.log_config();
         if let Some(log) = inner.slot.log() {
             log.set_config(config);
         }
-        inner.release();
     }
 
     /// Determines how soon a sync is needed after the log has grown: immediately if a reply (`eager`) or a consumer waits for it,
@@ -434,7 +451,7 @@ impl Partition {
         self.want_ticks(inner);
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         inner.unsynced.begin_waiting(now_ms);
-        self.flush_marks.set_fits_journal(inner.slot.log().is_some_and(|log| log.fits_journal()));
+        self.flushing.set_tail_bytes(inner.slot.log().and_then(|log| log.tail_bytes()));
         let durable = inner.replica.needs_disk();
         let is_much = inner.unsynced.is_much();
         let is_crowded = inner.slot.log().is_some_and(|log| log.is_crowded());

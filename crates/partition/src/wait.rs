@@ -180,7 +180,7 @@ impl EndWaiters {
             if *beyond >= end {
                 return true;
             }
-            released.ready_lists.extend(ready_list.upgrade().map(|ready_list| (ready_list, *number)));
+            released.followers.0.extend(ready_list.upgrade().map(|ready_list| (ready_list, *number)));
             false
         });
     }
@@ -190,16 +190,36 @@ impl EndWaiters {
 #[derive(Debug, Default)]
 pub(crate) struct Released {
     waiters: Vec<Arc<Waiter>>,
-    ready_lists: Vec<(Arc<ReadyList>, u32)>,
+    followers: FollowerWakeUps,
 }
 
 impl Released {
-    /// Wakes all of them.
-    pub(crate) fn wake(self) {
-        for (ready_list, number) in self.ready_lists {
-            ready_list.put(number);
+    /// Wakes the requests of clients, and hands on the followers, if there are any.
+    pub(crate) fn wake(self, wake_followers: impl FnOnce(FollowerWakeUps)) {
+        if !self.followers.0.is_empty() {
+            wake_followers(self.followers);
         }
         self.waiters.iter().for_each(|waiter| waiter.wake());
+    }
+}
+
+/// Followers that have to learn of news, each with the number of a partition in its session.
+#[derive(Debug, Default)]
+#[must_use = "the followers wait for this"]
+pub struct FollowerWakeUps(Vec<(Arc<ReadyList>, u32)>);
+
+impl FollowerWakeUps {
+    /// Adds those of another partition.
+    pub fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Tells each follower of all its partitions at once.
+    pub fn wake(mut self) {
+        while let Some(first) = self.0.first().map(|(ready_list, _)| ready_list.clone()) {
+            let own = self.0.extract_if(.., |(ready_list, _)| Arc::ptr_eq(ready_list, &first));
+            first.change(|state| state.ready.extend(own.map(|(_, number)| number)));
+        }
     }
 }
 
@@ -279,11 +299,11 @@ mod tests {
         waiters.commits.add(Offset(4), &near);
         waiters.commits.add(Offset(5), &far);
         waiters.release_committed(Offset(5));
-        waiters.take_released().wake();
+        waiters.take_released().wake(FollowerWakeUps::wake);
         assert!(near.poll_woken(Waker::noop()));
         assert!(!far.poll_woken(Waker::noop()));
         waiters.release_all();
-        waiters.take_released().wake();
+        waiters.take_released().wake(FollowerWakeUps::wake);
         assert!(far.poll_woken(Waker::noop()));
         assert!(!far.poll_woken(Waker::noop()), "a wake is seen once");
     }

@@ -40,6 +40,8 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::JournalLeavesGap), 0),
             (Storage(storage::Bug::ReplayIgnoresVoid), 0),
             (Storage(storage::Bug::JournalDroppedEarly), 0),
+            (Storage(storage::Bug::JournalRecycledEarly), 0),
+            (Storage(storage::Bug::StaleFrameReplayed), 0),
             (Storage(storage::Bug::AckBeforeJournalSync), 0),
             (Cluster(cluster::Bug::TruncateToHighWatermark), 10),
             (Cluster(cluster::Bug::WatermarkOnLeaderChange), 0),

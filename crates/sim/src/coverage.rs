@@ -24,6 +24,7 @@ const NEEDED: &[&str] = &[
     "files deleted from the bucket",
     "group loads",
     "isr changes",
+    "full behind the journal",
     "journal files retired",
     "journal groups",
     "kills",

@@ -244,14 +244,10 @@ pub(crate) enum Timer {
     FetchLate(Address, u64),
     /// Connect to a leader again.
     Connect(Address),
-    /// Begin a sync.
-    Flush(Tp),
-    /// The sync in progress completes.
-    Flushed(Tp),
-    /// Write the journal of the log directory with this index.
-    Journal(usize),
-    /// Retire its oldest file.
-    Retire(usize),
+    /// Begin work of a group commit.
+    Flush(SyncJob),
+    /// Its sync completes.
+    Flushed(SyncJob),
     /// Copy the next part of the log that moves to another directory.
     Move,
     /// Continue with that copy.
@@ -284,4 +280,15 @@ pub(crate) enum Timer {
     FeedDue(Correlation),
     /// A client's next action, or the time limit of its request.
     Client(u64),
+}
+
+/// Work of a group commit; see [`ottla_partition::commit::Work`]. Log directories go by their index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum SyncJob {
+    /// Ask for a sync that was not urgent.
+    Request(Tp),
+    Alone(Tp),
+    /// With its directory and its lane.
+    Group(usize, usize),
+    WriteBack(usize),
 }

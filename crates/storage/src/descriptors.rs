@@ -292,10 +292,19 @@ impl DescriptorSlot {
     /// The open file, which stays open until the matching [`DescriptorSlot::unpin`]. For a file that is about to be written. Pins
     /// are counted. After an error nothing is pinned.
     pub fn pin(&self) -> io::Result<Arc<dyn File>> {
+        self.pin_unopened();
+        self.get().inspect_err(|_| self.unpin())
+    }
+
+    /// Like [`DescriptorSlot::pin`], for a file that may never have to be opened.
+    pub(crate) fn pin_unopened(&self) {
         if self.slot.pins.fetch_add(1, Ordering::SeqCst) == 0 {
             self.cache.pinned.fetch_add(1, Ordering::Relaxed);
         }
-        self.get().inspect_err(|_| self.unpin())
+    }
+
+    pub(crate) fn descriptors(&self) -> &Descriptors {
+        &self.cache
     }
 
     /// Removes one pin, after an fdatasync that covered every byte written since the pin.

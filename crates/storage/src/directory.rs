@@ -10,6 +10,7 @@ mod deletion;
 mod locked;
 mod moves;
 mod pace;
+mod replayed;
 mod space;
 mod strays;
 #[cfg(test)]
@@ -23,13 +24,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ottla_protocol::ids::{BrokerId, Offset, Uuid};
 
 use crate::checkpoint::{self, CheckpointError};
-use crate::files::{Entry, Files, is_no_space, remove_if_there};
+use crate::files::{Entry, Files, remove_if_there};
 use crate::journal::{self, Journal};
 use crate::log::{Log, OpenFrom};
 use crate::meta::{META_PROPERTIES_FILE, MetaError, MetaProperties};
 use crate::names::{DirKind, METADATA_DIR, TopicPartition, dir_kind};
 
 use checkpoints::Checkpoints;
+use replayed::replay_journal;
 use strays::StraySizes;
 
 pub use checkpoints::GatheringStamp;
@@ -215,12 +217,16 @@ impl LogDirectory {
                 make_identity(&*files, &path, identity, &found)?
             }
         };
+        let journal = Arc::new(Journal::new(Arc::clone(&files), path.clone(), meta.directory_id));
         if journal::exists(&entries) {
-            let warnings = replay_journal(&*files, &path)
+            let (warnings, buffered) = replay_journal(&*files, &path, &journal)
                 .map_err(|source| failed("replay the journal of", &path, source))?;
             // It may have made directories.
             let entries = files.list(&path).map_err(|source| failed("list", &path, source))?;
             found = DirContents { warnings, is_new: found.is_new, ..contents_of(&path, &entries).0 };
+            found.partitions.extend(buffered);
+            found.partitions.sort_unstable();
+            found.partitions.dedup();
         }
         let clean_mark = read_clean_mark(&*files, &path)?;
         if !found.is_new {
@@ -235,7 +241,7 @@ impl LogDirectory {
             remove_clean_mark(&*files, &path).map_err(|source| failed("unmark", &path, source))?;
         }
         let directory = Self {
-            journal: Arc::new(Journal::new(Arc::clone(&files), path.clone(), meta.directory_id)),
+            journal,
             files,
             path,
             meta,
@@ -334,7 +340,7 @@ impl LogDirectory {
     /// for whose deletion there was no room: after a crash the new log would lack what lies below the old one's start.
     /// If the log was open before, its entries in the journal are cancelled, since recovery may cut it.
     pub fn prepare_open(&self, partition: &TopicPartition) -> io::Result<()> {
-        self.journal.void([&*partition.dir_name()], Offset(i64::MAX))?;
+        self.journal.void(&[&partition.dir_name()], Offset(i64::MAX))?;
         let mut checkpoints = lock(&self.checkpoints);
         if self.is_marked.load(Ordering::Relaxed) {
             remove_clean_mark(&*self.files, &self.path)?;
@@ -471,16 +477,6 @@ fn take_lock(
         io::ErrorKind::WouldBlock => DirectoryError::Locked { path: dir.to_owned() },
         _ => failed("lock", &path, source),
     })
-}
-
-/// Replays the journal, with the reserve if there is no other room.
-fn replay_journal(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
-    match journal::replay(files, dir) {
-        Err(error) if is_no_space(&error) && remove_if_there(files, &dir.join(RESERVE_FILE))? => {
-            journal::replay(files, dir)
-        }
-        replayed => replayed,
-    }
 }
 
 fn contents_of(dir: &Path, entries: &[Entry]) -> (DirContents, StraySizes) {

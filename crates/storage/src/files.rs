@@ -19,6 +19,9 @@ use rustix::io::Errno;
 /// Size of the pieces in which a file is copied.
 const COPY_BYTES: u64 = 1 << 20;
 
+/// The alignment of direct writes.
+pub const DIRECT_BLOCK_BYTES: usize = 4096;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -30,6 +33,9 @@ pub enum Open {
     Create,
     /// Like `Create`, but a new file can be read only by the owner of the process.
     CreatePrivate,
+    /// Like `Create`, but only for writes, which bypass the page cache where the file system allows that. Their positions, lengths and
+    /// addresses should be multiples of [`DIRECT_BLOCK_BYTES`]. They still need a sync.
+    Direct,
 }
 
 /// One name in a directory.

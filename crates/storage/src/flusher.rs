@@ -55,8 +55,6 @@ const RUNNING: u8 = 4;
 const IN_NOW: u8 = 8;
 /// The queue of gathering items has an entry for it.
 const IN_SOON: u8 = 16;
-/// The running flush could not complete its work, and has requested another one itself.
-const AGAIN: u8 = 32;
 
 const WANTED: u8 = WANT_NOW | WANT_SOON;
 
@@ -78,18 +76,13 @@ impl FlushState {
         }
     }
 
-    /// Requests another flush, after gathering. For an item's `flush` that could not complete its work; does nothing elsewhere.
-    pub fn want_again(&self) {
-        self.update(|state| if state & RUNNING == 0 { state } else { state | WANT_SOON | AGAIN });
-    }
-
     /// Records a request. True if the caller has to queue the item.
     fn want(&self, urgency: Urgency) -> bool {
         let (want, queued) = match urgency {
             Urgency::Now => (WANT_NOW, IN_NOW),
             Urgency::Soon => (WANT_SOON, IN_SOON),
         };
-        let (before, after) = self.update(|state| queue_as_wanted((state | want) & !AGAIN));
+        let (before, after) = self.update(|state| queue_as_wanted(state | want));
         before & queued == 0 && after & queued != 0
     }
 
@@ -97,11 +90,7 @@ impl FlushState {
     fn claim(&self, queued: u8) -> bool {
         let (before, after) = self.update(|state| {
             let state = state & !queued;
-            if state & RUNNING == 0 && state & WANTED != 0 {
-                state & !(WANTED | AGAIN) | RUNNING
-            } else {
-                state
-            }
+            if state & RUNNING == 0 && state & WANTED != 0 { state & !WANTED | RUNNING } else { state }
         });
         before & RUNNING == 0 && after & RUNNING != 0
     }
@@ -368,11 +357,7 @@ impl Shared {
                 self.panics.fetch_add(1, Ordering::Relaxed);
             }
             item.flush_state().1.store(self.micros(), Ordering::Relaxed);
-            let urgency = item.flush_state().finish();
-            // While stopping, another attempt would not help: the code that closes the item does the rest.
-            let is_vain =
-                item.flush_state().0.load(Ordering::Relaxed) & AGAIN != 0 && lock(&self.queues).stopping;
-            if let Some(urgency) = urgency.filter(|_| !is_vain) {
+            if let Some(urgency) = item.flush_state().finish() {
                 // This thread looks for work next, and wakes others if there is more.
                 drop(self.push(item, urgency));
             }

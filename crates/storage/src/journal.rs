@@ -1,66 +1,59 @@
-//! One sync for many logs: the redo journal of a log directory. Appends do not know it. When logs are synced, their small unsynced
-//! tails are copied into it, and only it is synced. The segments are synced later, and then the journal's file is removed.
+//! The commit log of a log directory: one write and one sync of the journal make the small unsynced tails of many logs durable. Their
+//! segments follow later: they are written from their buffers in large pieces and synced, and then the journal's file is recycled.
 //!
 //! * An entry begins where the bytes of its segment end that are synced or in earlier entries.
-//! * Before a segment with entries is cut, replaced or removed, a *void* entry cancels all earlier entries of its log.
-//! * Entries are dropped or cancelled only after a sync of their segments, and never once any sync has failed: the next one may
-//!   report success without having written anything.
+//! * Before a segment with entries is cut, replaced or removed, a *void* entry cancels them.
+//! * Entries are dropped or cancelled only after their segments were written and synced, and never once any sync has failed: the next
+//!   one may report success without having written anything.
+//! * A frame is written only when all before it are on disk. In a recycled file it shares no block with them.
+//! * Only an active segment has a buffer, and only with batches that are not acknowledged before a sync.
 //!
-//! There are at most two files: the current one, and an older one that is being retired. No threads, no clock.
+//! There are at most two files: the current one, and one that is being retired or waits for its next use. No threads, no clock.
 //!
-//! Locks: `retiring`, `writer`, `live`, in this order. `syncing` is a leaf.
+//! Locks: `retiring`, `writer`, `live`, in this order. The others are leaves.
 
+mod buffers;
+mod cost;
+mod file;
 mod format;
+mod limits;
 mod replay;
+mod resume;
+mod retirement;
 mod running;
 mod segments;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, IoSlice};
+use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Uuid};
 
-use crate::files::{File, Files, Open, is_no_space, is_out_of_files, is_passing, remove_if_there};
-use crate::log::SyncTicket;
+use crate::files::{Files, Open, is_out_of_files, is_passing};
 use crate::planted::{Bug, planted};
+use crate::segment::SegmentFile;
 
-use format::{FrameBuilder, Place};
+use buffers::WriteBuffers;
+use cost::SyncCost;
+use file::JournalFile;
+use format::{Frame, FramePosition};
 use running::RunningSyncs;
 use segments::Segments;
 
+pub use format::JournalFormat;
+pub use limits::JournalLimits;
+pub(crate) use replay::replay_at_start;
 pub use replay::{exists, replay};
+pub(crate) use resume::BufferedSegment;
 
-/// A file is extended with zeros to a multiple of this, since a sync that changes no length is faster.
-const GROWTH_BYTES: u64 = 256 << 10;
-/// A larger frame gets no zeros: the next one is likely to be as large, and not to fit into them.
-const PADDED_FRAME_BYTES_MAX: u64 = GROWTH_BYTES / 2;
-/// A file may hold [`JournalLimits::file_bytes`] for each so many logs with entries in it. Retiring it costs a write for each of them,
-/// however little they have.
-const LOGS_PER_FILE_SIZE: usize = 250;
-/// But at most this many times, since a replay has both files in memory.
-const FILE_SIZES_MAX: usize = 4;
-
-/// How much the journal takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JournalLimits {
-    /// Longer tails are synced directly: writing them twice costs more than a sync of their own.
-    pub entry_bytes: u64,
-    /// A file of this size is full, unless it has entries of very many logs.
-    pub file_bytes: u64,
-    /// Up to this many segments are synced one by one, more with their whole file system.
-    pub few_segments: usize,
-}
-
-impl Default for JournalLimits {
-    fn default() -> Self {
-        Self { entry_bytes: 64 << 10, file_bytes: 32 << 20, few_segments: 32 }
-    }
-}
+/// Making the journal's file costs about what it saves in so many syncs of lone logs.
+const LONE_SYNCS_MIN: u64 = 64;
 
 /// The unsynced end of a log's active segment, which a ticket offers to the journal.
 #[derive(Debug)]
@@ -72,9 +65,11 @@ pub(crate) struct Tail {
     pub bytes: Range<u64>,
     /// The log's directory is new: it may not be on disk, nor anything in it.
     pub is_new: bool,
-    pub file: Arc<dyn File>,
+    pub file: Arc<SegmentFile>,
     /// The log withdraws the offer by dropping this.
     pub offer: Weak<()>,
+    /// The result, once the journal has taken it.
+    pub outcome: Option<Result<(), String>>,
 }
 
 /// The journal of one log directory.
@@ -85,67 +80,104 @@ pub struct Journal {
     salt: [u8; 8],
     /// Set once it is enabled.
     limits: OnceLock<JournalLimits>,
+    /// New files have [`JournalFormat::Recycled`].
+    recycles: AtomicBool,
     is_suspended: AtomicBool,
     /// Why nothing may be written in the log directory any more.
     fenced: OnceLock<String>,
-    /// Held while a file is retired.
+    /// Held while a file is retired, or idle buffers are written.
     retiring: Mutex<()>,
     /// Held while a frame is written and synced.
     writer: Mutex<Writer>,
     live: Mutex<Live>,
+    buffers: WriteBuffers,
+    /// The logs, with their topics, whose buffers a replay has left, and which were not opened since.
+    unopened: Mutex<BTreeMap<Arc<str>, Uuid>>,
+    /// The memory of earlier frames, which has its pages already.
+    frame_memory: Mutex<Vec<Vec<u8>>>,
     /// Syncs of segments, until their failure is recorded. Only one of two syncs may be told of a write error.
     syncing: RunningSyncs,
-    /// Bytes of frames in the current and in the older file. Changed under `writer`, and under `retiring` when the older one goes.
-    current_bytes: AtomicU64,
-    older_bytes: AtomicU64,
+    cost: Mutex<SyncCost>,
+    /// The last result of [`SyncCost::note`].
+    measured_bytes: AtomicU64,
+    lone_syncs: AtomicU64,
+    published: Published,
     syncs: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Writer {
-    /// Number of the current file.
-    number: u64,
-    /// The current file, once it is made.
-    file: Option<Arc<dyn File>>,
-    /// Whether its name is on disk.
-    is_named: bool,
-    /// Its length, with the zeros behind the frames.
-    filled_to: u64,
-    /// Where the frames of the previous file end.
-    previous_end: u64,
+    current: Option<JournalFile>,
+    /// The file before the current one, until it is retired.
+    older: Option<JournalFile>,
+    /// A retired file, which has the name of the next one.
+    spare: Option<JournalFile>,
+    /// The generation of the next file while there is no current one.
+    next_generation: u64,
 }
 
-/// The segments that have entries.
+/// Facts of the [`Writer`], for those who must not wait for a sync.
 #[derive(Debug, Default)]
+struct Published {
+    /// Bytes of frames in the current and in the older file.
+    current_bytes: AtomicU64,
+    older_bytes: AtomicU64,
+    has_files: AtomicBool,
+    /// The current file is a recycled one, and has taken the last frame.
+    is_ready: AtomicBool,
+}
+
+/// The segments that have entries in the current and in the older file.
+#[derive(Clone, Debug, Default)]
 struct Live {
     current: Segments,
-    /// Those of the older file, and its number.
-    older: Option<(Segments, u64)>,
+    older: Option<Segments>,
+}
+
+impl Live {
+    fn of<'a>(&'a self, log: &'a str) -> impl Iterator<Item = (&'a Arc<str>, Offset, bool)> {
+        self.older.iter().chain([&self.current]).flat_map(move |segments| segments.of(log))
+    }
 }
 
 impl Journal {
     /// An empty journal that is not enabled. Earlier files must have been replayed.
     pub(crate) fn new(files: Arc<dyn Files>, dir: PathBuf, directory_id: Uuid) -> Self {
         Self {
+            buffers: WriteBuffers::new(Arc::clone(&files), dir.clone()),
             files,
             dir,
             salt: format::salt(directory_id),
             limits: OnceLock::new(),
+            recycles: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             fenced: OnceLock::new(),
             retiring: Mutex::default(),
             writer: Mutex::default(),
             live: Mutex::default(),
+            unopened: Mutex::default(),
+            frame_memory: Mutex::default(),
             syncing: RunningSyncs::default(),
-            current_bytes: AtomicU64::new(0),
-            older_bytes: AtomicU64::new(0),
+            cost: Mutex::default(),
+            measured_bytes: AtomicU64::new(0),
+            lone_syncs: AtomicU64::new(0),
+            published: Published::default(),
             syncs: AtomicU64::new(0),
         }
     }
 
-    /// Lets the journal take entries from now on. The first limits stay.
-    pub fn enable(&self, limits: JournalLimits) {
+    /// Lets the journal take entries from now on. The first limits stay, and so does the newest format.
+    pub fn enable(&self, limits: JournalLimits, format: JournalFormat) {
+        self.set_format(format);
         self.limits.get_or_init(|| limits);
+    }
+
+    fn set_format(&self, format: JournalFormat) {
+        self.recycles.fetch_or(format == JournalFormat::Recycled, Ordering::SeqCst);
+    }
+
+    fn format(&self) -> JournalFormat {
+        if self.recycles.load(Ordering::SeqCst) { JournalFormat::Recycled } else { JournalFormat::Growing }
     }
 
     /// Takes no more entries in this process.
@@ -153,26 +185,77 @@ impl Journal {
         self.is_suspended.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a tail of this size may become an entry.
-    pub(crate) fn takes(&self, size_bytes: u64) -> bool {
-        self.limits.get().is_some_and(|limits| size_bytes <= limits.entry_bytes)
-            && !self.is_suspended.load(Ordering::SeqCst)
-    }
-
-    fn limits(&self) -> JournalLimits {
+    pub(crate) fn limits(&self) -> JournalLimits {
         self.limits.get().copied().unwrap_or_default()
     }
 
-    /// The size at which the current file is full.
-    fn file_bytes(&self) -> u64 {
-        let sizes = (lock(&self.live).current.log_count() / LOGS_PER_FILE_SIZE).clamp(1, FILE_SIZES_MAX);
-        self.limits().file_bytes.saturating_mul(sizes as u64)
+    /// Tells how long a sync of so many bytes has taken, of the journal or of one segment.
+    pub fn note_sync(&self, size_bytes: u64, took: Duration) {
+        self.measured_bytes.store(lock(&self.cost).note(size_bytes, took), Ordering::Relaxed);
     }
 
-    /// Bytes of entries that a start would replay.
+    /// The size of a tail whose second write costs as much as a sync of its own.
+    #[must_use]
+    pub fn break_even_bytes(&self) -> u64 {
+        self.limits().break_even_bytes(self.measured_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Whether a tail of this size may become an entry. One that is somewhat too long still stays with its group.
+    pub(crate) fn takes(&self, size_bytes: u64) -> bool {
+        self.limits.get().is_some()
+            && size_bytes <= 4 * self.break_even_bytes()
+            && !self.is_suspended.load(Ordering::SeqCst)
+    }
+
+    /// Decides whether a group of logs, whose tails have so many bytes together, is to be written to the journal or synced log by log.
+    pub fn chooses(&self, logs: usize, size_bytes: u64) -> bool {
+        let pays = if logs > 1 {
+            size_bytes <= logs as u64 * self.break_even_bytes()
+        } else {
+            self.format() == JournalFormat::Recycled
+                && size_bytes <= self.limits().lone_bytes()
+                && (self.has_files() || self.lone_syncs.fetch_add(1, Ordering::Relaxed) >= LONE_SYNCS_MIN)
+        };
+        pays && !self.is_full()
+    }
+
+    /// Whether an append of this size may stay in a buffer, if there is memory for it.
+    pub(crate) fn buffers_append(&self, size_bytes: u64) -> bool {
+        size_bytes <= self.limits().entry_bytes
+            && self.published.is_ready.load(Ordering::Relaxed)
+            && self.takes(size_bytes)
+            && !self.buffers.is_disk_low()
+    }
+
+    pub(crate) fn has_memory_for(&self, size_bytes: u64) -> bool {
+        self.buffered_bytes() + size_bytes <= self.limits().buffer_bytes
+    }
+
+    pub(crate) fn buffers(&self) -> &WriteBuffers {
+        &self.buffers
+    }
+
+    /// The memory of the batches that are not in their segments yet.
+    #[must_use]
+    pub fn buffered_bytes(&self) -> u64 {
+        self.buffers.memory_bytes()
+    }
+
+    /// Whether [`Journal::write_idle_buffers`] or [`Journal::retire`] may have something to do.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        self.has_files() || !self.buffers.is_empty()
+    }
+
+    fn has_files(&self) -> bool {
+        self.published.has_files.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of frames that a start would replay.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.current_bytes.load(Ordering::Relaxed) + self.older_bytes.load(Ordering::Relaxed)
+        let Published { current_bytes, older_bytes, .. } = &self.published;
+        current_bytes.load(Ordering::Relaxed) + older_bytes.load(Ordering::Relaxed)
     }
 
     /// How often a file of the journal was synced.
@@ -187,10 +270,15 @@ impl Journal {
         lock(&self.live).older.is_some()
     }
 
-    /// Whether both files are full, so that no entry is taken before [`Journal::retire`].
+    /// Whether both files are full, so that no group is chosen before [`Journal::retire`].
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.current_bytes.load(Ordering::Relaxed) >= self.file_bytes() && self.wants_retiring()
+        self.wants_retiring() && self.is_current_full()
+    }
+
+    fn is_current_full(&self) -> bool {
+        let full_bytes = self.limits().full_bytes(lock(&self.live).current.log_count());
+        self.published.current_bytes.load(Ordering::Relaxed) >= full_bytes
     }
 
     pub(crate) fn fence(&self, why: &str) -> bool {
@@ -221,7 +309,7 @@ impl Journal {
 
     /// Runs a sync of segments in `dir` that may have entries. If it fails, these are never dropped.
     pub(crate) fn watch(&self, dir: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        if self.limits.get().is_none() {
+        if self.limits.get().is_none() && !self.has_files() {
             return sync();
         }
         let _syncing = self.syncing.begin();
@@ -230,207 +318,119 @@ impl Journal {
         )
     }
 
-    /// Makes the tails of these tickets durable, by one write and one sync; blocks. Returns how many it has taken. The caller runs
-    /// [`SyncTicket::sync`] of each afterwards, which does what is left, and reports a failure.
-    pub fn write(&self, tickets: &mut [SyncTicket]) -> usize {
-        let mut writer = lock(&self.writer);
-        if self.is_full() {
-            return 0;
-        }
-        self.turn_if_full(&mut writer);
-        let (mut frame, mut taken) = (FrameBuilder::new(), Vec::new());
-        for ticket in tickets {
-            let Some(tail) = ticket.tail(self).filter(|tail| self.accept(tail)) else { continue };
-            // What cannot be read back is left to a direct sync.
-            if frame.add_tail(tail).is_ok() {
-                taken.push(ticket);
+    /// Makes tails durable, by one write and one sync, and sets their outcomes; blocks. Those that get none are left to a direct sync.
+    /// The frame is built before the wait for that of another thread.
+    pub(crate) fn write(&self, mut tails: Vec<&mut Tail>) {
+        let mut memory = lock(&self.frame_memory).pop().unwrap_or_default();
+        // It is repeated only with fewer tails.
+        while !tails.is_empty() {
+            tails.retain(|tail| tail.offer.strong_count() > 0);
+            let mut frame = Frame::of_tails(memory, &mut tails);
+            let mut writer = lock(&self.writer);
+            self.turn_if_due(&mut writer);
+            if !tails.is_empty() && self.accept(&tails) {
+                let outcome = match self.append(&mut writer, &mut frame) {
+                    Err(error) if is_passing(&error) => None,
+                    outcome => Some(outcome.map_err(|error| error.to_string())),
+                };
+                self.turn_if_due(&mut writer);
+                tails.drain(..).for_each(|tail| tail.outcome.clone_from(&outcome));
             }
+            memory = frame.into_memory();
         }
-        if taken.is_empty() {
-            return 0;
-        }
-        let outcome = match self.append(&mut writer, frame) {
-            Err(error) if is_passing(&error) => return 0,
-            outcome => outcome.map_err(|error| error.to_string()),
-        };
-        self.turn_if_full(&mut writer);
-        taken.iter_mut().for_each(|ticket| ticket.set_journaled(outcome.clone()));
-        taken.len()
+        lock(&self.frame_memory).push(memory);
     }
 
-    /// Counts the tail's segment as one with entries, unless the offer is withdrawn. A log withdraws before it calls
+    /// Counts the tails' segments as such with entries, unless an offer is withdrawn. A log withdraws before it calls
     /// [`Journal::void`], so that either no entry is written, or the void entry follows it.
-    fn accept(&self, tail: &Tail) -> bool {
-        assert!(!tail.bytes.is_empty(), "an entry has bytes");
-        let is_first = tail.base_offset == Offset(0) && tail.bytes.start == 0;
-        assert!(is_first || !tail.is_new, "replay makes a new log from its first byte on");
+    fn accept(&self, tails: &[&mut Tail]) -> bool {
         let mut live = lock(&self.live);
-        let is_offered = tail.offer.strong_count() > 0;
-        if is_offered {
+        if tails.iter().any(|tail| tail.offer.strong_count() == 0) {
+            return false;
+        }
+        for tail in tails {
+            assert!(!tail.bytes.is_empty(), "an entry has bytes");
+            let is_first = tail.base_offset == Offset(0) && tail.bytes.start == 0;
+            assert!(is_first || !tail.is_new, "replay makes a new log from its first byte on");
             live.current.add(&tail.log, tail.base_offset, tail.is_new);
         }
-        is_offered
+        true
     }
 
     /// Writes a frame and syncs it. Unless the error is a passing one, the directory is fenced.
-    fn append(&self, writer: &mut Writer, frame: FrameBuilder) -> io::Result<()> {
+    fn append(&self, writer: &mut Writer, frame: &mut Frame) -> io::Result<()> {
         self.check_usable()?;
-        let unless_passing =
-            |error| if is_passing(&error) { error } else { self.fail("cannot write the journal", &error) };
-        let file = self.current_file(writer).map_err(unless_passing)?;
-        let position = self.current_bytes.load(Ordering::Relaxed);
-        assert!(writer.is_named, "a file's name is on disk before its first frame");
-        assert!(position <= writer.filled_to, "frames follow each other without a hole");
-        let mut bytes = frame.finish(self.salt, Place { position, previous_end: writer.previous_end });
-        let end = position + bytes.len() as u64;
-        if end > writer.filled_to && end - position <= PADDED_FRAME_BYTES_MAX {
-            let filled_to = end.next_multiple_of(GROWTH_BYTES).min(self.file_bytes()).max(end);
-            bytes.resize((filled_to - position) as usize, 0);
+        let current = match &mut writer.current {
+            Some(current) => current,
+            none => none.insert(self.make_file(writer.next_generation)?),
+        };
+        let written = current.write(frame, self.salt, &self.limits());
+        if written.is_ok() && !planted(Bug::AckBeforeJournalSync) {
+            current.file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
+            self.syncs.fetch_add(1, Ordering::Relaxed);
         }
-        if let Err(error) = file.write_all_at(&mut [IoSlice::new(&bytes)], position) {
-            if is_no_space(&error) {
-                // Records in what was written must not be read as frames, behind a shorter one.
-                file.set_len(position).map_err(|error| self.fail("cannot truncate the journal", &error))?;
-                writer.filled_to = position;
-            }
-            return Err(unless_passing(error));
-        }
-        writer.filled_to = writer.filled_to.max(position + bytes.len() as u64);
-        if !planted(Bug::AckBeforeJournalSync) {
-            file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
-        }
-        self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.current_bytes.store(end, Ordering::Relaxed);
-        Ok(())
+        self.publish(writer);
+        self.published.is_ready.fetch_and(written.is_ok(), Ordering::Relaxed);
+        written.map_err(|error| self.fail_unless_passing("cannot write the journal", error))
     }
 
-    /// The current file; makes it, durably, if this is its first frame.
-    fn current_file(&self, writer: &mut Writer) -> io::Result<Arc<dyn File>> {
-        let file = match writer.file.clone() {
-            Some(file) => file,
-            None => self.files.open(&format::path(&self.dir, writer.number), Open::Create)?,
-        };
-        writer.file = Some(Arc::clone(&file));
-        if !writer.is_named {
-            self.sync_dir()?;
-            writer.is_named = true;
-        }
-        Ok(file)
+    /// Makes a file whose name is on disk. Unless the error is a passing one, the directory is fenced.
+    fn make_file(&self, generation: u64) -> io::Result<JournalFile> {
+        self.check_usable()?;
+        let (format, next) = (self.format(), FramePosition { generation, position: 0, previous_end: 0 });
+        let open = if format == JournalFormat::Recycled { Open::Direct } else { Open::Create };
+        let made = self.files.open(&format::path(&self.dir, generation), open).and_then(|file| {
+            let mut made = JournalFile { file, format, next, size_bytes: 0 };
+            made.keep_room(0, &self.limits())?;
+            self.sync_dir().map(|()| made)
+        });
+        made.or_else(|error| {
+            let error = self.fail_unless_passing("cannot write the journal", error);
+            self.remove_file(generation).and(Err(error))
+        })
     }
 
     fn sync_dir(&self) -> io::Result<()> {
         self.watch(&self.dir, || self.files.sync_dir(&self.dir))
     }
 
-    fn turn_if_full(&self, writer: &mut Writer) {
-        if self.current_bytes.load(Ordering::Relaxed) >= self.file_bytes() {
+    fn turn_if_due(&self, writer: &mut Writer) {
+        if writer.current.as_ref().is_some_and(|file| file.format != self.format() || self.is_current_full())
+        {
             self.turn(writer);
         }
     }
 
-    /// Makes the current file the older one, unless there is one.
+    /// Makes the current file the older one, unless there is one, or the next file cannot be made.
     fn turn(&self, writer: &mut Writer) {
-        let mut live = lock(&self.live);
-        self.assert_files(writer, &live);
-        if live.older.is_some() || (writer.file.is_none() && live.current.is_empty()) {
+        let (Some(JournalFile { next: end, .. }), None) = (&writer.current, &writer.older) else { return };
+        let Ok(mut file) = writer.spare.take().map_or_else(|| self.make_file(end.generation + 1), Ok) else {
             return;
-        }
-        live.older = Some((std::mem::take(&mut live.current), writer.number));
-        let previous_end = self.current_bytes.swap(0, Ordering::Relaxed);
-        self.older_bytes.store(previous_end, Ordering::Relaxed);
-        *writer = Writer { number: writer.number + 1, previous_end, ..Writer::default() };
+        };
+        file.next.previous_end = end.position;
+        writer.older = writer.current.replace(file);
+        let mut live = lock(&self.live);
+        live.older = Some(std::mem::take(&mut live.current));
+        self.publish(writer);
     }
 
-    fn assert_files(&self, writer: &Writer, live: &Live) {
-        let has_frames = self.current_bytes.load(Ordering::Relaxed) > 0;
+    fn publish(&self, writer: &Writer) {
+        let [older, current, spare] =
+            [&writer.older, &writer.current, &writer.spare].map(|file| file.as_ref().map(|file| file.next));
+        let follows = |later: Option<FramePosition>, earlier: FramePosition| {
+            later.is_some_and(|later| later.generation == earlier.generation + 1)
+        };
+        assert!(older.is_none_or(|older| follows(current, older)), "the current file follows the older one");
         assert!(
-            !has_frames || (writer.file.is_some() && writer.is_named),
-            "frames are in a file whose name is on disk"
+            spare.is_none() || older.is_none() && current.is_some_and(|current| follows(spare, current)),
+            "a spare file is the only one beside the current one, and follows it"
         );
-        let older_bytes = self.older_bytes.load(Ordering::Relaxed);
-        if let Some((_, number)) = &live.older {
-            assert_eq!(number + 1, writer.number, "the current file follows the older one");
-            // 0 at the end of its retirement.
-            assert!([0, writer.previous_end].contains(&older_bytes), "nothing is added to the older file");
-        } else {
-            assert_eq!(older_bytes, 0, "a retired file has no entries");
-        }
-    }
-
-    /// Syncs the segments that have entries in the oldest file, and removes that; blocks. Entries are taken meanwhile.
-    ///
-    /// # Errors
-    /// No file descriptor was left, and it can be called again; or the directory is fenced.
-    pub fn retire(&self) -> io::Result<()> {
-        let _retiring = lock(&self.retiring);
-        self.turn(&mut lock(&self.writer));
-        let Some((segments, number)) = lock(&self.live).older.clone() else { return Ok(()) };
-        if !planted(Bug::JournalDroppedEarly) {
-            self.sync_segments(&segments)?;
-        }
-        let removed = remove_if_there(&*self.files, &format::path(&self.dir, number));
-        removed.map_err(|error| self.fail("cannot remove a file of the journal", &error))?;
-        // Until then its entries may come back, and have to be cancelled.
-        self.sync_dir()?;
-        self.older_bytes.store(0, Ordering::Relaxed);
-        let retired = lock(&self.live).older.take().map(|(_, number)| number);
-        assert_eq!(retired, Some(number), "the older file stays the same while it is retired");
-        Ok(())
-    }
-
-    /// Retires all files that there are now.
-    ///
-    /// # Errors
-    /// As [`Journal::retire`].
-    pub fn drain(&self) -> io::Result<()> {
-        self.retire()?;
-        self.retire()
-    }
-
-    /// Succeeds if these segments are on disk, and no other sync has been told of an error in their place.
-    fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
-        self.check_usable()?;
-        // Not watched: it may take long, and hides no error from the sync of a file.
-        let at_once = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
-        if !at_once.map_err(|error| self.fail("sync failed", &error))? {
-            self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
-        }
-        self.syncing.wait_for_earlier();
-        self.check_usable()
-    }
-
-    /// Makes these logs independent of the journal, durably, if they have entries for a segment that begins below `below`. They
-    /// must not offer a tail meanwhile. Works on a full disk.
-    ///
-    /// # Errors
-    /// As [`Journal::retire`].
-    pub(crate) fn void<'a>(&self, logs: impl IntoIterator<Item = &'a str>, below: Offset) -> io::Result<()> {
-        let (mut segments, mut voided) = (Segments::default(), Vec::new());
-        for log in logs {
-            let live = lock(&self.live);
-            let all = || live.older.iter().flat_map(|(older, _)| older.of(log)).chain(live.current.of(log));
-            if all().any(|(_, base_offset, _)| base_offset < below) {
-                all().for_each(|(log, base_offset, is_new)| segments.add(log, base_offset, is_new));
-                voided.push(log);
-            }
-        }
-        if voided.is_empty() {
-            return Ok(());
-        }
-        self.sync_segments(&segments)?;
-        let mut frame = FrameBuilder::new();
-        voided.iter().for_each(|log| frame.add_void(log));
-        let appended = self.append(&mut lock(&self.writer), frame);
-        match appended {
-            Err(error) if is_no_space(&error) => return self.drain(),
-            appended => appended?,
-        }
-        let Live { current, older } = &mut *lock(&self.live);
-        for log in voided {
-            current.remove(log);
-            older.iter_mut().for_each(|(older, _)| older.remove(log));
-        }
-        Ok(())
+        let Published { current_bytes, older_bytes, has_files, is_ready } = &self.published;
+        current_bytes.store(current.map_or(0, |end| end.position), Ordering::Relaxed);
+        older_bytes.store(older.map_or(0, |end| end.position), Ordering::Relaxed);
+        has_files.store(current.is_some(), Ordering::Relaxed);
+        let format = writer.current.as_ref().map(|file| file.format);
+        is_ready.store(format == Some(JournalFormat::Recycled), Ordering::Relaxed);
     }
 
     /// The name by which entries refer to the log in `dir`; `None` if that is not in this log directory.

@@ -29,8 +29,12 @@ pub enum Bug {
     JournalLeavesGap,
     /// Replay writes entries that a void entry has cancelled.
     ReplayIgnoresVoid,
-    /// A file of the journal is removed before its segments are synced.
+    /// A file of the journal is removed or recycled before its segments are synced.
     JournalDroppedEarly,
+    /// A file of the journal is recycled while its batches are still in write buffers.
+    JournalRecycledEarly,
+    /// Replay takes frames of a file's earlier use for its own.
+    StaleFrameReplayed,
     /// Offsets count as durable before the journal is synced.
     AckBeforeJournalSync,
     /// Recovery from a resume point knows only the producers that have written since.

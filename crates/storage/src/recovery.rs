@@ -29,6 +29,7 @@ use crate::checkpoint::CheckpointError;
 use crate::epochs::{LEADER_EPOCH_FILE, LeaderEpochs};
 use crate::files::{Entry, remove_if_there};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
+use crate::journal::BufferedSegment;
 use crate::log::producer_history::{each_header, list, snapshot_offsets};
 use crate::log::{
     CLEANED_SUFFIX, DamagedRange, GAPS_FILE, Log, LogError, OnDamage, OpenFrom, RecoveryReport,
@@ -68,12 +69,14 @@ enum Found {
 fn recover(
     mut log: Log,
     mut from: OpenFrom,
+    buffered: Option<BufferedSegment>,
     found: Found,
     on_damage: OnDamage,
     now_ms: i64,
 ) -> Result<(Log, RecoveryReport), LogError> {
     let mut report = RecoveryReport::default();
     let entries = match log.files().list(&log.dir) {
+        _ if buffered.as_ref().is_some_and(|last| !last.file.is_made()) => Vec::new(),
         Ok(entries) => swaps::finish(&log, entries, on_damage, &mut report)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             recover_without_directory(&mut log, from.recovery_point, on_damage, now_ms, &mut report)?;
@@ -86,6 +89,10 @@ fn recover(
     let epochs = read_epochs(&log, &entries)?;
     log.epochs.load(epochs.clone());
     add_segments(&mut log, &entries);
+    let is_buffered = buffered.is_some();
+    if let Some(last) = buffered {
+        log.adopt_buffer(last).map_err(|error| LogError::io("cannot read a segment", error))?;
+    }
     let marked = marked_segments(&entries);
     log.deleted.adopt(&log.dir, &entries);
     remove_leftovers(&log, &entries)?;
@@ -111,6 +118,10 @@ fn recover(
                 return Err(error);
             }
         }
+    }
+    if is_buffered && from.log_start_offset > log.end_offset() {
+        // Its segments would be removed, which has to wait until their entries in the journal can be cancelled.
+        return Err(LogError::NoSpace);
     }
     points.hand_over(&mut log, &shortcut, &report)?;
     remove_marks(&log, &marked)?;

@@ -10,15 +10,17 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use crate::aborts::{AbortIndex, Extent};
-use crate::descriptors::{DescriptorSlot, Descriptors};
-use crate::files::{File, Open};
+use crate::descriptors::Descriptors;
+use crate::files::File;
 use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 
 mod batch_scanner;
+mod file;
 mod header_reader;
 
 pub(crate) use batch_scanner::BatchScanner;
+pub(crate) use file::{BufferUsage, SegmentFile};
 pub(crate) use header_reader::HeaderReader;
 use header_reader::READ_BYTES;
 
@@ -77,7 +79,7 @@ pub(crate) struct Segment {
     pub(crate) filled_to: u64,
     /// How often a truncation has made it the log's last.
     pub(crate) cuts: u32,
-    pub(crate) log: Arc<DescriptorSlot>,
+    pub(crate) log: Arc<SegmentFile>,
     pub(crate) indexes: Indexes,
     /// `None` for a closed segment whose index was not read yet.
     pub(crate) aborts: Option<AbortIndex>,
@@ -122,7 +124,7 @@ impl Segment {
             reserved_bytes: 0,
             filled_to: 0,
             cuts: 0,
-            log: Arc::new(descriptors.slot(path("log"), Open::ReadWrite)),
+            log: SegmentFile::new(descriptors, path("log")),
             indexes: Indexes::new(descriptors, path, is_new),
             aborts: None,
             has_transactions: false,
@@ -143,7 +145,7 @@ impl Segment {
     ) -> Self {
         let path = |extension: &str| segment_path(dir, base_offset, &format!("{extension}{suffix}"));
         Self {
-            log: Arc::new(descriptors.slot(path("log"), Open::ReadWrite)),
+            log: SegmentFile::new(descriptors, path("log")),
             indexes: Indexes::new(descriptors, path, true),
             ..Self::new(descriptors, dir, base_offset, true)
         }

@@ -342,6 +342,14 @@ impl Logs {
         }
     }
 
+    /// The segments behind a directory's journal could not be written or synced.
+    pub(super) fn handle_failed_write_back(&self, place: usize, error: &std::io::Error) {
+        if !is_passing(error) {
+            tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
+        }
+        self.on_error(&self.directories[place].directory, &error.to_string(), error);
+    }
+
     /// Keeps the partition's directory from being marked as clean at the stop.
     fn note_unclean(&self, key: &PartitionKey) {
         if let Some(place) = self.directory_of(key) {

@@ -10,6 +10,7 @@ use ottla_partition::observers::{
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Offset;
 use ottla_storage::directory::LogDirectory;
+use ottla_storage::journal::Journal;
 use ottla_storage::log::RecoveryReport;
 
 use crate::disks::hangs::{HangWatch, RunningFlush};
@@ -91,7 +92,8 @@ impl DiskObserver for LogObserver {
         blocking(work);
     }
 
-    fn synced(&self, took: Duration) {
+    fn synced(&self, took: Duration, sample: Option<(&Journal, u64)>) {
+        sample.inspect(|(journal, size_bytes)| journal.note_sync(*size_bytes, took));
         self.metrics.fdatasync.observe(took);
     }
 }

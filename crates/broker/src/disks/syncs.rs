@@ -1,17 +1,16 @@
-//! Has partitions synced: at once, together with others, or later if nobody waits. Each log directory has threads of its own, so that a
-//! slow disk holds up no other. Small writes share a sync of the directory's journal.
+//! Runs the group commit of each log directory on threads of its own, so that a slow disk holds up no other.
 
 use std::cell::RefCell;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ottla_partition::Partition;
+use ottla_partition::commit::{GROUP_PARTITIONS_MAX, GroupCommit, LANES, Work};
 use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
-use ottla_storage::files::is_out_of_files;
+use ottla_partition::wait::FollowerWakeUps;
 use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
-use ottla_storage::journal::{Journal, JournalLimits};
+use ottla_storage::journal::{Journal, JournalFormat, JournalLimits};
 use tokio::sync::Notify;
 
 use crate::disks::lock;
@@ -21,13 +20,6 @@ use crate::disks::logs::Logs;
 const SYNCS_OF_ONE_MAX: usize = 2;
 /// How long syncs are gathered that a limit such as `flush.messages` asks for. No client waits for them.
 const FLUSH_GATHER: Duration = Duration::from_millis(10);
-/// Most partitions that share one sync of a journal. This limits the memory for its entries.
-const TOGETHER_MAX: usize = 1024;
-/// So many partitions are flushed while the rest of their request is written.
-const HELD_BACK_MAX: usize = 256;
-/// So many partitions rather wait for room in the journal than for a sync each.
-const WAIT_FOR_ROOM_FROM: usize = 64;
-const ROOM_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Syncs {
     logs: Arc<Logs>,
@@ -39,73 +31,66 @@ pub(crate) struct Syncs {
     pub noted: Notify,
 }
 
-/// Gathers the requests of an operation on many partitions, and begins the syncs of its small writes when it is dropped. Otherwise the
-/// first partition would have a sync of its own, and so would the few that are written during each sync. Not to be held across an await.
+/// Gathers what an operation on many partitions asks for. When it is dropped, followers are woken and syncs begin: otherwise the first
+/// partition would have a sync of its own, here and on each follower. Not to be held across an await.
 pub(crate) struct SyncBatch<'a> {
     syncs: &'a Syncs,
-    /// The directories whose flush it has yet to request.
-    held_back: RefCell<Vec<Arc<DirectorySyncs>>>,
+    partitions: RefCell<Vec<Arc<Partition>>>,
+    followers: RefCell<FollowerWakeUps>,
 }
 
-/// The threads of one log directory. As one of their items, it flushes the partitions that wait for the journal.
+/// The threads of one log directory.
 struct DirectorySyncs {
-    flusher: Flusher,
-    state: FlushState,
-    /// Each partition once. Guards nothing else.
-    waiting: Mutex<Vec<Arc<Partition>>>,
-    retirement: Arc<Retirement>,
+    place: usize,
+    logs: Arc<Logs>,
+    commit: GroupCommit,
+    /// Syncs partitions one by one, whose owners take turns.
+    direct: Flusher,
+    /// Has a thread for each of the journal's jobs, which serve all owners.
+    shared: Flusher,
+    lanes: [Arc<JournalJob>; LANES],
+    write_back: Arc<JournalJob>,
 }
 
-/// The item that syncs the segments behind a journal.
-struct Retirement {
+/// The groups of a lane, or without a lane the write-back.
+struct JournalJob {
     state: FlushState,
-    journal: Arc<Journal>,
-    /// The journal is to be emptied although it is not full.
-    is_due: AtomicBool,
-    /// Notified after each attempt, under `waiting`, which guards nothing else.
-    retired: Condvar,
-    waiting: Mutex<()>,
-    logs: Arc<Logs>,
+    directory: Weak<DirectorySyncs>,
+    lane: Option<usize>,
 }
 
 impl Syncs {
     pub(super) fn start(logs: &Arc<Logs>) -> std::io::Result<Self> {
-        let config = FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER };
-        let start = |journal: &Arc<Journal>| {
-            let retirement = Retirement {
-                state: FlushState::default(),
-                journal: journal.clone(),
-                is_due: AtomicBool::new(false),
-                retired: Condvar::new(),
-                waiting: Mutex::default(),
-                logs: logs.clone(),
-            };
-            Ok(Arc::new(DirectorySyncs {
-                flusher: Flusher::start("flush", config)?,
-                state: FlushState::default(),
-                waiting: Mutex::default(),
-                retirement: Arc::new(retirement),
+        let start = |(place, journal): (usize, &Arc<Journal>)| {
+            let direct =
+                Flusher::start("flush", FlusherConfig { each_max: SYNCS_OF_ONE_MAX, gather: FLUSH_GATHER })?;
+            let shared = Flusher::start("journal", FlusherConfig { each_max: LANES, gather: FLUSH_GATHER })?;
+            Ok(Arc::new_cyclic(|directory| {
+                let job = |lane| {
+                    Arc::new(JournalJob { state: FlushState::default(), directory: directory.clone(), lane })
+                };
+                let (lanes, write_back) = (std::array::from_fn(|lane| job(Some(lane))), job(None));
+                let (logs, commit) = (logs.clone(), GroupCommit::new(journal.clone()));
+                DirectorySyncs { place, logs, commit, direct, shared, lanes, write_back }
             }))
         };
-        let directories = logs.journals().map(start).collect::<std::io::Result<_>>()?;
+        let directories = logs.journals().enumerate().map(start).collect::<std::io::Result<_>>()?;
         Ok(Self { logs: logs.clone(), directories, later: Mutex::default(), noted: Notify::new() })
     }
 
-    /// Lets small writes use the journals from now on.
-    pub(crate) fn enable_journals(&self) {
-        self.logs.journals().for_each(|journal| journal.enable(JournalLimits::default()));
+    /// Lets small writes use the journals from now on. The write buffers of all directories share `buffer_bytes`.
+    pub(crate) fn enable_journals(&self, format: JournalFormat, buffer_bytes: usize) {
+        let buffer_bytes = (buffer_bytes / self.directories.len().max(1)) as u64;
+        let limits = JournalLimits { buffer_bytes, ..JournalLimits::default() };
+        self.logs.journals().for_each(|journal| journal.enable(limits, format));
     }
 
     pub(crate) fn batch(&self) -> SyncBatch<'_> {
-        SyncBatch { syncs: self, held_back: RefCell::default() }
+        SyncBatch { syncs: self, partitions: RefCell::default(), followers: RefCell::default() }
     }
 
     pub(crate) fn request(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        let flush = |urgency| {
-            if let Some(directory) = self.enqueue(partition, urgency) {
-                directory.flusher.request_of(directory, urgency);
-            }
-        };
+        let flush = |urgency| self.request_all(std::slice::from_ref(partition), urgency);
         match urgency {
             SyncUrgency::Now => flush(Urgency::Now),
             SyncUrgency::Soon => flush(Urgency::Soon),
@@ -120,50 +105,43 @@ impl Syncs {
         }
     }
 
-    /// Returns the directory if the partition waits for its journal, and a little delay does no harm: the caller requests that flush.
-    fn enqueue(&self, partition: &Arc<Partition>, urgency: Urgency) -> Option<&Arc<DirectorySyncs>> {
-        // A partition without a directory has nothing to sync.
-        let place = if self.directories.len() == 1 { None } else { self.logs.directory_of(partition.key()) };
-        let directory = self.directories.get(place.unwrap_or(0))?;
-        if !partition.fits_journal() {
-            directory.flusher.request_of(partition, urgency);
-            return None;
+    fn request_all(&self, partitions: &[Arc<Partition>], urgency: Urgency) {
+        if let [only] = &self.directories[..] {
+            return only.commit.request(partitions, &mut only.scheduler(urgency));
         }
-        let mut waiting = lock(&directory.waiting);
-        if partition.note_for_journal() {
-            waiting.push(partition.clone());
+        let mut placed = vec![Vec::new(); self.directories.len()];
+        for partition in partitions {
+            // A partition without a directory has nothing to sync.
+            if let Some(place) = self.logs.directory_of(partition.key()) {
+                placed[place].push(partition.clone());
+            }
         }
-        let may_wait = waiting.len() < HELD_BACK_MAX && !self.logs.is_crowded();
-        drop(waiting);
-        if !may_wait {
-            directory.flusher.request_of(directory, urgency);
+        for (directory, partitions) in self.directories.iter().zip(placed).filter(|it| !it.1.is_empty()) {
+            directory.commit.request(&partitions, &mut directory.scheduler(urgency));
         }
-        may_wait.then_some(directory)
     }
 
     /// Requests a sync of all partitions that were noted since the last call because nobody waits for them.
     pub(crate) fn flush_noted(&self) {
         let noted = std::mem::take(&mut *lock(&self.later));
-        for partition in noted {
-            partition.forget_note_for_flush();
-            self.request(&partition, SyncUrgency::Soon);
-        }
+        noted.iter().for_each(|partition| partition.forget_note_for_flush());
+        self.request_all(&noted, Urgency::Soon);
     }
 
-    /// Has the segments behind the journals synced in the background, so that entries do not get old.
-    pub(crate) fn retire_journals(&self) {
-        for directory in self.directories.iter().filter(|it| it.retirement.journal.size_bytes() > 0) {
-            directory.retirement.is_due.store(true, Ordering::SeqCst);
-            directory.flusher.request_of(&directory.retirement, Urgency::Soon);
-        }
+    /// See [`GroupCommit::tick`].
+    pub(crate) fn tick(&self) {
+        self.directories.iter().for_each(|it| it.commit.tick(&mut it.scheduler(Urgency::Soon)));
+    }
+
+    /// See [`GroupCommit::expire_entries`].
+    pub(crate) fn expire_entries(&self) {
+        self.directories.iter().for_each(|directory| directory.commit.expire_entries());
     }
 
     pub(crate) fn stop(&self) {
+        self.directories.iter().flat_map(|it| [&it.shared, &it.direct]).for_each(Flusher::stop);
         // They are flushed when the logs are closed. A partition left in a list would keep its directory locked.
-        for directory in &self.directories {
-            directory.flusher.stop();
-            lock(&directory.waiting).clear();
-        }
+        self.directories.iter().for_each(|directory| directory.commit.stop());
         lock(&self.later).clear();
     }
 }
@@ -174,41 +152,58 @@ impl SyncObserver for Syncs {
     }
 }
 
+impl SyncBatch<'_> {
+    fn release(&self) {
+        self.followers.take().wake();
+        let partitions = self.partitions.take();
+        if !partitions.is_empty() {
+            self.syncs.request_all(&partitions, Urgency::Now);
+        }
+    }
+}
+
 impl SyncObserver for SyncBatch<'_> {
     fn wants_flush(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        if urgency != SyncUrgency::Now {
+        if urgency != SyncUrgency::Now || !partition.fits_journal() {
             return self.syncs.request(partition, urgency);
         }
-        let Some(directory) = self.syncs.enqueue(partition, Urgency::Now) else { return };
-        let mut held_back = self.held_back.borrow_mut();
-        if !held_back.iter().any(|other| Arc::ptr_eq(other, directory)) {
-            held_back.push(directory.clone());
+        self.partitions.borrow_mut().push(partition.clone());
+        if self.partitions.borrow().len() >= GROUP_PARTITIONS_MAX || self.syncs.logs.is_crowded() {
+            self.release();
         }
+    }
+
+    fn wake_followers(&self, followers: FollowerWakeUps) {
+        self.followers.borrow_mut().add(followers);
     }
 }
 
 impl Drop for SyncBatch<'_> {
     fn drop(&mut self) {
-        for directory in self.held_back.take() {
-            directory.flusher.request_of(&directory, Urgency::Now);
+        self.release();
+    }
+}
+
+impl DirectorySyncs {
+    fn scheduler(&self, urgency: Urgency) -> impl FnMut(Work) {
+        move |work| match work {
+            Work::Alone(partition) => self.direct.request_of(&partition, urgency),
+            Work::Group(lane) => self.shared.request_of(&self.lanes[lane], urgency),
+            Work::WriteBack => self.shared.request_of(&self.write_back, urgency),
         }
     }
 }
 
-impl Flushable for DirectorySyncs {
+impl Flushable for JournalJob {
     fn flush(&self) {
-        let waiting = std::mem::take(&mut *lock(&self.waiting));
-        let journal = &self.retirement.journal;
-        for together in waiting.chunks(TOGETHER_MAX) {
-            if together.len() >= WAIT_FOR_ROOM_FROM {
-                self.retirement.wait_for_room();
-            }
-            for alone in Partition::flush_together(together, journal) {
-                self.flusher.request_of(alone, Urgency::Now);
-            }
-            if journal.wants_retiring() {
-                self.flusher.request_of(&self.retirement, Urgency::Now);
-            }
+        let Some(directory) = self.directory.upgrade() else { return };
+        let (commit, schedule) = (&directory.commit, &mut directory.scheduler(Urgency::Now));
+        if let Some(lane) = self.lane {
+            let Some(mut flush) = commit.begin_group(lane, schedule) else { return };
+            flush.sync();
+            commit.end_group(lane, flush, schedule);
+        } else if let Err(error) = commit.write_back(schedule) {
+            directory.logs.handle_failed_write_back(directory.place, &error);
         }
     }
 
@@ -216,43 +211,8 @@ impl Flushable for DirectorySyncs {
         &self.state
     }
 
-    /// It serves all owners of topics, and does not wait for the turn of any.
     fn owner(&self) -> u64 {
-        u64::MAX
-    }
-}
-
-impl Retirement {
-    /// Waits while the journal is full, but not for long: only a flush of partitions shows whether the disk hangs.
-    fn wait_for_room(&self) {
-        let is_full = |(): &mut ()| self.journal.is_full();
-        drop(self.retired.wait_timeout_while(lock(&self.waiting), ROOM_WAIT_MAX, is_full));
-    }
-}
-
-impl Flushable for Retirement {
-    fn flush(&self) {
-        let is_due = self.is_due.swap(false, Ordering::SeqCst) || self.journal.wants_retiring();
-        if !is_due || self.journal.fenced().is_some() {
-            return;
-        }
-        // Without a file descriptor, the next flush tries again.
-        if let Err(error) = self.journal.retire()
-            && !is_out_of_files(&error)
-        {
-            tracing::error!(%error, "a log directory is offline: its journal is kept for the next start");
-            self.logs.trouble.notify_one();
-        }
-        let _waiting = lock(&self.waiting);
-        self.retired.notify_all();
-    }
-
-    fn flush_state(&self) -> &FlushState {
-        &self.state
-    }
-
-    fn owner(&self) -> u64 {
-        u64::MAX
+        self.lane.is_some().into()
     }
 }
 
@@ -270,10 +230,10 @@ mod tests {
     use crate::disks::logs::fixtures::{self, DIRECTORY};
 
     #[test]
-    fn the_small_writes_of_a_batch_share_one_flush_that_begins_at_its_end() {
+    fn the_small_writes_of_a_batch_reach_followers_and_share_one_flush_at_its_end() {
         let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
         let (observer, me) = (fixtures::observer(logs.clone()), BrokerId(1));
-        observer.syncs.enable_journals();
+        observer.syncs.enable_journals(JournalFormat::Recycled, 1 << 20);
         let (log, durability) = (LogConfig::default(), Durability::Durable);
         let settings =
             Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
@@ -281,7 +241,7 @@ mod tests {
         builder.append(0, None, Some(b"v"), &[]).unwrap();
         let bytes = builder.finish().unwrap();
         let (header, payload) = (BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..]);
-        let batch = observer.syncs.batch();
+        let (batch, follower) = (observer.syncs.batch(), Arc::default());
         let partitions = [0, 1].map(|index| {
             let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index };
             let partition = Partition::new(key, me, settings.clone(), logs.clone(), observer.clone());
@@ -292,12 +252,16 @@ mod tests {
                 ..Default::default()
             };
             partition.lead(Leadership { epoch: LeaderEpoch(0), ..alone }, 0);
+            partition.open_now(0).unwrap();
+            partition.watch_bounds((Offset(0), Offset(0)), LeaderEpoch(0), &follower, index.cast_unsigned());
             partition.append_in(&batch, &header, payload, Acks::All, None, 0).unwrap();
             partition
         });
-        let flusher = &observer.syncs.directories[0].flusher;
-        assert_eq!((batch.held_back.borrow().len(), flusher.flush_count()), (1, 0));
+        let flusher = &observer.syncs.directories[0].shared;
+        assert_eq!((batch.partitions.borrow().len(), flusher.flush_count()), (2, 0));
+        assert!(follower.take().is_empty());
         drop(batch);
+        assert_eq!(follower.take(), [0, 1]);
         // This waits for all flushes that were requested.
         observer.syncs.stop();
         assert_eq!((partitions.map(|it| it.high_watermark()), flusher.flush_count()), ([Offset(1); 2], 1));

@@ -215,6 +215,12 @@ fn log_sizes(e: &mut DescriptorEncoder, metrics: &Metrics) -> Result<(), Error> 
         now.journal_bytes,
     )?;
     counter(e, "journal_syncs", "Syncs of a journal, each in place of several logs", now.journal_syncs)?;
+    gauge(
+        e,
+        "write_buffer_bytes",
+        "Memory of batches that wait behind the journals to be written to their segments",
+        now.write_buffer_bytes,
+    )?;
     let help = "Partitions that were set aside in the log directory `path`";
     let counts = now.strays.iter().map(|(path, strays)| (path, signed(strays.partitions)));
     gauges(e, "log_dir_stray_partitions", help, "path", counts)?;
@@ -319,6 +325,7 @@ mod tests {
             log_dirs_offline: 1,
             journal_bytes: 70,
             journal_syncs: 5,
+            write_buffer_bytes: 60,
             log_dirs: vec![DirectorySpace { path: "/d".into(), total_bytes: 100, usable_bytes: 60 }],
             strays: vec![("/d".into(), Strays { partitions: 2, size_bytes: 30 })],
             led: vec![LedPartition { topic: "t".into(), index: 7, high_watermark: 50 }],
@@ -347,6 +354,7 @@ mod tests {
             "ottla_partitions_offline 2",
             "ottla_log_dirs_offline 1",
             "ottla_journal_bytes 70",
+            "ottla_write_buffer_bytes 60",
             "ottla_journal_syncs_total 5",
             "ottla_log_dir_usable_bytes{path=\"/d\"} 60",
             "ottla_log_dir_stray_bytes{path=\"/d\"} 30",

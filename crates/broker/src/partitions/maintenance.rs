@@ -30,6 +30,8 @@ const FLUSH_TICK_MAX: Duration = Duration::from_secs(1);
 const REMOVAL_CHECK: Duration = Duration::from_secs(10);
 /// How often the segments behind the journals are synced, at least. By then the system has written most of them by itself.
 const JOURNAL_AGE: Duration = Duration::from_secs(60);
+/// The write buffer of a partition that has been idle for one or two of these is written to its segment.
+const SYNCS_TICK: Duration = Duration::from_secs(2);
 
 /// Starts the timers; they end when `stop` is cancelled.
 pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
@@ -45,7 +47,8 @@ pub(crate) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> V
             checkpoint(partitions);
             advance_resume_points(partitions);
         }),
-        every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.retire_journals()),
+        every(JOURNAL_AGE, partitions, stop, |partitions| partitions.observer.syncs.expire_entries()),
+        tokio::spawn(tick_syncs(partitions.clone(), stop.clone())),
         every(REMOVAL_CHECK, partitions, stop, remove_deleted),
         every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
         every(REMOVAL_CHECK, partitions, stop, move |partitions| {
@@ -221,6 +224,12 @@ async fn flush_noted(partitions: Arc<Partitions>, stop: CancellationToken) {
             return;
         }
         partitions.observer.syncs.flush_noted();
+    }
+}
+
+async fn tick_syncs(partitions: Arc<Partitions>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(SYNCS_TICK)).await.is_some() {
+        partitions.observer.syncs.tick();
     }
 }
 

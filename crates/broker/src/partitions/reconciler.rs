@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cluster::config::TopicConfig;
-use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::features::{JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, PartitionImage, Resource, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_cluster::replica::{Following, Leadership};
@@ -16,11 +16,13 @@ use ottla_partition::sessions::throttle::{Throttling, Traffic};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::wire::Str;
+use ottla_storage::journal::JournalFormat;
 
 use crate::clock::now_ms;
 use crate::config::effective::ReplicationRates;
 use crate::config::{BrokerConfig, effective};
 use crate::disks::observer::LogObserver;
+use crate::limits::WRITE_BUFFERS_BYTES_MAX;
 use crate::partitions::produce_rules::ProduceRules;
 use crate::partitions::replication::Replication;
 use crate::partitions::replication::throttle::TopicThrottles;
@@ -76,7 +78,9 @@ impl Reconciler {
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
     pub(crate) fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
         if image.feature(OTTLA_FEATURE) >= JOURNAL_LEVEL {
-            self.observer.syncs.enable_journals();
+            let writes_behind = image.feature(OTTLA_FEATURE) >= WRITE_BEHIND_LEVEL;
+            let format = if writes_behind { JournalFormat::Recycled } else { JournalFormat::Growing };
+            self.observer.syncs.enable_journals(format, self.config.budget(WRITE_BUFFERS_BYTES_MAX));
         }
         let removed: Vec<Uuid> = delta.topics_removed.keys().copied().collect();
         self.delete(image, &removed);

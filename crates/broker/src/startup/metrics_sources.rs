@@ -96,6 +96,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         for journal in state.partitions.logs.journals() {
             view.journal_bytes += journal.size_bytes();
             view.journal_syncs += journal.sync_count();
+            view.write_buffer_bytes += journal.buffered_bytes();
         }
         let online = state.partitions.logs.online();
         view.strays = online.map(|dir| (dir.path().display().to_string(), dir.strays())).collect();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use ottla_cluster::replica::{Durability, Following, Leadership, Proposal};
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::error::Fault;
+use ottla_partition::flush::Flush;
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
@@ -31,9 +32,9 @@ const EPOCH: LeaderEpoch = LeaderEpoch(3);
 const LOG: &str = "t-0/00000000000000000000.log";
 
 /// Opens logs in one directory and writes down what it is told.
-struct TestObserver {
-    descriptors: Arc<Descriptors>,
-    directory: Arc<LogDirectory>,
+pub(crate) struct TestObserver {
+    pub(crate) descriptors: Arc<Descriptors>,
+    pub(crate) directory: Arc<LogDirectory>,
     told: Mutex<Vec<String>>,
     flushes_under_lock: AtomicUsize,
     /// When there are some: a flush tells that it has begun, and goes on when it is told to.
@@ -115,13 +116,13 @@ impl ReplicationObserver for TestObserver {
     }
 }
 
-fn led() -> (FaultyFiles, Arc<TestObserver>, Arc<Partition>) {
+pub(crate) fn led() -> (FaultyFiles, Arc<TestObserver>, Arc<Partition>) {
     let files = FaultyFiles::new();
     let (owner, partition) = led_on(&files);
     (files, owner, partition)
 }
 
-fn settings(log: LogConfig, durability: Durability) -> Arc<TopicSettings> {
+pub(crate) fn settings(log: LogConfig, durability: Durability) -> Arc<TopicSettings> {
     Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX })
 }
 
@@ -129,7 +130,7 @@ fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
     let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([7; 16]) };
     let (directory, _) = LogDirectory::open(files.shared(), PathBuf::from("/data"), &identity).unwrap();
     let owner = Arc::new(TestObserver {
-        descriptors: Descriptors::new(files.shared(), 16),
+        descriptors: Descriptors::new(files.shared(), 128),
         directory: Arc::new(directory),
         told: Mutex::default(),
         flushes_under_lock: AtomicUsize::new(0),
@@ -143,7 +144,7 @@ fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>) {
     (owner, partition)
 }
 
-fn lead_alone(partition: &Arc<Partition>, epoch: LeaderEpoch) {
+pub(crate) fn lead_alone(partition: &Arc<Partition>, epoch: LeaderEpoch) {
     let me = vec![BrokerId(1)];
     let leadership =
         Leadership { epoch, replicas: me.clone(), isr: me, min_insync_replicas: 1, ..Leadership::default() };
@@ -609,11 +610,11 @@ fn what_a_sync_has_begun_with_does_not_wait_for_one() {
     let (_, _, partition) = led();
     append(&partition, Acks::Leader).unwrap();
     assert_eq!(partition.unsynced_for_ms(NOW + 70), Some(70));
-    let mut ticket = partition.begin_flush().unwrap();
+    let mut flush = Flush::alone(&partition).unwrap();
     assert_eq!(partition.unsynced_for_ms(NOW + 70), None);
     append(&partition, Acks::Leader).unwrap();
-    ticket.sync().unwrap();
-    partition.end_flush(ticket);
+    flush.sync();
+    flush.end();
     assert_eq!(partition.unsynced_for_ms(NOW + 70), Some(70));
 }
 

@@ -1,5 +1,6 @@
 //! Tests of a partition as a leader alone, and as a pair of replicas.
 #![allow(clippy::unwrap_used, reason = "a helper that fails is a test that fails")]
 
+mod commit;
 mod leader;
 mod pair;

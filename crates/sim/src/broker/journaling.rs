@@ -1,105 +1,201 @@
-//! Drives the journals of the log directories: syncs that wait together share one write, and segments are synced later.
+//! Does the work of each log directory's group commit by timers, where a broker has threads.
 
 use std::sync::Arc;
 
-use ottla_storage::journal::JournalLimits;
+use ottla_partition::Partition;
+use ottla_partition::commit::{GroupCommit, Work};
+use ottla_partition::flush::Flush;
+use ottla_partition::observers::HealthObserver as _;
+use ottla_partition::partition::SyncUrgency;
+use ottla_storage::directory::LogDirectory;
+use ottla_storage::files::is_no_space;
+use ottla_storage::journal::{JournalFormat, JournalLimits};
 
 use super::Process;
 use crate::env::Env;
 use crate::faults::HEALED_US;
-use crate::message::{Timer, Tp};
+use crate::message::{SyncJob, Timer, Tp};
+use crate::small_map::SmallMap;
 
 /// How the journal is used in a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JournalConfig {
-    /// When it is enabled.
+    /// When it is enabled, and when it gets the recycled format.
     from_us: u64,
+    recycled_from_us: u64,
     limits: JournalLimits,
 }
 
 impl JournalConfig {
-    /// One run in five has no journal, and one gets it in the middle. Its files are small, so that they often take turns.
+    /// One run in five has no journal, and one gets it and then its newer format in the middle. Its files are small, so that they often
+    /// take turns.
     pub(crate) fn draw(env: &mut Env, seed: u64) -> Option<Self> {
-        let from_us = match seed % 5 {
+        let (from_us, recycled_from_us) = match seed % 5 {
             4 => return None,
-            3 => env.random.below(HEALED_US),
-            _ => 0,
+            3 => (env.random.below(HEALED_US / 2), env.random.between(HEALED_US / 2, HEALED_US)),
+            _ => (0, 0),
         };
         let limits = JournalLimits {
-            entry_bytes: 1 << env.random.between(8, 13),
-            file_bytes: 1 << env.random.between(11, 17),
+            entry_bytes: 1 << env.random.between(7, 14),
+            file_bytes: 1 << env.random.between(12, 17),
             few_segments: if env.random.one_in(3) { 1 } else { 32 },
+            block_bytes: 512,
+            buffer_bytes: 1 << env.random.between(11, 18),
         };
-        Some(Self { from_us, limits })
+        Some(Self { from_us, recycled_from_us, limits })
     }
 }
 
-/// The timers that are set for the journal of a directory.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Journaling {
-    is_enabled: bool,
-    is_write_due: bool,
-    is_retiring_due: bool,
+/// The syncs of a process.
+pub(super) struct Syncs {
+    /// In the order of the directories.
+    commits: Vec<GroupCommit>,
+    /// When each job that is wanted is to begin.
+    due_us: SmallMap<SyncJob, u64>,
+    /// Each flush with whether its bytes have reached the disk.
+    running: SmallMap<SyncJob, (Flush, bool)>,
+}
+
+impl Syncs {
+    pub(super) fn of(directories: &[LogDirectory]) -> Self {
+        let commits = directories.iter().map(|it| GroupCommit::new(it.journal().clone())).collect();
+        Self { commits, due_us: SmallMap::default(), running: SmallMap::default() }
+    }
+
+    pub(super) fn is_flushing(&self, partition: &Arc<Partition>) -> bool {
+        self.running.values().any(|(flush, _)| flush.includes(partition))
+    }
 }
 
 impl Process {
-    /// Has the next write of its directory's journal look at the sync that a partition has begun. False if there is no journal.
-    pub(super) fn offer_to_journal(&mut self, env: &mut Env, tp: Tp) -> bool {
-        let Some(config) = self.config.journal.filter(|config| config.from_us <= env.now_us) else {
-            return false;
-        };
-        let directory = self.directory_of(&self.partitions[&tp]);
+    pub(super) fn want_sync(&mut self, env: &mut Env, tp: Tp, urgency: SyncUrgency) {
+        match urgency {
+            SyncUrgency::Now => self.request_sync(env, tp),
+            SyncUrgency::Soon => self.want_job(env, SyncJob::Request(tp), 2_000),
+            SyncUrgency::Later => self.want_job(env, SyncJob::Request(tp), 100_000),
+        }
+    }
+
+    fn request_sync(&mut self, env: &mut Env, tp: Tp) {
+        let Some(partition) = self.partitions.get(&tp).cloned() else { return };
+        let directory = self.directory_of(&partition);
+        if let Some(config) = self.config.journal.filter(|config| config.from_us <= env.now_us) {
+            let recycles = config.recycled_from_us <= env.now_us;
+            directory.journal().enable(
+                config.limits,
+                if recycles { JournalFormat::Recycled } else { JournalFormat::Growing },
+            );
+        }
         let at = self.owner.directories.iter().position(|other| Arc::ptr_eq(other, directory));
-        let at = at.expect("it is one of them");
-        if !std::mem::replace(&mut self.journaling[at].is_enabled, true) {
-            self.owner.directories[at].journal().enable(config.limits);
-        }
-        if !std::mem::replace(&mut self.journaling[at].is_write_due, true) {
-            let longest_us = if env.random.one_in(30) { 30_000 } else { 1000 };
-            let after_us = env.random.below(longest_us) + self.hangs_until_us.saturating_sub(env.now_us);
-            self.wait(env, after_us, Timer::Journal(at));
-        }
-        self.syncing.get_or_default(tp).awaits_journal = Some(at);
-        true
-    }
-
-    /// Writes the journal of a directory for all syncs that wait for it. Each then goes on by itself.
-    pub(super) fn write_journal(&mut self, env: &mut Env, at: usize) {
-        self.journaling[at].is_write_due = false;
-        let waiting = self.syncing.iter_mut().filter_map(|(tp, syncing)| {
-            syncing.awaits_journal.take_if(|awaited| *awaited == at)?;
-            Some((*tp, syncing.under_way.take()?))
+        self.with_commit(env, at.expect("it is one of them"), |commit, schedule| {
+            commit.request(&[partition], schedule)
         });
-        let (partitions, mut tickets): (Vec<_>, Vec<_>) = waiting.unzip();
-        let journal = Arc::clone(self.owner.directories[at].journal());
-        if journal.write(&mut tickets) > 1 {
-            env.trace.count("journal groups");
+    }
+
+    /// Calls the group commit of a directory, and sets timers for the work that becomes due.
+    fn with_commit<T>(
+        &mut self,
+        env: &mut Env,
+        at: usize,
+        call: impl FnOnce(&GroupCommit, &mut dyn FnMut(Work)) -> T,
+    ) -> T {
+        let mut due = Vec::new();
+        let result = call(&self.syncs.commits[at], &mut |work| due.push(work));
+        for work in due {
+            let (job, longest_us) = match work {
+                Work::Alone(partition) => {
+                    (SyncJob::Alone((partition.key().topic_id, partition.key().index)), 1)
+                }
+                Work::Group(lane) => {
+                    (SyncJob::Group(at, lane), if env.random.one_in(30) { 30_000 } else { 1000 })
+                }
+                Work::WriteBack => (SyncJob::WriteBack(at), 500_000),
+            };
+            let after_us = env.random.below(longest_us);
+            self.want_job(env, job, after_us);
         }
-        for (tp, ticket) in partitions.into_iter().zip(tickets) {
-            env.trace.count(if ticket.is_journaled() { "journaled" } else { "not journaled" });
-            self.run_sync(env, tp, ticket);
-        }
-        if journal.wants_retiring() && !std::mem::replace(&mut self.journaling[at].is_retiring_due, true) {
-            let after_us = env.random.below(1_000_000);
-            self.wait(env, after_us, Timer::Retire(at));
+        result
+    }
+
+    fn want_job(&mut self, env: &mut Env, job: SyncJob, after_us: u64) {
+        if self.syncs.due_us.get(&job).is_none_or(|due_us| env.now_us + after_us < *due_us) {
+            self.syncs.due_us.insert(job, env.now_us + after_us);
+            self.wait(env, after_us, Timer::Flush(job));
         }
     }
 
-    /// Retires journal files that are not full, as their age would.
-    pub(super) fn retire_old_journals(&mut self, env: &mut Env) {
-        for at in 0..self.owner.directories.len() {
-            if self.journaling[at].is_enabled && env.random.one_in(3) {
-                self.retire_journal(env, at);
+    pub(super) fn begin_job(&mut self, env: &mut Env, job: SyncJob) {
+        let is_due = self.syncs.due_us.get(&job).is_some_and(|due_us| *due_us <= env.now_us);
+        if !is_due || self.syncs.running.get(&job).is_some() {
+            return;
+        }
+        self.syncs.due_us.remove(&job);
+        let flush = match job {
+            SyncJob::Request(tp) => return self.request_sync(env, tp),
+            SyncJob::WriteBack(at) => return self.write_back(env, at),
+            SyncJob::Alone(tp) => self.partitions.get(&tp).and_then(Flush::alone),
+            SyncJob::Group(at, lane) => {
+                self.with_commit(env, at, |commit, schedule| commit.begin_group(lane, schedule))
             }
+        };
+        let Some(mut flush) = flush else { return };
+        let is_synced = env.random.one_in(2);
+        if is_synced {
+            sync(env, &mut flush);
+        }
+        self.syncs.running.insert(job, (flush, is_synced));
+        let slow_us = if env.random.one_in(60) { env.random.below(60_000) } else { 0 };
+        let takes_us =
+            env.random.between(200, 2000) + slow_us + self.hangs_until_us.saturating_sub(env.now_us);
+        self.wait(env, takes_us, Timer::Flushed(job));
+    }
+
+    pub(super) fn end_job(&mut self, env: &mut Env, job: SyncJob) {
+        let Some((mut flush, is_synced)) = self.syncs.running.remove(&job) else { return };
+        if !is_synced {
+            sync(env, &mut flush);
+        }
+        if self.syncs.due_us.get(&job).is_some() {
+            self.wait(env, 0, Timer::Flush(job));
+        }
+        if let SyncJob::Group(at, lane) = job {
+            self.with_commit(env, at, |commit, schedule| commit.end_group(lane, flush, schedule));
+        } else {
+            flush.end();
         }
     }
 
-    /// Syncs the segments of the oldest journal file, and removes it.
-    pub(super) fn retire_journal(&mut self, env: &mut Env, at: usize) {
-        self.journaling[at].is_retiring_due = false;
-        match self.owner.directories[at].journal().retire() {
-            Ok(()) => env.trace.count("journal files retired"),
+    /// Ends the running flushes that a broker would wait for.
+    pub(super) fn finish_flushes(&mut self, env: &mut Env, is_awaited: impl Fn(&Flush) -> bool) {
+        let awaited = self.syncs.running.iter().filter(|(_, (flush, _))| is_awaited(flush));
+        for job in awaited.map(|(job, _)| *job).collect::<Vec<_>>() {
+            self.end_job(env, job);
+        }
+    }
+
+    /// Gives the group commits their tick, and now and then retires files that are not full, as their age would.
+    pub(super) fn tick_syncs(&mut self, env: &mut Env) {
+        for at in 0..self.syncs.commits.len() {
+            if env.random.one_in(3) {
+                self.syncs.commits[at].expire_entries();
+            }
+            self.with_commit(env, at, GroupCommit::tick);
+        }
+    }
+
+    fn write_back(&mut self, env: &mut Env, at: usize) {
+        match self.with_commit(env, at, GroupCommit::write_back) {
+            Ok(true) => env.trace.count("journal files retired"),
+            Ok(false) => {}
+            Err(error) if is_no_space(&error) => {
+                env.trace.count("full behind the journal");
+                self.owner.no_room(&self.owner.directories[at], 0);
+            }
             Err(error) => env.trace.tell(|| format!("broker {} cannot retire a journal: {error}", self.id)),
         }
     }
+}
+
+fn sync(env: &mut Env, flush: &mut Flush) {
+    env.trace.count(["not journaled", "journaled", "journal groups"][flush.sync().min(2)]);
 }

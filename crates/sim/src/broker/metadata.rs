@@ -349,7 +349,7 @@ impl Process {
             crate::SHARE_STATE => shards.share_states.resign(env, host),
             _ => {}
         }
-        self.syncing.remove(&tp);
+        self.finish_flushes(env, |flush| flush.includes(&partition));
         self.rounds.remove(&tp);
         drop(partition.retire());
         history.gone(self.address(), tp);

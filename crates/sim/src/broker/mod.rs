@@ -58,7 +58,7 @@ use followers::Followers;
 use following::Fetcher;
 pub(crate) use groups::CONSUMER_SESSION_MS;
 pub(crate) use journaling::JournalConfig;
-use journaling::Journaling;
+use journaling::Syncs;
 pub(crate) use leading::read_committed;
 use leading::{ParkedFetch, ParkedProduce};
 use markers::PendingMarkers;
@@ -69,7 +69,6 @@ use port::Reply;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
 use sharing::Deliveries;
-use syncing::Syncing;
 use tasks::Task;
 use tiering::Rounds;
 pub(crate) use tiering::{TierConfig, committed_read, path_of};
@@ -168,8 +167,7 @@ pub(crate) struct Process {
     pub image: Arc<MetadataImage>,
     leaders: Option<Arc<Vec<(Tp, Address, ottla_protocol::ids::LeaderEpoch)>>>,
     pub partitions: SmallMap<Tp, Arc<Partition>>,
-    syncing: SmallMap<Tp, Syncing>,
-    journaling: [Journaling; DIRECTORIES.len()],
+    syncs: Syncs,
     fetchers: SmallMap<Address, Fetcher>,
     produces: Vec<ParkedProduce>,
     /// Batches that arrived before their partition was created here, with the time. The partition is notified of them,
@@ -287,6 +285,7 @@ impl Broker {
             life: self.lives,
             since: env.correlation(),
             incarnation: env.random.id(),
+            syncs: Syncs::of(&directories),
             owner: Owner::new(directories, std::mem::take(&mut self.gives_up_damage)),
             events: Vec::new(),
             controller: COORDINATORS[0],
@@ -302,8 +301,6 @@ impl Broker {
             image: Arc::default(),
             leaders: None,
             partitions: SmallMap::default(),
-            syncing: SmallMap::default(),
-            journaling: Default::default(),
             fetchers: SmallMap::default(),
             produces: Vec::new(),
             early: Vec::new(),
@@ -420,7 +417,7 @@ impl Broker {
     fn stopped(&mut self, env: &mut Env) {
         let Some(process) = self.process.take() else { return };
         let epoch = process.epoch;
-        self.closed = if process.close() { epoch } else { -1 };
+        self.closed = if process.close(env) { epoch } else { -1 };
         env.trace.tell(|| format!("broker {} stopped", self.id));
         env.trace.count("orderly stops");
         self.disk.crash(Survival::All, &mut env.random);
@@ -477,10 +474,8 @@ impl Process {
             Timer::Feed(correlation) if correlation == self.feed => self.ask_feed(env),
             Timer::FetchLate(leader, _) => self.disconnect(env, leader),
             Timer::Connect(leader) => self.connect_again(env, leader),
-            Timer::Flush(tp) => self.begin_sync(env, tp),
-            Timer::Flushed(tp) => self.end_sync(env, tp),
-            Timer::Journal(at) => self.write_journal(env, at),
-            Timer::Retire(at) => self.retire_journal(env, at),
+            Timer::Flush(job) => self.begin_job(env, job),
+            Timer::Flushed(job) => self.end_job(env, job),
             Timer::Proposed(correlation) => self.proposed_unknown(env, correlation),
             Timer::Verify(correlation) => self.handle_verification(env, correlation, &Outcomes::unanswered()),
             Timer::Move => self.continue_move(env),
@@ -499,7 +494,7 @@ impl Process {
             Timer::Checkpoint => {
                 self.maintain(env);
                 self.checkpoint(env);
-                self.retire_old_journals(env);
+                self.tick_syncs(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
             }
             _ => {}

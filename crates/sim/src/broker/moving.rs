@@ -102,7 +102,7 @@ impl Process {
         let Some(Move { tp, partition, target, mut copy }) = self.moving.take() else { return };
         let (name, directory) = (name_of(&partition), self.owner.directories[target].clone());
         // A real broker waits for the flush lock.
-        let is_syncing = self.syncing.get(&tp).is_some_and(|syncing| syncing.under_way.is_some());
+        let is_syncing = self.syncs.is_flushing(&partition);
         let moved = if partition.is_damaged() {
             Err(MoveError::Unavailable)
         } else if is_syncing {

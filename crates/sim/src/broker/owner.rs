@@ -127,6 +127,11 @@ impl OpenLog for Owner {
         }
         let on_damage = if self.gives_up_damage { OnDamage::Cut } else { on_damage };
         let open = || {
+            if let Some(opened) =
+                directory.open_if_buffered(&self.descriptors, (&name, key.topic_id), config, now_ms)?
+            {
+                return Ok(opened);
+            }
             directory
                 .prepare_open(&name)
                 .map_err(|error| LogError::io("cannot write the checkpoints", error))?;

@@ -1,30 +1,16 @@
-//! Syncs partitions, one sync at a time for each, which takes some time; and handles the events of partitions.
+//! Handles the events of partitions, writes checkpoints, and closes the logs.
 
 use std::sync::Arc;
 
 use ottla_partition::Partition;
 use ottla_partition::error::Fault;
-use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::{CheckpointOffsets, LogDirectory};
-use ottla_storage::log::{ResumeThreshold, SyncTicket};
+use ottla_storage::log::ResumeThreshold;
 use ottla_storage::names::TopicPartition;
 
 use super::Process;
 use super::owner::PartitionEvent;
 use crate::env::Env;
-use crate::message::{Timer, Tp};
-
-/// A partition's syncs.
-#[derive(Default)]
-pub(super) struct Syncing {
-    pub(super) under_way: Option<SyncTicket>,
-    /// The directory whose journal has yet to look at it.
-    pub(super) awaits_journal: Option<usize>,
-    /// Whether the data reaches the disk before the sync completes.
-    is_done: bool,
-    /// When to start the next sync.
-    due_us: Option<u64>,
-}
 
 impl Process {
     /// Handles the events of partitions.
@@ -36,14 +22,7 @@ impl Process {
         let mut events = std::mem::take(&mut self.events);
         for event in events.drain(..) {
             match event {
-                PartitionEvent::Flush(tp, urgency) => {
-                    let after_us = match urgency {
-                        SyncUrgency::Now => 0,
-                        SyncUrgency::Soon => 2_000,
-                        SyncUrgency::Later => 100_000,
-                    };
-                    self.sync_after(env, tp, after_us);
-                }
+                PartitionEvent::Flush(tp, urgency) => self.want_sync(env, tp, urgency),
                 PartitionEvent::Opened(tp, report) => {
                     let bounds = self.partitions.get(&tp).and_then(|partition| {
                         partition.with_open_log(|log| {
@@ -87,64 +66,6 @@ impl Process {
         }
         if !reports.is_empty() {
             self.report(env, reports);
-        }
-    }
-
-    fn sync_after(&mut self, env: &mut Env, tp: Tp, after_us: u64) {
-        let due_us = env.now_us + after_us;
-        let syncing = self.syncing.get_or_default(tp);
-        if syncing.due_us.is_some_and(|due| due <= due_us) {
-            return;
-        }
-        syncing.due_us = Some(due_us);
-        if syncing.under_way.is_none() {
-            self.wait(env, after_us, Timer::Flush(tp));
-        }
-    }
-
-    pub(super) fn begin_sync(&mut self, env: &mut Env, tp: Tp) {
-        let Some(partition) = self.partitions.get(&tp).cloned() else { return };
-        let syncing = self.syncing.get_or_default(tp);
-        if syncing.under_way.is_some() || syncing.due_us.is_none_or(|due| due > env.now_us) {
-            return;
-        }
-        syncing.due_us = None;
-        let Some(ticket) = partition.begin_flush() else { return };
-        syncing.is_done = false;
-        if self.offer_to_journal(env, tp) {
-            self.syncing.get_or_default(tp).under_way = Some(ticket);
-        } else {
-            self.run_sync(env, tp, ticket);
-        }
-    }
-
-    /// Syncs what the journal has not taken.
-    pub(super) fn run_sync(&mut self, env: &mut Env, tp: Tp, mut ticket: SyncTicket) {
-        let hangs_us = self.hangs_until_us.saturating_sub(env.now_us);
-        let syncing = self.syncing.get_or_default(tp);
-        syncing.is_done = env.random.one_in(2);
-        if syncing.is_done {
-            // The ticket keeps the result.
-            drop(ticket.sync());
-        }
-        syncing.under_way = Some(ticket);
-        let slow_us = if env.random.one_in(60) { env.random.below(60_000) } else { 0 };
-        let takes_us = env.random.between(200, 2000) + slow_us + hangs_us;
-        self.wait(env, takes_us, Timer::Flushed(tp));
-    }
-
-    pub(super) fn end_sync(&mut self, env: &mut Env, tp: Tp) {
-        let Some(syncing) = self.syncing.get_mut(&tp) else { return };
-        let Some(mut ticket) = syncing.under_way.take() else { return };
-        if !syncing.is_done {
-            drop(ticket.sync());
-        }
-        if let Some(due_us) = syncing.due_us {
-            let after_us = due_us.saturating_sub(env.now_us);
-            self.wait(env, after_us, Timer::Flush(tp));
-        }
-        if let Some(partition) = self.partitions.get(&tp).cloned() {
-            partition.end_flush(ticket);
         }
     }
 
@@ -207,17 +128,8 @@ impl Process {
     }
 
     /// Closes the logs and writes the marker of a clean shutdown. Returns whether that succeeded everywhere.
-    pub(super) fn close(mut self) -> bool {
-        for (tp, syncing) in self.syncing.iter_mut() {
-            // Waits for the sync in progress.
-            let Some(mut ticket) = syncing.under_way.take() else { continue };
-            if !syncing.is_done {
-                drop(ticket.sync());
-            }
-            if let Some(partition) = self.partitions.get(tp) {
-                partition.end_flush(ticket);
-            }
-        }
+    pub(super) fn close(mut self, env: &mut Env) -> bool {
+        self.finish_flushes(env, |_| true);
         let directories = self.owner.directories.clone();
         directories.iter().filter(|directory| !self.close_directory(directory)).count() == 0
     }

@@ -59,13 +59,22 @@ impl LogDirectory {
         disposal: Disposal,
     ) -> io::Result<Vec<PathBuf>> {
         let names: Vec<String> = partitions.iter().map(TopicPartition::dir_name).collect();
-        self.journal.void(names.iter().map(String::as_str), Offset(i64::MAX))?;
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let lacks_room = match self.journal.void(&names, Offset(i64::MAX)) {
+            Err(error) if is_no_space(&error) && disposal == Disposal::Delete => true,
+            voided => voided.map(|()| false)?,
+        };
         partitions.iter().for_each(|partition| checkpoints.forget(partition));
         // Before the renames: a recovery point without a directory means a loss.
         let forgotten = match checkpoints.write(&*self.files, &self.path) {
             Err(error) if is_passing(&error) => checkpoints.cancel(&*self.files, &self.path, partitions),
             written => written,
         };
+        if lacks_room {
+            // Only now: to the checkpoints, the end of a log would be missing.
+            names.iter().for_each(|name| self.journal.buffers().discard(name));
+            self.journal.void(&names, Offset(i64::MAX))?;
+        }
         let (mut renamed, mut is_changed, mut all_renamed) = (Vec::new(), false, Ok(()));
         // A failure does not keep the others from going: their checkpoints are gone already.
         for partition in partitions {

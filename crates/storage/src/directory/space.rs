@@ -23,6 +23,7 @@ impl LogDirectory {
     /// Records that a write found no room: produce requests are refused here until [`LogDirectory::has_room_again`]. True if it was
     /// not full before.
     pub fn mark_full(&self) -> bool {
+        self.journal.buffers().sample();
         !self.is_full.swap(true, Ordering::Relaxed)
     }
 
@@ -32,13 +33,14 @@ impl LogDirectory {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Checks whether there is room for `bytes_min` and the reserve. If so, the reserve is taken again, and the directory no longer
+    /// Checks whether there is room for `bytes_min`, the write buffers and the reserve. If so, the reserve is taken again, and the directory no longer
     /// counts as full. True if it is not full.
     pub fn has_room_again(&self, bytes_min: u64) -> io::Result<bool> {
         if !self.is_full() {
             return Ok(true);
         }
-        if self.available_bytes()? < bytes_min.saturating_add(RESERVE_BYTES)
+        if self.available_bytes()?
+            < bytes_min.saturating_add(RESERVE_BYTES + self.journal.buffers().disk_bytes())
             || self.restore_reserve().is_err()
         {
             return Ok(false);

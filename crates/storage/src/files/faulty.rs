@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use super::contents::{Contents, joined};
 use super::crash::{self, Change, Stored, is_root, rename};
 pub use super::crash::{PAGE_BYTES, Survival};
-use super::{Entry, File, Files, Open};
+use super::{Entry, File, Files, Open, is_no_space};
 
 /// The kinds of operations that change something or make it durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,7 +62,7 @@ pub struct Fault {
 /// What is wrong with a whole device. A write that fails leaves its first half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceFault {
-    /// Nothing more can be written.
+    /// Nothing more can be written, except by direct writes to what a file has already.
     Full,
     /// All operations but reads fail.
     Broken,
@@ -326,7 +326,7 @@ struct FaultyFile {
     files: FaultyFiles,
     inode: usize,
     path: PathBuf,
-    writable: bool,
+    open: Open,
     _descriptor: Arc<()>,
 }
 
@@ -338,7 +338,7 @@ impl fmt::Debug for FaultyFile {
 
 impl FaultyFile {
     fn check_writable(&self) -> io::Result<()> {
-        if self.writable { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+        if self.open == Open::Read { Err(io::ErrorKind::PermissionDenied.into()) } else { Ok(()) }
     }
 }
 
@@ -362,8 +362,11 @@ impl File for FaultyFile {
         let mut data = joined(parts);
         let mut state = self.files.lock();
         let fault = state.fault(Operation::Write, &self.path).map(|(error, bytes)| (error.into(), bytes));
+        let is_in_place = self.open == Open::Direct
+            && position + data.len() as u64 <= state.inodes[self.inode].size_bytes();
+        let refusal = state.device_error(Operation::Write, &self.path);
         let fault =
-            fault.or_else(|| Some((state.device_error(Operation::Write, &self.path)?, data.len() / 2)));
+            fault.or_else(|| Some((refusal.filter(|it| !(is_in_place && is_no_space(it)))?, data.len() / 2)));
         if let Some((_, written_bytes)) = fault {
             data.to_mut().truncate(written_bytes);
         }
@@ -406,7 +409,9 @@ impl Files for FaultyFiles {
         let mut state = self.lock();
         state.check_descriptors()?;
         let inode = match (state.inode(path), open) {
-            (Err(error), Open::Create | Open::CreatePrivate) if error.kind() == io::ErrorKind::NotFound => {
+            (Err(error), Open::Create | Open::CreatePrivate | Open::Direct)
+                if error.kind() == io::ErrorKind::NotFound =>
+            {
                 if !path.parent().is_some_and(|dir| state.has_dir(dir)) {
                     return Err(error);
                 }
@@ -423,7 +428,7 @@ impl Files for FaultyFiles {
             files: self.clone(),
             inode,
             path: path.to_owned(),
-            writable: open != Open::Read,
+            open,
             _descriptor: Arc::clone(&state.descriptor),
         }))
     }

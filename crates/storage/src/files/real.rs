@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::locks::FileLock;
@@ -38,6 +38,16 @@ struct RealFile {
     nowait: AtomicBool,
 }
 
+impl RealFile {
+    /// Switches `O_DIRECT`. False if nothing has changed: some file systems refuse it.
+    fn set_direct(&self, is_direct: bool) -> bool {
+        fcntl_getfl(&self.file).is_ok_and(|flags| {
+            flags.contains(OFlags::DIRECT) != is_direct
+                && fcntl_setfl(&self.file, flags ^ OFlags::DIRECT).is_ok()
+        })
+    }
+}
+
 impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         retry(|| rustix::io::pread(&self.file, &mut *buf, position))
@@ -62,7 +72,11 @@ impl File for RealFile {
         // Skips empty parts: a write of nothing would look like a full disk.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            let written = retry(|| rustix::io::pwritev(&self.file, &*parts, position))?;
+            let written = match retry(|| rustix::io::pwritev(&self.file, &*parts, position)) {
+                // The file system may refuse direct writes only now, or want another alignment.
+                Err(error) if is_unsupported(&error) && self.set_direct(false) => continue,
+                written => written?,
+            };
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
@@ -109,7 +123,7 @@ impl Files for RealFiles {
             Open::ReadWrite => {
                 options.write(true);
             }
-            Open::Create => {
+            Open::Create | Open::Direct => {
                 options.write(true).create(true).truncate(false);
             }
             Open::CreatePrivate => {
@@ -121,13 +135,24 @@ impl Files for RealFiles {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => options.open(path)?,
             opened => opened?,
         };
-        Ok(Arc::new(RealFile { file, nowait: AtomicBool::new(true) }))
+        let file = RealFile { file, nowait: AtomicBool::new(true) };
+        if open == Open::Direct {
+            file.set_direct(true);
+        }
+        Ok(Arc::new(file))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         for found in fs::read_dir(dir)? {
             let found = found?;
+            // A name that is not UTF-8 was written neither by this program nor by Kafka.
+            let Ok(name) = found.file_name().into_string() else { continue };
+            // This mostly needs no system call, and a log directory may have 100,000 of them.
+            if found.file_type().is_ok_and(|kind| kind.is_dir()) {
+                entries.push(Entry { name, is_dir: true, size_bytes: 0 });
+                continue;
+            }
             let metadata = match found.metadata() {
                 // One that leads nowhere counts as a file.
                 Ok(link) if link.is_symlink() => fs::metadata(found.path()).unwrap_or(link),
@@ -136,8 +161,6 @@ impl Files for RealFiles {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
-            // A name that is not UTF-8 was written neither by this program nor by Kafka.
-            let Ok(name) = found.file_name().into_string() else { continue };
             let is_dir = metadata.is_dir();
             entries.push(Entry { name, is_dir, size_bytes: if is_dir { 0 } else { metadata.len() } });
         }
@@ -210,6 +233,14 @@ fn retry(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_that_cannot_be_direct_is_buffered() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("f");
+        RealFiles.open(&path, Open::Direct).unwrap().write_all_at(&mut [IoSlice::new(b"abc")], 1).unwrap();
+        assert_eq!(fs::read(path).unwrap(), b"\0abc");
+    }
 
     #[test]
     fn writes_parts_and_reads_them_back() {

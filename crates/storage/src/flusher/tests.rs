@@ -255,12 +255,6 @@ impl ItemModel {
         Self { state: state.0.into_inner(), ..self }
     }
 
-    fn fail_for_now(self) -> Self {
-        let state = FlushState(AtomicU8::new(self.state), AtomicU64::default());
-        state.want_again();
-        Self { state: state.0.into_inner(), uncovered: true, ..self }
-    }
-
     fn finish(mut self) -> Self {
         let state = FlushState(AtomicU8::new(self.state), AtomicU64::default());
         self.running -= 1;
@@ -291,7 +285,6 @@ fn in_no_order_of_events_is_a_request_lost_or_a_flush_doubled() {
         next.extend((world.in_now > 0).then(|| world.take(IN_NOW)));
         next.extend((world.in_soon > 0).then(|| world.take(IN_SOON)));
         next.extend((world.running > 0).then(|| world.finish()));
-        next.extend((world.running > 0).then(|| world.fail_for_now()));
         open.extend(next.into_iter().filter(|world| seen.insert(*world)));
     }
     println!("flusher: {} states of an item", seen.len());

@@ -1,32 +1,55 @@
-//! The journal's files. Each is a sequence of frames, one for each sync, and then zeros. Numbers are big-endian.
+//! The journal's files. Each is a sequence of frames, one for each sync. Numbers are big-endian.
 //!
 //! ```text
-//! frame: salt (8), CRC-32C of the rest (4), version (1), position (8), end of the previous file (8), length (8), entries
-//! entry: kind (1), length of the name (1), name of the log's directory
-//!        unless it is void: topic id (16), base offset (8), position in the segment (8), length (8), bytes
+//! frame: salt (8), CRC-32C of the rest (4), version (1), position (8), end of the previous file (8), length of the body (8), body
+//! body:  in version 1: generation (8), block size (4); then entries
+//! entry: kind (1), length of the name (1), name of the log's directory, and by its kind:
+//!        0, void: nothing
+//!        1, bytes, and 2, a new log's first bytes: topic id (16), base offset (8), position in the segment (8), length (8), bytes
+//!        3, void for the segments that begin below an offset: that offset (8)
 //! ```
+//!
+//! In version 0, a frame begins where the last one ends, and zeros follow the last. In version 1, it begins at the next multiple of the
+//! block size, and frames of the file's earlier uses follow the last: their generation is not the number in the file's name. Both have
+//! the same header, so that a program which knows only version 0 refuses the file instead of taking it for torn.
 //!
 //! A frame is written only when all before it are on disk. So a bad frame that a whole one follows is damage, not a torn end. The
 //! salt, which clients do not know, keeps records from looking like such a frame.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::Tail;
+use crate::files::DIRECT_BLOCK_BYTES;
 use crate::names::TopicPartition;
+use crate::planted::{Bug, planted};
 
 const FILE_PREFIX: &str = ".ottla-journal-";
-const VERSION: u8 = 0;
 const HEADER_BYTES: usize = 37;
 /// The checksum covers a frame from here on.
 const CHECKED_FROM: usize = 12;
+/// Bytes of the generation and the block size.
+const RECYCLING_BYTES: usize = 12;
+const BLOCK_BYTES_MIN: usize = 512;
+/// Bytes of an entry beside the name and the batches, at most.
+const ENTRY_HEADER_BYTES: usize = 42;
 
 const KIND_VOID: u8 = 0;
 const KIND_BYTES: u8 = 1;
 /// The first bytes of a log whose directory is new.
 const KIND_NEW_LOG: u8 = 2;
+const KIND_VOID_BELOW: u8 = 3;
+
+/// The version of a file's frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum JournalFormat {
+    /// Each file is made anew, and every append is written to its segment at once.
+    #[default]
+    Growing = 0,
+    /// Files are used again, and written past the page cache. Small appends wait in write buffers.
+    Recycled = 1,
+}
 
 pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{FILE_PREFIX}{number}"))
@@ -38,67 +61,118 @@ pub(super) fn number_of(name: &str) -> Option<u64> {
 }
 
 /// Where a frame is.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct FramePosition {
+    /// The number in the name of its file.
+    pub generation: u64,
     pub position: u64,
     /// Where the frames of the file before this one end.
     pub previous_end: u64,
 }
 
-pub(super) struct FrameBuilder(Vec<u8>);
+/// A frame whose position is not known yet.
+pub(super) struct Frame {
+    memory: Vec<u8>,
+    /// Where it begins in the memory, at an address that direct writes accept, and where its entries end.
+    start: usize,
+    end: usize,
+    has_records: bool,
+}
 
-impl FrameBuilder {
-    pub(super) fn new() -> Self {
-        Self(vec![0; HEADER_BYTES])
+impl Frame {
+    fn new(mut memory: Vec<u8>, entries_bytes: usize) -> Self {
+        let needed = HEADER_BYTES + RECYCLING_BYTES + entries_bytes + 2 * DIRECT_BLOCK_BYTES;
+        if memory.len() < needed {
+            memory = vec![0; needed.next_power_of_two()];
+        }
+        let start = memory.as_ptr().addr().wrapping_neg() % DIRECT_BLOCK_BYTES;
+        Self { memory, start, end: start + HEADER_BYTES + RECYCLING_BYTES, has_records: false }
+    }
+
+    /// Cancels the entries of these logs for segments that begin below `below`.
+    pub(super) fn of_voids(logs: &[&str], below: Offset) -> Self {
+        let mut frame = Self::new(Vec::new(), logs.iter().map(|log| ENTRY_HEADER_BYTES + log.len()).sum());
+        for log in logs {
+            if below == Offset(i64::MAX) {
+                frame.begin(KIND_VOID, log);
+            } else {
+                frame.begin(KIND_VOID_BELOW, log);
+                frame.put(&below.0.to_be_bytes());
+            }
+        }
+        frame
+    }
+
+    /// Copies the tails from their buffers, or else from their files. Those that cannot be read are taken out of the list.
+    pub(super) fn of_tails(memory: Vec<u8>, tails: &mut Vec<&mut Tail>) -> Self {
+        let len = |tail: &Tail| (tail.bytes.end - tail.bytes.start) as usize;
+        let entries_bytes = tails.iter().map(|tail| ENTRY_HEADER_BYTES + tail.log.len() + len(tail)).sum();
+        let mut frame = Self { has_records: true, ..Self::new(memory, entries_bytes) };
+        tails.retain(|tail| {
+            let before = frame.end;
+            frame.begin(if tail.is_new { KIND_NEW_LOG } else { KIND_BYTES }, &tail.log);
+            frame.put(&tail.topic_id.0);
+            frame.put(&tail.base_offset.0.to_be_bytes());
+            frame.put([tail.bytes.start, len(tail) as u64].map(u64::to_be_bytes).as_flattened());
+            tail.file
+                .read_exact(frame.grow(len(tail)), tail.bytes.start)
+                .inspect_err(|_| frame.end = before)
+                .is_ok()
+        });
+        frame
     }
 
     fn begin(&mut self, kind: u8, log: &str) {
-        self.0.extend([kind, u8::try_from(log.len()).expect("a file's name has at most 255 bytes")]);
-        self.0.extend(log.as_bytes());
+        self.put(&[kind, u8::try_from(log.len()).expect("a file's name has at most 255 bytes")]);
+        self.put(log.as_bytes());
     }
 
-    pub(super) fn add_void(&mut self, log: &str) {
-        self.begin(KIND_VOID, log);
+    fn put(&mut self, bytes: &[u8]) {
+        self.grow(bytes.len()).copy_from_slice(bytes);
     }
 
-    /// Reads the tail from its segment. After an error nothing is added.
-    pub(super) fn add_tail(&mut self, tail: &Tail) -> io::Result<()> {
-        let (before, size_bytes) = (self.0.len(), tail.bytes.end - tail.bytes.start);
-        self.begin(if tail.is_new { KIND_NEW_LOG } else { KIND_BYTES }, &tail.log);
-        self.0.extend(tail.topic_id.0);
-        self.0.extend(tail.base_offset.0.to_be_bytes());
-        self.0.extend(tail.bytes.start.to_be_bytes());
-        self.0.extend(size_bytes.to_be_bytes());
-        let start = self.0.len();
-        self.0.resize(start + size_bytes as usize, 0);
-        read_exact(&*tail.file, &mut self.0[start..], tail.bytes.start)
-            .inspect_err(|_| self.0.truncate(before))
+    fn grow(&mut self, len: usize) -> &mut [u8] {
+        self.end += len;
+        &mut self.memory[self.end - len..self.end]
     }
 
-    pub(super) fn finish(self, salt: [u8; 8], place: Place) -> Vec<u8> {
-        let mut bytes = self.0;
-        let length = (bytes.len() - HEADER_BYTES) as u64;
-        let numbers = [place.position, place.previous_end, length].map(u64::to_be_bytes);
-        bytes[CHECKED_FROM] = VERSION;
+    pub(super) fn has_records(&self) -> bool {
+        self.has_records
+    }
+
+    /// The bytes to be written at `at`.
+    pub(super) fn finish(
+        &mut self,
+        format: JournalFormat,
+        salt: [u8; 8],
+        at: FramePosition,
+        block_bytes: u64,
+    ) -> &[u8] {
+        let (start, block_bytes) = match format {
+            JournalFormat::Growing => (self.start + RECYCLING_BYTES, 1),
+            JournalFormat::Recycled => {
+                let body = &mut self.memory[self.start + HEADER_BYTES..];
+                body[..8].copy_from_slice(&at.generation.to_be_bytes());
+                body[8..RECYCLING_BYTES].copy_from_slice(&(block_bytes as u32).to_be_bytes());
+                (self.start, block_bytes)
+            }
+        };
+        let len = self.end - start;
+        let padded = (at.position + len as u64).next_multiple_of(block_bytes) - at.position;
+        let bytes = &mut self.memory[start..start + padded as usize];
+        bytes[len..].fill(0);
+        let numbers = [at.position, at.previous_end, (len - HEADER_BYTES) as u64].map(u64::to_be_bytes);
+        bytes[CHECKED_FROM] = format as u8;
         bytes[CHECKED_FROM + 1..HEADER_BYTES].copy_from_slice(numbers.as_flattened());
-        let crc = crc_fast::crc32_iscsi(&bytes[CHECKED_FROM..]);
+        let crc = crc_fast::crc32_iscsi(&bytes[CHECKED_FROM..len]);
         bytes[..salt.len()].copy_from_slice(&salt);
         bytes[salt.len()..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
         bytes
     }
-}
 
-pub(super) fn read_exact(file: &dyn crate::files::File, buf: &mut [u8], position: u64) -> io::Result<()> {
-    let mut filled = 0;
-    while filled < buf.len() {
-        match file.read_at(&mut buf[filled..], position + filled as u64) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => filled += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
+    pub(super) fn into_memory(self) -> Vec<u8> {
+        self.memory
     }
-    Ok(())
 }
 
 /// What an entry writes to a segment.
@@ -110,74 +184,108 @@ pub(super) struct Redo<'a> {
     pub is_new: bool,
 }
 
+impl Redo<'_> {
+    pub(super) fn end(&self) -> u64 {
+        self.position + self.bytes.len() as u64
+    }
+}
+
+pub(super) enum JournalEntry<'a> {
+    Redo(Redo<'a>),
+    /// Cancels the log's earlier entries for segments that begin below this offset.
+    Void(Offset),
+}
+
 /// What a file holds.
 #[derive(Default)]
 pub(super) struct Contents<'a> {
-    /// Each with its log; `None` is a void entry.
-    pub entries: Vec<(&'a str, Option<Redo<'a>>)>,
-    /// Where its frames end.
-    pub end: u64,
-    /// What they say about the previous file.
-    pub previous_end: Option<u64>,
+    /// Each with its log.
+    pub entries: Vec<(&'a str, JournalEntry<'a>)>,
+    /// Where its frames end, and what they say about the previous file.
+    pub end: FramePosition,
+    pub format: JournalFormat,
+}
+
+/// A frame of this generation whose checksum is right.
+struct WholeFrame<'a> {
+    version: u8,
+    entries: &'a [u8],
+    next: FramePosition,
 }
 
 /// Reads a file up to its end or its torn end. The error says what else is wrong.
-pub(super) fn decode(file: &[u8], salt: [u8; 8]) -> Result<Contents<'_>, String> {
+pub(super) fn decode(file: &[u8], generation: u64, salt: [u8; 8]) -> Result<Contents<'_>, String> {
     let (mut contents, mut position) = (Contents::default(), 0);
-    while let Some((version, place, mut body)) = frame_at(file, position) {
-        if version != VERSION {
-            return Err(format!("unknown version {version}: this program is too old"));
+    while let Some(WholeFrame { version, mut entries, next }) = frame_at(file, generation, position) {
+        // What follows the last frame of a recycled file may be old records, in which a client has put anything.
+        if contents.format == JournalFormat::Recycled && !file[position..].starts_with(&file[..salt.len()]) {
+            break;
         }
-        let next = position + HEADER_BYTES + body.len();
-        while !body.is_empty() {
-            contents
-                .entries
-                .push(entry(&mut body).ok_or_else(|| format!("bad entry after byte {position}"))?);
+        let format = match version {
+            0 => JournalFormat::Growing,
+            1 => JournalFormat::Recycled,
+            _ => return Err(format!("unknown version {version}: this program is too old")),
+        };
+        while !entries.is_empty() {
+            let found = entry(&mut entries).ok_or_else(|| format!("bad entry after byte {position}"))?;
+            contents.entries.push(found);
         }
-        (position, contents.previous_end) = (next, Some(place.previous_end));
+        (position, contents.end, contents.format) = (next.position as usize, next, format);
     }
-    let is_frame =
-        |at: &usize| file[*at] == salt[0] && file[*at..].starts_with(&salt) && frame_at(file, *at).is_some();
-    if let Some(next) = (position..file.len()).find(is_frame) {
+    let is_frame = |at: &usize| {
+        file[*at] == salt[0] && file[*at..].starts_with(&salt) && frame_at(file, generation, *at).is_some()
+    };
+    let step = if contents.format == JournalFormat::Recycled { BLOCK_BYTES_MIN } else { 1 };
+    if let Some(next) = (position..file.len()).step_by(step).find(is_frame) {
         return Err(format!("bytes {position} to {next} are damaged"));
     }
-    contents.end = position as u64;
     Ok(contents)
 }
 
-/// Version, place and entries of the frame at `position`, if it is whole.
-fn frame_at(file: &[u8], position: usize) -> Option<(u8, Place, &[u8])> {
+fn frame_at(file: &[u8], generation: u64, position: usize) -> Option<WholeFrame<'_>> {
     let mut rest = file.get(position..)?;
     let (_salt, crc, [version]) =
         (take::<8>(&mut rest)?, u32::from_be_bytes(take(&mut rest)?), take(&mut rest)?);
-    let place = Place { position: number(&mut rest)?, previous_end: number(&mut rest)? };
-    let body = sized(&mut rest)?;
-    let checked = &file[position + CHECKED_FROM..position + HEADER_BYTES + body.len()];
-    let is_whole =
-        place.position == position as u64 && !body.is_empty() && crc_fast::crc32_iscsi(checked) == crc;
-    is_whole.then_some((version, place, body))
+    let (own_position, previous_end, mut entries) =
+        (number(&mut rest)?, number(&mut rest)?, sized(&mut rest)?);
+    let end = position + HEADER_BYTES + entries.len();
+    let (own_generation, block_bytes) = if version == JournalFormat::Recycled as u8 {
+        (number(&mut entries)?, u32::from_be_bytes(take(&mut entries)?))
+    } else {
+        (generation, 1)
+    };
+    let is_whole = own_position == position as u64
+        && (own_generation == generation || planted(Bug::StaleFrameReplayed))
+        && !entries.is_empty()
+        && crc_fast::crc32_iscsi(&file[position + CHECKED_FROM..end]) == crc;
+    let position = (end as u64).checked_next_multiple_of(block_bytes.into())?;
+    is_whole.then_some(WholeFrame {
+        version,
+        entries,
+        next: FramePosition { generation, position, previous_end },
+    })
 }
 
-fn entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, Option<Redo<'a>>)> {
+fn entry<'a>(rest: &mut &'a [u8]) -> Option<(&'a str, JournalEntry<'a>)> {
     let [kind, name_bytes] = take(rest)?;
     let log = std::str::from_utf8(rest.split_off(..usize::from(name_bytes))?).ok()?;
     // It becomes part of a path.
     TopicPartition::parse_dir_name(log)?;
     let redo = match kind {
-        KIND_VOID => None,
-        KIND_BYTES | KIND_NEW_LOG => Some(Redo {
+        KIND_VOID => return Some((log, JournalEntry::Void(Offset(i64::MAX)))),
+        KIND_VOID_BELOW => return Some((log, JournalEntry::Void(Offset(i64::from_be_bytes(take(rest)?))))),
+        KIND_BYTES | KIND_NEW_LOG => Redo {
             topic_id: Uuid(take(rest)?),
             base_offset: Offset(i64::from_be_bytes(take(rest)?)),
             position: number(rest)?,
             bytes: sized(rest)?,
             is_new: kind == KIND_NEW_LOG,
-        }),
+        },
         _ => return None,
     };
-    let is_in_range = |redo: &Redo<'_>| {
-        redo.base_offset >= Offset(0) && redo.position.checked_add(redo.bytes.len() as u64).is_some()
-    };
-    redo.iter().all(is_in_range).then_some((log, redo))
+    let is_in_range =
+        redo.base_offset >= Offset(0) && redo.position.checked_add(redo.bytes.len() as u64).is_some();
+    is_in_range.then_some((log, JournalEntry::Redo(redo)))
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {

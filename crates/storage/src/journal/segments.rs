@@ -24,8 +24,13 @@ impl Segments {
         }
     }
 
-    pub(super) fn remove(&mut self, log: &str) {
-        self.0.remove(log);
+    /// Removes the log's segments that begin below `below`.
+    pub(super) fn remove(&mut self, log: &str, below: Offset) {
+        let Some(segments) = self.0.get_mut(log) else { return };
+        segments.retain(|(base_offset, _)| *base_offset >= below);
+        if segments.is_empty() {
+            self.0.remove(log);
+        }
     }
 
     pub(super) fn retain(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
@@ -36,8 +41,9 @@ impl Segments {
         self.0.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Each log with the base offset of its last segment here.
+    pub(super) fn last_of_each(&self) -> impl Iterator<Item = (&str, Offset)> {
+        self.0.iter().filter_map(|(log, segments)| Some((&**log, segments.iter().map(|it| it.0).max()?)))
     }
 
     pub(super) fn of(&self, log: &str) -> impl Iterator<Item = (&Arc<str>, Offset, bool)> {

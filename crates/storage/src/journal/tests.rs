@@ -1,13 +1,16 @@
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 
+use super::limits::LOGS_PER_FILE_SIZE;
 use super::*;
 use crate::descriptors::Descriptors;
 use crate::directory::{DirectoryError, Identity, LogDirectory};
 use crate::files::faulty::{Fault, FaultyFiles, Operation, Survival};
-use crate::log::{Log, LogConfig};
+use crate::log::{Acknowledged, Log, LogConfig, LogError, SyncTicket};
 use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
+
+mod recycled;
 
 const FIRST: &str = "/data/.ottla-journal-0";
 
@@ -22,10 +25,13 @@ fn open_log(directory: &LogDirectory) -> Log {
 
 fn open_partition(directory: &LogDirectory, index: i32) -> Log {
     let name = TopicPartition::new("t", index);
-    directory.prepare_open(&name).unwrap();
     let descriptors = Descriptors::new(directory.files().clone(), 8);
-    let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
-    let (mut log, _) = Log::open(&descriptors, dir, LogConfig::default(), from, 0).unwrap();
+    let buffered = directory.open_if_buffered(&descriptors, (&name, Uuid([7; 16])), &LogConfig::default(), 0);
+    let (mut log, _) = buffered.unwrap().unwrap_or_else(|| {
+        directory.prepare_open(&name).unwrap();
+        let (dir, from) = (directory.partition_dir(&name), directory.open_from(&name));
+        Log::open(&descriptors, dir, LogConfig::default(), from, 0).unwrap()
+    });
     log.set_metadata(PartitionMetadata { topic_id: Uuid([7; 16]) });
     log.set_journal(directory.journal().clone());
     log
@@ -34,20 +40,24 @@ fn open_partition(directory: &LogDirectory, index: i32) -> Log {
 fn enabled(limits: JournalLimits) -> (FaultyFiles, Arc<Journal>, Log) {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(limits);
+    directory.journal().enable(limits, JournalFormat::Growing);
     (files, directory.journal().clone(), open_log(&directory))
 }
 
 fn append(log: &mut Log) {
+    append_as(log, Acknowledged::AfterSync).unwrap();
+}
+
+fn append_as(log: &mut Log, acknowledged: Acknowledged) -> Result<(), LogError> {
     let mut builder = Builder::new(Compression::None).base_offset(log.end_offset());
     builder.append(0, None, Some(b"value"), &[]).unwrap();
     let batch = builder.finish().unwrap();
-    log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0).unwrap();
+    log.append_as(acknowledged, &BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0)
 }
 
 /// Whether the journal has taken the ticket.
 fn complete(journal: &Journal, log: &mut Log, mut ticket: SyncTicket) -> bool {
-    let taken = journal.write(std::slice::from_mut(&mut ticket));
+    let taken = SyncTicket::write_to_journal(std::slice::from_mut(&mut ticket), journal);
     ticket.sync().unwrap();
     log.sync_end(ticket).unwrap();
     taken == 1
@@ -103,9 +113,9 @@ fn two_full_files_take_nothing_until_one_is_retired() {
     let (files, journal, mut log) = enabled(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
     assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full());
     assert!(write(&journal, &mut log) && journal.is_full());
-    assert!(!write(&journal, &mut log));
+    assert!(!journal.chooses(2, 100));
     journal.retire().unwrap();
-    assert!(write(&journal, &mut log));
+    assert!(journal.chooses(2, 100) && write(&journal, &mut log) && write(&journal, &mut log));
     journal.drain().unwrap();
     assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));
     assert_eq!(end_after_power_loss(&files), 4);
@@ -162,7 +172,7 @@ fn a_log_on_another_file_system_gets_no_entries() {
 fn replay_syncs_the_logs_that_a_sync_of_the_file_system_leaves_out() {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(JournalLimits::default());
+    directory.journal().enable(JournalLimits::default(), JournalFormat::Growing);
     for index in 0..=JournalLimits::default().few_segments as i32 {
         assert!(write(directory.journal(), &mut open_partition(&directory, index)));
     }
@@ -178,14 +188,14 @@ fn a_file_holds_more_if_very_many_logs_share_it() {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
     let (journal, file_bytes) = (directory.journal(), 100_000);
-    journal.enable(JournalLimits { file_bytes, ..JournalLimits::default() });
+    journal.enable(JournalLimits { file_bytes, ..JournalLimits::default() }, JournalFormat::Growing);
     let mut logs: Vec<_> =
         (0..).take(2 * LOGS_PER_FILE_SIZE).map(|i| open_partition(&directory, i)).collect();
     let mut round = || {
         logs.iter_mut().for_each(append);
         let mut tickets: Vec<_> = logs.iter_mut().map(Log::sync_begin).collect();
-        assert_eq!(journal.write(&mut tickets), logs.len());
-        logs.iter_mut().zip(tickets).for_each(|(log, ticket)| assert!(!complete(journal, log, ticket)));
+        assert_eq!(SyncTicket::write_to_journal(&mut tickets, journal), logs.len());
+        logs.iter_mut().zip(tickets).for_each(|(log, ticket)| assert!(complete(journal, log, ticket)));
         (journal.size_bytes() / file_bytes, journal.wants_retiring())
     };
     assert_eq!([(); 4].map(|()| round()), [(0, false), (1, false), (1, false), (2, true)]);

@@ -14,13 +14,13 @@ use super::{Log, LogError, read_error};
 use crate::aborts::{
     AbortIndex, Extent, INDEX_EXTENSION, SEAL_EXTENSION, SEGMENT_ABORTS_MAX, SealedIndex, remove_index,
 };
-use crate::descriptors::{DescriptorSlot, Descriptors};
+use crate::descriptors::Descriptors;
 use crate::files::Entry;
 use crate::names::{base_offset_of, segment_path};
 use crate::planted::{Bug, planted};
 use crate::producers::Replay;
 use crate::resume_point::ResumePoint;
-use crate::segment::{HeaderReader, SegmentError};
+use crate::segment::{HeaderReader, SegmentError, SegmentFile};
 
 /// Entries of closed segments that a log keeps in memory, 2 MiB, besides those of transactions that span segments.
 const LOADED_MAX: usize = 4 * SEGMENT_ABORTS_MAX;
@@ -39,7 +39,7 @@ pub(crate) struct Indexing {
     dir: PathBuf,
     pub(super) source: IndexSource,
     /// The segments that may have to be read. The index is that of the last one.
-    segments: Vec<(Extent, Arc<DescriptorSlot>)>,
+    segments: Vec<(Extent, Arc<SegmentFile>)>,
     /// See [`Log::copied`].
     copied: Range<Offset>,
     truncations: u64,
@@ -63,7 +63,12 @@ impl Indexing {
     /// Replays the batches from the last producer snapshot before the segment, which says where open transactions began.
     fn rebuild(&mut self, extent: Extent) -> Result<AbortIndex, LogError> {
         let files = &**self.descriptors.files();
-        let listed = self.descriptors.with_reclaim(|| files.list(&self.dir));
+        let has_directory = self.segments[0].1.is_made();
+        let listed = if has_directory {
+            self.descriptors.with_reclaim(|| files.list(&self.dir))
+        } else {
+            Ok(Vec::new())
+        };
         let listed =
             listed.map_err(|error| LogError::io(format!("cannot list {}", self.dir.display()), error))?;
         let first = self.segments[0].0.base_offset;
@@ -160,7 +165,7 @@ impl Log {
     /// `Io`, `Damaged`: it could not be read.
     pub(crate) fn indexing_end(&mut self, indexing: Indexing) -> Result<(), LogError> {
         let Indexing { source, segments, truncations, done, .. } = indexing;
-        let is_there = |(extent, slot): &(Extent, Arc<DescriptorSlot>)| {
+        let is_there = |(extent, slot): &(Extent, Arc<SegmentFile>)| {
             let segment = self.segments.holding(extent.base_offset);
             segment.is_some_and(|segment| Arc::ptr_eq(&segment.log, slot))
         };

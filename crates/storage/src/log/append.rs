@@ -9,7 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::records::{Batch, BatchHeader, HEADER_BYTES};
 use rustix::io::Errno;
 
-use super::journaled::watched;
+use super::journaled::{Acknowledged, watched};
 use super::rolled::{Rolled, UNSYNCED_MARK};
 use super::snapshots::Snapshot;
 use super::{Log, LogConfig, LogError};
@@ -88,11 +88,28 @@ impl Log {
     /// # Errors
     /// `NoSpace` (the log is unchanged), `InvalidAppend` (nothing was written), `Failed`; `Io` if too many files are open.
     pub fn append(&mut self, header: &BatchHeader, payload: &[u8], now_ms: i64) -> Result<(), LogError> {
+        self.append_as(Acknowledged::BeforeSync, header, payload, now_ms)
+    }
+
+    /// Like [`Log::append`], but a small batch that is acknowledged only after a sync may stay in memory.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_as(
+        &mut self,
+        acknowledged: Acknowledged,
+        header: &BatchHeader,
+        payload: &[u8],
+        now_ms: i64,
+    ) -> Result<(), LogError> {
         self.check_usable()?;
         self.check_descriptors()?;
         check_batch(self.end_offset(), self.config.segment_bytes, header, payload)?;
-        self.make_room(header, now_ms)?;
-        self.write(&mut [IoSlice::new(&header.encode()), IoSlice::new(payload), IoSlice::new(&[])])?;
+        self.make_room(header, acknowledged, now_ms)?;
+        self.write(
+            &mut [IoSlice::new(&header.encode()), IoSlice::new(payload), IoSlice::new(&[])],
+            acknowledged,
+        )?;
         self.note(header, payload, now_ms);
         Ok(())
     }
@@ -105,6 +122,7 @@ impl Log {
     /// As [`Log::append`], and `Io`. Some of the batches may have been appended.
     pub fn append_fetched(
         &mut self,
+        acknowledged: Acknowledged,
         batches: &[Batch<'_>],
         gaps_below: Offset,
         now_ms: i64,
@@ -117,14 +135,15 @@ impl Log {
             check_batch(self.end_offset(), u64::MAX, header, first.payload())?;
             if header.base_offset > self.end_offset() {
                 self.begin_before_gap(header)?;
+                self.write_buffer()?;
                 self.allow_gaps(header.base_offset, gaps_below.max(self.copied_gaps_below(rest)))?;
             }
-            self.make_room(header, now_ms)?;
+            self.make_room(header, acknowledged, now_ms)?;
             let (together, behind) = rest.split_at(self.writable_together(rest, now_ms)?);
             let heads: Vec<_> = together.iter().map(|batch| batch.header().encode()).collect();
             let parts = heads.iter().zip(together);
             let parts = parts.flat_map(|(head, batch)| [IoSlice::new(head), IoSlice::new(batch.payload())]);
-            self.write(&mut parts.chain([IoSlice::new(&[])]).collect::<Vec<_>>())?;
+            self.write(&mut parts.chain([IoSlice::new(&[])]).collect::<Vec<_>>(), acknowledged)?;
             together.iter().for_each(|batch| self.note(batch.header(), batch.payload(), now_ms));
             rest = behind;
         }
@@ -175,8 +194,16 @@ impl Log {
     }
 
     /// Makes sure that the active segment can take this batch.
-    fn make_room(&mut self, header: &BatchHeader, now_ms: i64) -> Result<(), LogError> {
+    fn make_room(
+        &mut self,
+        header: &BatchHeader,
+        acknowledged: Acknowledged,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
         match self.segments.back() {
+            None if self.journaled.may_buffer(header.size_bytes() as u64, acknowledged) => {
+                self.defer_first_segment(header.base_offset)
+            }
             None => self.begin_first_segment(header.base_offset),
             Some(active) if self.is_roll_due(active, &Fill::of(active), header, now_ms)? => {
                 // If the segment began behind a gap, a crash could leave a log that ends there without a batch. As the leader's, its
@@ -194,6 +221,9 @@ impl Log {
         let (end, mark) = (self.end_offset(), self.copied().end);
         self.segments.note(header, self.config.index_interval_bytes, now_ms);
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        if self.journaled.journal().is_some_and(|it| header.size_bytes() as u64 > it.limits().large_bytes()) {
+            self.durability.require_direct_sync();
+        }
         // A marker that cannot be read ends its transaction all the same.
         let marker = EndMarker::of(header, payload).unwrap_or_default();
         let ended = self.producers.replay_after(end, header, marker, mark, now_ms);
@@ -207,10 +237,20 @@ impl Log {
     }
 
     /// Writes at the end of the active segment. The last of `parts` is empty: filler may take its place.
-    fn write(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
+    fn write(&mut self, parts: &mut [IoSlice<'_>], acknowledged: Acknowledged) -> Result<(), LogError> {
         assert!(self.fenced.is_none(), "a fenced log is not written to");
-        let file = self.unsynced_file()?;
-        let position = self.segments.back().map_or(0, |active| active.size_bytes);
+        let active = self.segments.back().expect("there is room for the batch");
+        let position = active.size_bytes;
+        // Before the batch is in the buffer, from which it may be written at once.
+        active.log.pin_unopened();
+        let buffered = self.journaled.buffer(active, parts, acknowledged);
+        if matches!(buffered, Ok(true)) {
+            self.durability.pin(active);
+        }
+        active.log.unpin();
+        let is_buffered = buffered.map_err(|error| self.write_error("write failed", error))?;
+        let file = if is_buffered { None } else { Some(self.unsynced_file()?) };
+        self.is_changed = true;
         if position == 0 {
             // A killed process may have left the segment, or only the directory, without syncing their names.
             self.durability.note_names();
@@ -218,10 +258,10 @@ impl Log {
                 self.durability.note_directory();
             }
         }
+        let Some(file) = file else { return Ok(()) };
         let end = position + parts.iter().map(|part| part.len() as u64).sum::<u64>();
         self.reserve(&*file, position..end);
         parts[parts.len() - 1] = IoSlice::new(&FILLER_BLOCK[..self.filler_bytes(position..end)]);
-        self.is_changed = true;
         match file.write_all_at(parts, position) {
             Ok(()) => Ok(()),
             Err(error) if is_no_space(&error) => self.cut_behind().and(Err(LogError::NoSpace)),
@@ -229,12 +269,16 @@ impl Log {
         }
     }
 
-    /// The active segment's file, which the next ticket will sync.
+    /// The active segment's file, with all batches in it. The next ticket will sync it.
     fn unsynced_file(&mut self) -> Result<Arc<dyn File>, LogError> {
+        self.write_buffer()?;
         let Some(active) = self.segments.back() else {
             return Err(LogError::InvalidAppend("there is no segment".into()));
         };
-        self.durability.pin(active).map_err(|error| LogError::io("cannot open the active segment", error))
+        let file = active.log.pin().map_err(|error| LogError::io("cannot open the active segment", error))?;
+        self.durability.pin(active);
+        active.log.unpin();
+        Ok(file)
     }
 
     /// How much filler has to follow what is written; see [`FILLER_BLOCK_BYTES`].
@@ -252,8 +296,9 @@ impl Log {
         (to - written.end) as usize
     }
 
-    /// Cuts the active segment's file after its last batch: all other modules expect a file without filler.
+    /// Makes the active segment's file end with its last batch: all other modules expect a file without filler or buffer.
     pub(super) fn cut_filler(&mut self) -> Result<(), LogError> {
+        self.write_buffer()?;
         let has_filler = self.segments.back().is_some_and(|active| active.filled_to > active.size_bytes);
         if has_filler { self.cut_behind() } else { Ok(()) }
     }
@@ -264,7 +309,7 @@ impl Log {
         let file = self.unsynced_file()?;
         let Some(active) = self.segments.active_mut() else { return Ok(()) };
         (active.reserved_bytes, active.filled_to) = (0, 0);
-        self.durability.note_shortened();
+        self.durability.require_direct_sync();
         let cut = file.set_len(active.size_bytes);
         cut.map_err(|error| self.fence("cannot truncate the segment after the last batch", &error))
     }
@@ -342,6 +387,21 @@ impl Log {
         i64::from(crc_fast::crc32_iscsi(name) ^ crc_fast::crc32_iscsi(&base.to_be_bytes())) % jitter
     }
 
+    /// Like [`Log::begin_first_segment`], but a new log gets its directory only when its buffer is written.
+    fn defer_first_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
+        let is_new = base_offset == Offset(0) && matches!(self.files().exists(&self.dir), Ok(false));
+        let Some(metadata) = self.metadata.filter(|_| is_new) else {
+            return self.begin_first_segment(base_offset);
+        };
+        let mut segment = Segment::new(&self.descriptors, &self.dir, base_offset, true);
+        segment.aborts = Some(AbortIndex::empty_from(base_offset));
+        segment.log.defer_directory(metadata);
+        self.segments.begin(segment);
+        self.journaled.note_made_dir();
+        self.durability.note_directory();
+        Ok(())
+    }
+
     fn begin_first_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
         self.make_dir()?;
         self.add_segment(base_offset)?;
@@ -415,7 +475,7 @@ impl Log {
             .back()
             .is_none_or(|active| active.size_bytes == 0 && active.base_offset == base_offset)
         {
-            return Ok(());
+            return self.write_buffer();
         }
         self.cut_filler()?;
         self.sync_cut()?;
@@ -472,6 +532,9 @@ impl Log {
 
     /// Syncs the data of all segments, but not their names.
     pub(super) fn sync_all_data(&mut self) -> Result<(), LogError> {
+        if self.durability.has_unsynced_data() {
+            self.write_buffer()?;
+        }
         let sync = || self.durability.sync_data(self.files());
         if let Err(error) = watched(self.journaled.journal(), &self.dir, sync) {
             return Err(self.fence("sync failed", &error));
@@ -607,10 +670,13 @@ mod tests {
         let (operation, path_suffix) = (Operation::Write, ".log".to_owned());
         let error = io::ErrorKind::StorageFull;
         files.fail(Fault { operation, path_suffix, after: 0, error, written_bytes: 0 });
-        assert!(matches!(log.append_fetched(&batches, Offset(0), 0), Err(LogError::NoSpace)));
+        assert!(matches!(
+            log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), 0),
+            Err(LogError::NoSpace)
+        ));
         files.heal();
         append(&mut log);
-        log.append_fetched(&batches, Offset(0), 0).unwrap();
+        log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), 0).unwrap();
         log.sync().unwrap();
         drop(log);
         assert_eq!(open(&files, false).0.end_offset(), Offset(21));

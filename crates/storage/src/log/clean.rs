@@ -18,11 +18,11 @@ use super::trim::newest_ms;
 use super::{Log, LogConfig, LogError};
 use crate::aborts::{AbortIndex, remove_index};
 use crate::checkpoint;
-use crate::descriptors::{DescriptorSlot, Descriptors};
+use crate::descriptors::Descriptors;
 use crate::files::{Files, is_no_space};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
-use crate::segment::Segment;
+use crate::segment::{Segment, SegmentFile};
 
 /// Suffixes of a segment that is being written, and of one that is being swapped in.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
@@ -67,7 +67,7 @@ pub(crate) struct SourceSegment {
     pub(crate) size_bytes: u64,
     /// Size of the larger of its two indexes.
     pub(crate) index_bytes: u64,
-    pub(crate) log: Arc<DescriptorSlot>,
+    pub(crate) log: Arc<SegmentFile>,
 }
 
 impl SourceSegment {

@@ -9,12 +9,11 @@ use ottla_protocol::ids::Offset;
 
 use super::deleted::DELETED_SUFFIX;
 use super::{CLEANED_SUFFIX, Log, SIDE_EXTENSIONS};
-use crate::descriptors::DescriptorSlot;
 use crate::files::{Files, Open, copy_part};
 use crate::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::names::{COPY_MARK, DAMAGED_EXTENSION, segment_path};
 use crate::planted::{Bug, planted};
-use crate::segment::Segment;
+use crate::segment::{Segment, SegmentFile};
 
 /// What may be left to copy while the log is locked.
 const REST_BYTES_MAX: u64 = 16 << 20;
@@ -37,7 +36,7 @@ pub struct LogCopy {
 #[derive(Debug)]
 struct SegmentCopy {
     /// These two tell whether a segment still holds what was read. Weak, so that a deleted file is not kept open.
-    source: Weak<DescriptorSlot>,
+    source: Weak<SegmentFile>,
     cuts: u32,
     base_offset: Offset,
     next_offset: Offset,

@@ -11,9 +11,9 @@ use ottla_protocol::ids::Offset;
 
 use super::rolled::{Pinned, Rolled};
 use crate::descriptors::Descriptors;
-use crate::files::{File, Files};
+use crate::files::Files;
 use crate::meta::PartitionMetadata;
-use crate::segment::Segment;
+use crate::segment::{Segment, SegmentFile};
 
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
@@ -37,19 +37,30 @@ pub(super) struct Unsynced {
     pub(super) rolled: Vec<Arc<Rolled>>,
     /// The active segment's file, pinned, when it has unsynced data.
     pub(super) data: Option<Pinned>,
-    /// Where that data begins, if the file was only appended to since.
-    tail_from: Option<u64>,
+    /// Where that data begins, if the journal may take it.
+    pub(super) tail_from: Option<u64>,
     /// The log's directory may hold names that are not on disk.
     pub(super) dir: bool,
     /// The name of the directory itself, and its `partition.metadata`, may not be on disk.
     pub(super) parent: bool,
 }
 
+/// What a sync has left for the next one.
+#[derive(Debug, Default)]
+pub(super) struct Missed {
+    /// The active segment's buffer, or the directory for it, and why: there was no room, or no file descriptor left.
+    pub(super) data: Option<io::Error>,
+    /// The leader epochs, for the same reasons.
+    pub(super) epochs: bool,
+    /// A directory or its `partition.metadata`.
+    pub(super) names: bool,
+}
+
 /// The data of an outstanding ticket. How much of it is on disk is unknown.
 #[derive(Debug, Default)]
 struct InFlight {
     rolled: Vec<Arc<Rolled>>,
-    data: Option<Arc<dyn File>>,
+    data: Option<Arc<SegmentFile>>,
     /// While it lives, the journal may take the ticket.
     offer: Option<Arc<()>>,
 }
@@ -95,21 +106,21 @@ impl Durability {
         self.in_flight.rolled.iter().chain(&self.unsynced.rolled).cloned().collect()
     }
 
-    /// The active segment's file, where its unsynced data begins, and whether the log's directory is new, if an entry of the
+    /// Where the active segment's unsynced data begins, and whether the log's directory is new, if an entry of the
     /// journal can stand for all that is unsynced. `is_bare`: replay would make the directory as it is.
-    pub(super) fn tail(&self, is_bare: bool) -> Option<(&Arc<dyn File>, u64, bool)> {
+    pub(super) fn tail(&self, is_bare: bool) -> Option<(u64, bool)> {
         let Unsynced { rolled, data, tail_from, dir, parent } = &self.unsynced;
-        let ((file, _), from, is_new) = (data.as_ref()?, (*tail_from)?, *dir || *parent);
+        let (from, is_new) = (tail_from.filter(|_| data.is_some())?, *dir || *parent);
         let are_names_covered = if is_new { is_bare && from == 0 } else { is_bare || !self.has_lazy_names };
         // Replay cuts nothing off.
-        (rolled.is_empty() && are_names_covered && !self.is_cut_unsynced).then_some((file, from, is_new))
+        (rolled.is_empty() && are_names_covered && !self.is_cut_unsynced).then_some((from, is_new))
     }
 
     pub(super) fn assert_active(&self, active: Option<&Segment>) {
-        let Some((_, slot)) = &self.unsynced.data else { return };
-        let active = active.filter(|active| Arc::ptr_eq(&active.log, slot));
+        let Some(file) = &self.unsynced.data else { return };
+        let active = active.filter(|active| Arc::ptr_eq(&active.log, file));
         let active = active.expect("unsynced data is in the active segment, or in a rolled one");
-        assert!(slot.is_pinned(), "a file with unsynced data stays open");
+        assert!(file.is_pinned(), "a file with unsynced data stays open");
         assert!(
             self.unsynced.tail_from <= Some(active.size_bytes),
             "the unsynced tail begins in its segment"
@@ -123,7 +134,7 @@ impl Durability {
             .iter()
             .chain(&self.unsynced.rolled)
             .filter_map(|rolled| rolled.data.as_ref());
-        assert!(files.all(|(_, slot)| slot.is_pinned()), "a file with unsynced data stays open");
+        assert!(files.all(|file| file.is_pinned()), "a file with unsynced data stays open");
     }
 
     /// Sets both offsets after recovery or a truncation, which may lower them.
@@ -149,8 +160,8 @@ impl Durability {
         (self.unsynced.dir, self.unsynced.parent) = (true, true);
     }
 
-    /// The active segment's file is made shorter.
-    pub(super) fn note_shortened(&mut self) {
+    /// The active segment's file is made shorter, or has got a large batch.
+    pub(super) fn require_direct_sync(&mut self) {
         self.unsynced.tail_from = None;
     }
 
@@ -163,21 +174,30 @@ impl Durability {
         (self.is_cut_unsynced, self.has_lazy_names) = (false, false);
     }
 
-    /// The active segment's file, to be changed. The next ticket will sync it.
-    pub(super) fn pin(&mut self, active: &Segment) -> io::Result<Arc<dyn File>> {
-        if let Some((file, _)) = &self.unsynced.data {
-            return Ok(Arc::clone(file));
+    /// The active segment is about to be changed. The next ticket will sync it.
+    pub(super) fn pin(&mut self, active: &Segment) {
+        if self.unsynced.data.is_none() {
+            active.log.pin_unopened();
+            self.unsynced.data = Some(Arc::clone(&active.log));
+            self.unsynced.tail_from = Some(active.size_bytes);
         }
-        let file = active.log.pin()?;
-        self.unsynced.data = Some((Arc::clone(&file), Arc::clone(&active.log)));
-        self.unsynced.tail_from = Some(active.size_bytes);
-        Ok(file)
+    }
+
+    /// The ticket could not write the buffer of the active segment, so the next one has its data, too.
+    pub(super) fn note_missed_data(&mut self, taken: &Unsynced, active: &Segment) {
+        self.pin(active);
+        self.unsynced.tail_from = self.unsynced.tail_from.min(taken.tail_from);
+    }
+
+    /// The log was opened without a directory, for which the journal vouches.
+    pub(super) fn note_lazy_names(&mut self) {
+        self.has_lazy_names = true;
     }
 
     /// The active segment's data was synced, or is left to a sync of the file system.
     pub(super) fn unpin(&mut self) {
-        if let Some((_, slot)) = self.unsynced.data.take() {
-            slot.unpin();
+        if let Some(file) = self.unsynced.data.take() {
+            file.unpin();
         }
     }
 
@@ -187,10 +207,10 @@ impl Durability {
         self.unsynced.rolled.push(Arc::new(rolled(data)));
     }
 
-    /// Syncs the data of all segments, but not their names. Includes what a ticket has begun to sync.
+    /// Syncs the data of all segments, but not their names. Includes what a ticket has begun to sync. The caller has written the buffer.
     pub(super) fn sync_data(&self, files: &dyn Files) -> io::Result<()> {
         let rolled = self.rolled();
-        let mut active = self.in_flight.data.iter().chain(self.unsynced.data.iter().map(|(file, _)| file));
+        let mut active = self.in_flight.data.iter().chain(&self.unsynced.data);
         rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
         active.try_for_each(|file| file.sync_data())?;
         rolled.iter().try_for_each(|rolled| rolled.remove_mark(files))
@@ -225,7 +245,7 @@ impl Durability {
         // Closed segments get side files, and their markers are removed.
         taken.dir |= has_lazy_names || !taken.rolled.is_empty();
         taken.parent |= has_lazy_names;
-        let data = taken.data.as_ref().map(|(file, _)| Arc::clone(file));
+        let data = taken.data.clone();
         self.in_flight = InFlight { rolled: taken.rolled.clone(), data, offer: Some(offer) };
         taken
     }
@@ -239,16 +259,16 @@ impl Durability {
     pub(super) fn release(&mut self, taken: &Unsynced) {
         self.in_flight = InFlight::default();
         taken.rolled.iter().for_each(|rolled| rolled.unpin());
-        if let Some((_, slot)) = &taken.data {
-            slot.unpin();
+        if let Some(file) = &taken.data {
+            file.unpin();
         }
     }
 
     /// The ticket's data is on disk, in the segments or in the journal. Names that it has missed are left to the next one.
-    pub(super) fn note_synced(&mut self, taken: &Unsynced, is_journaled: bool, has_missed_names: bool) {
+    pub(super) fn note_synced(&mut self, taken: &Unsynced, is_journaled: bool, missed: &Missed) {
         self.has_lazy_names |= is_journaled && taken.parent;
-        self.is_cut_unsynced &= taken.data.is_none();
-        self.unsynced.dir |= has_missed_names && taken.dir;
-        self.unsynced.parent |= has_missed_names && taken.parent;
+        self.is_cut_unsynced &= taken.data.is_none() || missed.data.is_some();
+        self.unsynced.dir |= missed.names && taken.dir;
+        self.unsynced.parent |= missed.names && taken.parent;
     }
 }

@@ -1,15 +1,27 @@
-//! The log's side of the journal: what it may offer, and leaving the journal before segments are cut, replaced or removed.
+//! The log's side of the journal: what it may buffer and offer, and leaving the journal before segments are cut, replaced or removed.
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
 use super::{Log, LogError};
-use crate::files::{File, is_out_of_files};
-use crate::journal::{Journal, Tail};
+use crate::files::is_passing;
+use crate::journal::{BufferedSegment, Journal, Tail};
+use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
+use crate::segment::Segment;
+
+/// When somebody may be told that an append is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acknowledged {
+    /// At once, so it has to survive the end of the process: it is written to its segment, with everything before it.
+    BeforeSync,
+    /// Only after a sync, so it may stay in memory behind the journal.
+    AfterSync,
+}
 
 /// A log's state with regard to the journal.
 #[derive(Debug, Default)]
@@ -27,6 +39,71 @@ impl Journaled {
 
     pub(super) fn journal(&self) -> Option<&Arc<Journal>> {
         self.link.as_ref().map(|(journal, _)| journal)
+    }
+
+    /// The log leaves its log directory, with an empty buffer. The old journal must not touch the next one.
+    pub(super) fn unlink(&mut self) {
+        if let Some((journal, name)) = std::mem::take(self).link {
+            journal.buffers().forget(&name);
+        }
+    }
+
+    /// Whether an append of this size may stay in memory.
+    pub(super) fn may_buffer(&self, size_bytes: u64, acknowledged: Acknowledged) -> bool {
+        acknowledged == Acknowledged::AfterSync
+            && self.journal().is_some_and(|it| it.buffers_append(size_bytes))
+    }
+
+    /// Keeps an append in the buffer of `active`, if that is allowed. A full buffer is written first, and so is this one if all
+    /// together are full. `StorageFull` also if other buffers need the rest of the disk.
+    pub(super) fn buffer(
+        &self,
+        active: &Segment,
+        parts: &[IoSlice<'_>],
+        acknowledged: Acknowledged,
+    ) -> io::Result<bool> {
+        let Some((journal, name)) = &self.link else { return Ok(false) };
+        let size_bytes = parts.iter().map(|part| part.len() as u64).sum();
+        if !journal.buffers().admit(size_bytes) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        if !self.may_buffer(size_bytes, acknowledged) {
+            return Ok(false);
+        }
+        let has_room = |buffered: Range<u64>| {
+            buffered.end == active.size_bytes
+                && buffered.end - buffered.start + size_bytes <= journal.limits().large_bytes()
+                && journal.has_memory_for(size_bytes)
+        };
+        if !active.log.buffered().is_none_or(has_room) {
+            active.log.write_out()?;
+        }
+        if !journal.has_memory_for(size_bytes) {
+            return Ok(false);
+        }
+        let mut bytes = Vec::with_capacity(size_bytes as usize);
+        parts.iter().for_each(|part| bytes.extend_from_slice(part));
+        journal.buffers().push(name, active.base_offset, &active.log, active.size_bytes, bytes.into());
+        Ok(true)
+    }
+
+    /// What a ticket offers to the journal, for as long as `offer` lives.
+    pub(super) fn offer(
+        &self,
+        (active, from, is_new): (&Segment, u64, bool),
+        metadata: PartitionMetadata,
+        offer: &Arc<()>,
+    ) -> Option<Tail> {
+        Some(Tail {
+            log: Arc::clone(&self.link.as_ref()?.1),
+            topic_id: metadata.topic_id,
+            base_offset: active.base_offset,
+            bytes: from + u64::from(planted(Bug::JournalLeavesGap) && from > 0)..active.size_bytes,
+            is_new,
+            file: Arc::clone(&active.log),
+            offer: Arc::downgrade(offer),
+            outcome: None,
+        })
     }
 }
 
@@ -51,56 +128,80 @@ impl Log {
         self.journaled.link = name.map(|name| (journal, name));
     }
 
-    /// Whether an entry of the journal can stand for the next sync: nothing is unsynced but a short tail of the active segment.
+    /// The bytes of the entry that can stand for the next sync, if nothing is unsynced but a short tail of the active segment.
     #[must_use]
-    pub fn fits_journal(&self) -> bool {
-        self.short_tail().is_some()
+    pub fn tail_bytes(&self) -> Option<u64> {
+        self.short_tail().map(|(active, from, _)| active.size_bytes - from)
     }
 
-    /// That tail, as the log's durability describes it.
-    fn short_tail(&self) -> Option<(&Arc<dyn File>, u64, bool)> {
+    /// The active segment, where that tail begins, and whether the log's directory is new.
+    pub(super) fn short_tail(&self) -> Option<(&Segment, u64, bool)> {
         let (journal, active) = (self.journaled.journal()?, self.segments.back()?);
         // Replay makes a new directory with a topic id and a first segment, and nothing else.
         let is_bare = self.journaled.has_made_dir
             && active.base_offset == Offset(0)
             && self.gaps_below == Offset(0)
             && self.truncations == 0;
-        self.durability.tail(is_bare).filter(|&(_, from, _)| {
-            !self.epochs.is_due()
-                && self.metadata.is_some()
-                && active.size_bytes > from
-                && journal.takes(active.size_bytes - from)
-        })
+        let (from, is_new) = self.durability.tail(is_bare)?;
+        let fits = !self.epochs.is_due()
+            && self.metadata.is_some()
+            && active.size_bytes > from
+            && journal.takes(active.size_bytes - from);
+        fits.then_some((active, from, is_new))
     }
 
-    /// What the next ticket offers to the journal, for as long as `offer` lives.
-    pub(super) fn tail(&self, offer: &Arc<()>) -> Option<Tail> {
-        let (file, from, is_new) = self.short_tail()?;
-        let ((_, name), active) = (self.journaled.link.as_ref()?, self.segments.back()?);
-        Some(Tail {
-            log: Arc::clone(name),
-            topic_id: self.metadata?.topic_id,
-            base_offset: active.base_offset,
-            bytes: from + u64::from(planted(Bug::JournalLeavesGap) && from > 0)..active.size_bytes,
-            is_new,
-            file: Arc::clone(file),
-            offer: Arc::downgrade(offer),
-        })
+    /// Gives the last segment that recovery has found, or a log without a directory, the buffer that a replay has left.
+    pub(crate) fn adopt_buffer(
+        &mut self,
+        BufferedSegment { base_offset, file }: BufferedSegment,
+    ) -> io::Result<()> {
+        let size_bytes = file.get()?.size_bytes()?;
+        if !file.is_made() {
+            self.journaled.note_made_dir();
+            self.durability.note_lazy_names();
+        }
+        let found = self.segments.pop_last();
+        let mut last = found.unwrap_or_else(|| Segment::new(&self.descriptors, &self.dir, base_offset, true));
+        if last.base_offset != base_offset {
+            return Err(io::Error::other("the segments have changed since the journal was replayed"));
+        }
+        last.log = file;
+        self.segments.push(last.existing(size_bytes, base_offset));
+        Ok(())
+    }
+
+    /// Whether the log's directory is known to name its topic, since this process makes it.
+    #[must_use]
+    pub fn names_its_topic(&self) -> bool {
+        self.journaled.has_made_dir && self.metadata.is_some()
+    }
+
+    /// Writes the batches that wait in the active segment's buffer, and makes the directory if that has waited, too.
+    ///
+    /// # Errors
+    /// `NoSpace`, and `Io` if too many files are open: they stay in the buffer. `Failed`.
+    pub fn write_buffer(&mut self) -> Result<(), LogError> {
+        let written = self.segments.back().map_or(Ok(()), |active| active.log.write_out());
+        written.map_err(|error| self.write_error("write failed", error))
+    }
+
+    /// Fences the log, unless the error is a passing one.
+    pub(super) fn write_error(&mut self, what: &str, error: io::Error) -> LogError {
+        if is_passing(&error) {
+            self.creation_error(&format!("{what} in"), error)
+        } else {
+            self.fence(what, &error)
+        }
     }
 
     /// To be called before a segment that begins below `below` is cut, replaced or removed: no replay writes to it afterwards.
     ///
     /// # Errors
-    /// `Io` if too many files are open; `Failed`.
+    /// As [`Log::write_buffer`].
     pub(super) fn leave_journal(&mut self, below: Offset) -> Result<(), LogError> {
         self.durability.withdraw_offer();
         let Some((journal, name)) = &self.journaled.link else { return Ok(()) };
-        match journal.void([&**name], below) {
-            Ok(()) => Ok(()),
-            Err(error) if is_out_of_files(&error) => {
-                Err(LogError::io("cannot cancel entries of the journal", error))
-            }
-            Err(error) => Err(self.fence("cannot cancel entries of the journal", &error)),
-        }
+        let voided = journal.void(&[name], below);
+        voided.map_err(|error| self.write_error("cannot cancel entries of the journal", error))
     }
 }

@@ -68,6 +68,7 @@ pub use config::{
 };
 pub use copy::{CopyProgress, LogCopy};
 pub use deleted::Removal;
+pub use journaled::Acknowledged;
 pub use moving::MoveError;
 pub use read::{
     LogSlice, ScanRange, TimestampOffset, UntimedSegment, first_by_timestamp, first_records, max_by_timestamp,

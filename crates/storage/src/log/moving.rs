@@ -13,7 +13,6 @@ use std::sync::Arc;
 use ottla_protocol::ids::Uuid;
 
 use super::deleted::DeletedFiles;
-use super::journaled::Journaled;
 use super::{Log, LogCopy, LogError};
 use crate::files::{Open, is_passing};
 use crate::journal::Journal;
@@ -52,6 +51,7 @@ impl Log {
             self.make_dir()?;
             self.durability.note_directory();
         }
+        self.write_buffer()?;
         self.forget_resume_points().map_err(|error| LogError::io("cannot remove a resume point", error))?;
         self.sync()?;
         copy.complete(self).map_err(MoveError::Copy)
@@ -78,7 +78,7 @@ impl Log {
         self.durability.note_moved();
         self.deleted = DeletedFiles::default();
         // Entries in the old journal are cancelled when the old directory is deleted. Until then they apply to that one.
-        self.journaled = Journaled::default();
+        self.journaled.unlink();
         self.set_journal(Arc::clone(journal));
         // If it stays, the next opening removes it. The next sync makes this durable.
         drop(self.files().remove_file(&self.dir.join(COPY_MARK)));

@@ -184,6 +184,9 @@ pub(crate) fn each_header(
 }
 
 pub(crate) fn list(log: &Log) -> Result<Vec<Entry>, LogError> {
+    if log.segments.back().is_some_and(|active| !active.log.is_made()) {
+        return Ok(Vec::new());
+    }
     let listed = log.descriptors.with_reclaim(|| log.files().list(&log.dir));
     listed.map_err(|error| LogError::io(format!("cannot list {}", log.dir.display()), error))
 }

@@ -17,8 +17,10 @@ use crate::names::segment_path;
 use crate::producers::EndMarker;
 use crate::segment::{BatchLocation, HeaderReader, Segment, SegmentError, timestamp_of};
 
-/// Bytes of a slice that is copied into memory because other readers hold too many files. One batch may be larger.
+/// Bytes of a slice that is copied from its file, mostly because other readers hold too many files. One batch may be larger.
 const COPY_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of a slice that reaches into a write buffer. Only a buffer that a replay has left can have more.
+const BUFFERED_BYTES_MAX: usize = 8 * COPY_BYTES_MAX;
 
 /// Part of one segment: whole batches as they are stored (the last may be cut if only a size limits it). Holds the file, so that
 /// deletion does not shorten it.
@@ -403,30 +405,36 @@ impl Log {
             return Ok(nothing);
         }
         let unreadable = |error| LogError::io("cannot read a segment", error);
-        let file = segment.log.lend(reader).map_err(unreadable)?;
-        if file.is_none() && !at_least_one_batch {
-            return Ok(nothing);
-        }
-        let max_bytes = if file.is_some() { max_bytes } else { max_bytes.min(COPY_BYTES_MAX) };
-        let does_first_fit = first.size_bytes <= max_bytes as u64;
-        let mut end = segment.size_bytes;
+        let mut readable_end = segment.size_bytes;
         if upper < segment.next_offset
             && let Some(bound) =
                 segment.locate(upper).map_err(|error| self.segment_error(segment, upper, error))?
         {
-            end = bound.position;
+            readable_end = bound.position;
         }
-        let readable_end = end;
-        if !does_first_fit {
-            end = first.position + first.size_bytes;
-        } else if end - first.position > max_bytes as u64 {
-            let first_end = first.position + first.size_bytes;
-            end = segment.align_down(first_end, first.position + max_bytes as u64);
+        let (position, first_end) = (first.position, first.position + first.size_bytes);
+        let end_within = |max_bytes: usize| match position.saturating_add(max_bytes as u64) {
+            limit if limit < first_end => first_end,
+            limit if limit < readable_end => segment.align_down(first_end, limit),
+            _ => readable_end,
+        };
+        let mut end = end_within(max_bytes);
+        let mut is_buffered = false;
+        if let Some(buffered) = segment.log.buffered().filter(|buffered| buffered.start < end) {
+            // A short piece of the file is copied with the buffer. After a long one, the reader gets the buffer next time.
+            is_buffered = buffered.start <= position + COPY_BYTES_MAX as u64;
+            end = if is_buffered { end_within(max_bytes.min(BUFFERED_BYTES_MAX)) } else { buffered.start };
         }
-        let (position, len_bytes) =
-            (first.position, usize::try_from(end - first.position).unwrap_or(usize::MAX));
-        let copy = if file.is_some() { Ok(None) } else { copied(segment, position, len_bytes).map(Some) };
-        let copy = copy.map_err(unreadable)?;
+        let file = if is_buffered { None } else { segment.log.lend(reader).map_err(unreadable)? };
+        if file.is_none() && !is_buffered {
+            if !at_least_one_batch {
+                return Ok(nothing);
+            }
+            end = end_within(max_bytes.min(COPY_BYTES_MAX));
+        }
+        let len_bytes = usize::try_from(end - position).unwrap_or(usize::MAX);
+        let copy =
+            file.is_none().then(|| segment.log.bytes(position..end)).transpose().map_err(unreadable)?;
         let has_more = end < readable_end || segment.next_offset < upper;
         // A batch that is only a header has no records.
         let begins_empty = first.size_bytes <= HEADER_BYTES as u64;
@@ -544,12 +552,6 @@ impl Log {
     ) -> Result<T, LogError> {
         ask(segment).map_err(|error| self.segment_error(segment, segment.base_offset, error))
     }
-}
-
-fn copied(segment: &Segment, position: u64, len_bytes: usize) -> io::Result<Bytes> {
-    let mut bytes = vec![0; len_bytes];
-    read_exact_at(&*segment.log.get()?, &mut bytes, position)?;
-    Ok(bytes.into())
 }
 
 /// The first record at or above `start` with at least this timestamp.

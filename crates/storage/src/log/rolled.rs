@@ -9,17 +9,17 @@ use ottla_protocol::ids::Offset;
 
 use super::snapshots::Snapshot;
 use crate::aborts::SealedIndex;
-use crate::descriptors::DescriptorSlot;
-use crate::files::{File, Files, remove_if_there};
+use crate::files::{Files, remove_if_there};
 use crate::index::Indexes;
+use crate::segment::SegmentFile;
 
 /// Extension of a marker file: the segment began before everything before it was on disk. The marker is made before the segment,
 /// and removed durably before anything of the segment counts as durable. So if it is there after a crash, a hole before the segment
 /// is no data loss.
 pub(crate) const UNSYNCED_MARK: &str = "unsynced";
 
-/// A file with unsynced data, and its slot, pinned until it is synced.
-pub(super) type Pinned = (Arc<dyn File>, Arc<DescriptorSlot>);
+/// A file with unsynced data, pinned until it is synced.
+pub(super) type Pinned = Arc<SegmentFile>;
 
 /// A closed segment that waits for a ticket.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Rolled {
     }
 
     pub(super) fn sync_data(&self) -> io::Result<()> {
-        self.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+        self.data.as_ref().map_or(Ok(()), |file| file.sync_data())
     }
 
     /// Writes indexes and snapshot. Below the recovery point, recovery checks only the size and the last entries of an index.
@@ -78,8 +78,8 @@ impl Rolled {
 
     /// Releases the file after the sync.
     pub(super) fn unpin(&self) {
-        if let Some((_, slot)) = &self.data {
-            slot.unpin();
+        if let Some(file) = &self.data {
+            file.unpin();
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 use rustix::io::Errno;
 
-use super::durability::Unsynced;
+use super::durability::{Missed, Unsynced};
 use super::journaled::watched;
 use super::shared_files::SharedFiles;
 use super::{Log, LogError};
@@ -18,6 +18,7 @@ use crate::index::Indexes;
 use crate::journal::{Journal, Tail};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
+use crate::segment::SegmentFile;
 
 /// What one sync has to bring to disk.
 #[derive(Debug)]
@@ -28,6 +29,7 @@ pub struct SyncTicket {
     /// Where the first segment begins. Once the names are on disk, the segments before it are gone for good.
     first: Offset,
     up_to: Offset,
+    active_bytes: u64,
     truncations: u64,
     unsynced: Unsynced,
     epochs: Option<LeaderEpochs>,
@@ -37,19 +39,10 @@ pub struct SyncTicket {
     journal: Option<Arc<Journal>>,
     /// What the journal may take in place of this sync.
     tail: Option<Tail>,
-    /// The journal has taken it, with this result.
-    journaled: Option<Result<(), String>>,
+    /// The first segment of a log whose directory has yet to be made.
+    without_directory: Option<Arc<SegmentFile>>,
     /// What the sync has left undone, or why it failed.
-    done: Result<Missed, String>,
-}
-
-/// What a sync has left for the next one.
-#[derive(Debug, Default)]
-struct Missed {
-    /// The leader epochs: there was no room, or no file descriptor left.
-    epochs: bool,
-    /// A directory or its `partition.metadata`: there was no file descriptor left.
-    names: bool,
+    done: Option<Result<Missed, String>>,
 }
 
 impl SyncTicket {
@@ -60,11 +53,11 @@ impl SyncTicket {
     pub fn sync(&mut self) -> io::Result<()> {
         match self.sync_all() {
             Ok(missed) => {
-                self.done = Ok(missed);
+                self.done = Some(Ok(missed));
                 Ok(())
             }
             Err(error) => {
-                self.done = Err(error.to_string());
+                self.done = Some(Err(error.to_string()));
                 Err(error)
             }
         }
@@ -73,11 +66,23 @@ impl SyncTicket {
     fn sync_all(&self) -> io::Result<Missed> {
         let files = &**self.descriptors.files();
         let mut missed = Missed::default();
-        if let Some(indexes) = &self.indexes {
+        let is_made = self.without_directory.as_ref().is_none_or(|file| file.is_made());
+        if let Some(indexes) = self.indexes.as_ref().filter(|_| is_made) {
             indexes.flush()?;
         }
-        if let Some(journaled) = &self.journaled {
-            return journaled.clone().map(|()| missed).map_err(io::Error::other);
+        if let Some(outcome) = self.tail.as_ref().and_then(|tail| tail.outcome.clone()) {
+            return outcome.map(|()| missed).map_err(io::Error::other);
+        }
+        match self.without_directory.as_ref().map_or(Ok(()), |file| file.make_directory()) {
+            Err(error) if is_passing(&error) => {
+                return Ok(Missed { data: Some(error), epochs: true, names: true });
+            }
+            made => made?,
+        }
+        let buffered = self.unsynced.data.as_deref().zip(self.journal());
+        match buffered.map_or(Ok(()), |(file, journal)| journal.buffers().write_sparing(file)) {
+            Err(error) if is_passing(&error) => missed.data = Some(error),
+            written => written?,
         }
         if self.unsynced.parent {
             // Before any record counts as durable: otherwise its topic could not be determined.
@@ -85,7 +90,7 @@ impl SyncTicket {
         }
         watched(self.journal.as_ref(), &self.dir, || {
             self.unsynced.rolled.iter().try_for_each(|rolled| rolled.sync_data())?;
-            self.unsynced.data.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+            self.unsynced.data.iter().filter(|_| missed.data.is_none()).try_for_each(|file| file.sync_data())
         })?;
         for rolled in &self.unsynced.rolled {
             rolled.write_side_files(files)?;
@@ -126,20 +131,42 @@ impl SyncTicket {
         }
     }
 
-    /// What `journal` may take. Nothing if the log was moved into another log directory while it waited for this journal.
-    pub(crate) fn tail(&self, journal: &Journal) -> Option<&Tail> {
-        let is_own = self.journal.as_deref().is_some_and(|own| std::ptr::eq(own, journal));
-        self.tail.as_ref().filter(|_| is_own && self.journaled.is_none())
+    /// Makes the tails of these tickets durable, by one write and one sync of the journal; blocks. Returns how many it has taken. The
+    /// caller runs [`SyncTicket::sync`] of each afterwards, which does what is left, and reports a failure.
+    pub fn write_to_journal(tickets: &mut [Self], journal: &Journal) -> usize {
+        // A log may have been moved into another log directory while it waited for this journal.
+        let own = tickets
+            .iter_mut()
+            .filter(|ticket| ticket.journal().is_some_and(|own| std::ptr::eq(own, journal)));
+        journal.write(
+            own.filter_map(|ticket| ticket.tail.as_mut().filter(|tail| tail.outcome.is_none())).collect(),
+        );
+        tickets.iter().filter(|ticket| ticket.is_journaled()).count()
     }
 
-    pub(crate) fn set_journaled(&mut self, outcome: Result<(), String>) {
-        self.journaled = Some(outcome);
+    /// The journal of the log's directory.
+    #[must_use]
+    pub fn journal(&self) -> Option<&Journal> {
+        self.journal.as_deref()
     }
 
-    /// Whether [`Journal::write`] has taken it, so that [`SyncTicket::sync`] does not wait for the disk.
+    /// The bytes that an entry would have, if one can stand for this sync.
+    #[must_use]
+    pub fn tail_bytes(&self) -> Option<u64> {
+        self.tail.as_ref().map(|tail| tail.bytes.end - tail.bytes.start)
+    }
+
+    /// The bytes of the active segment that it syncs, if it syncs nothing else: then its time shows what a sync costs.
+    #[must_use]
+    pub fn plain_bytes(&self) -> Option<u64> {
+        let from = self.unsynced.tail_from.filter(|_| self.unsynced.data.is_some())?;
+        (!self.unsynced.dir && self.epochs.is_none()).then(|| self.active_bytes - from)
+    }
+
+    /// Whether the journal has taken it, so that [`SyncTicket::sync`] does not wait for the disk.
     #[must_use]
     pub fn is_journaled(&self) -> bool {
-        self.journaled.is_some()
+        self.tail.as_ref().is_some_and(|tail| tail.outcome.is_some())
     }
 
     /// The log is durable up to here (exclusive) once the sync succeeds.
@@ -154,7 +181,7 @@ impl Log {
     pub fn sync_begin(&mut self) -> SyncTicket {
         self.assert_ends();
         let offer = Arc::new(());
-        let tail = self.tail(&offer);
+        let tail = self.short_tail().and_then(|tail| self.journaled.offer(tail, self.metadata?, &offer));
         let unsynced = self.durability.begin_ticket(offer);
         let active = self.segments.back();
         let indexes = active.map(|active| &active.indexes).filter(|indexes| indexes.offsets.wants_flush());
@@ -164,6 +191,7 @@ impl Log {
             // Without files, nothing on disk shows where the log begins or ends, and a sync does not change that.
             first: self.segments.front().map_or(self.durability.start(), |first| first.base_offset),
             up_to: if active.is_some() { self.end_offset() } else { self.durability.end() },
+            active_bytes: active.map_or(0, |active| active.size_bytes),
             truncations: self.truncations,
             unsynced,
             epochs: self.epochs.take_due(),
@@ -171,8 +199,8 @@ impl Log {
             indexes: indexes.cloned(),
             journal: self.journaled.journal().cloned(),
             tail,
-            journaled: None,
-            done: Err("it was not run".into()),
+            without_directory: active.map(|active| &active.log).filter(|file| !file.is_made()).cloned(),
+            done: None,
         }
     }
 
@@ -180,19 +208,32 @@ impl Log {
     ///
     /// # Errors
     /// `Failed`, permanently, if the ticket's sync failed or was not run: what is on disk is unknown, and a second fdatasync may
-    /// report success without having written anything. `Io` if no file descriptor was left to sync a directory: the next ticket
-    /// does the rest.
+    /// report success without having written anything. `Io` if there was no room for the buffer, or no file descriptor: the next
+    /// ticket does the rest.
     pub fn sync_end(&mut self, ticket: SyncTicket) -> Result<Offset, LogError> {
-        self.durability.release(&ticket.unsynced);
-        let missed = ticket.done.map_err(|why| self.fence("sync failed", &io::Error::other(why)))?;
-        self.durability.note_synced(&ticket.unsynced, ticket.journaled.is_some(), missed.names);
         let is_truncated = ticket.truncations != self.truncations && !planted(Bug::SyncCoversCut);
+        let is_journaled = ticket.is_journaled();
+        let mut done = ticket.done.unwrap_or_else(|| Err("it was not run".into()));
+        // A truncation syncs all data.
+        if let (Ok(Missed { data: Some(_), .. }), Some(file), false) =
+            (&done, &ticket.unsynced.data, is_truncated)
+        {
+            if let Some(active) = self.segments.back().filter(|active| Arc::ptr_eq(&active.log, file)) {
+                self.durability.note_missed_data(&ticket.unsynced, active);
+            } else if let Err(error) = watched(ticket.journal.as_ref(), &self.dir, || file.sync_data()) {
+                // A roll has found room for the buffer since, and relies on this ticket for the sync.
+                done = Err(error.to_string());
+            }
+        }
+        self.durability.release(&ticket.unsynced);
+        let missed = done.map_err(|why| self.fence("sync failed", &io::Error::other(why)))?;
+        self.durability.note_synced(&ticket.unsynced, is_journaled, &missed);
         // After a truncation these epochs are out of date, and the truncation has written its own.
         if let Some(epochs) = ticket.epochs.filter(|_| !is_truncated) {
             self.epochs.note_synced(epochs, missed.epochs);
         }
-        if missed.names {
-            return Err(LogError::io(format!("cannot sync {}", self.dir.display()), Errno::MFILE.into()));
+        if let Some(error) = missed.data.or_else(|| missed.names.then(|| Errno::MFILE.into())) {
+            return Err(LogError::io(format!("cannot sync {}", self.dir.display()), error));
         }
         if !is_truncated {
             self.durability.advance(ticket.first, ticket.up_to);

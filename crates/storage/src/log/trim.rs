@@ -272,6 +272,7 @@ impl Log {
         if end < self.start_offset() {
             return self.truncate_all_and_start_at(offset.min(self.start_offset()), now_ms);
         }
+        self.write_buffer()?;
         // Damage in the remaining part is found here, before anything is changed. The replica may be in the ISR, so that others rely on
         // what it has.
         let (producers, snapshot_at) = super::producer_history::producers_before(self, end, now_ms)?;
@@ -343,13 +344,14 @@ impl Log {
     }
 
     /// Empties the log for good; it then starts and ends at `offset`. For a replica whose leader has none of its records. The log
-    /// has no files afterwards, so this needs no disk space: they are made by the first append, or by [`Log::keep_start`] before.
+    /// has no files afterwards, so this needs room only for its buffer: they are made by the first append, or by [`Log::keep_start`] before.
     ///
     /// # Errors
-    /// `Io`: nothing was changed. `Failed`: the log is fenced after an error in the middle.
+    /// `NoSpace`, `Io`: nothing was changed. `Failed`: the log is fenced after an error in the middle.
     pub fn truncate_all_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         if !self.segments.is_empty() {
+            self.write_buffer()?;
             self.leave_journal(Offset(i64::MAX))?;
             // If no file descriptor is left for this, it fails here, before anything is renamed.
             let synced = self.durability.sync_all_names(&self.descriptors, &self.dir);

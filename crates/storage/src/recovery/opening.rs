@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Found, recover};
 use crate::descriptors::Descriptors;
+use crate::journal::BufferedSegment;
 use crate::log::{Log, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport};
 
 impl Log {
@@ -36,7 +37,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<(Self, RecoveryReport), LogError> {
         let log = Self::without_segments(descriptors, dir, config, from);
-        recover(log, from, Found::MaybeUnsynced, on_damage, now_ms)
+        recover(log, from, None, Found::MaybeUnsynced, on_damage, now_ms)
     }
 
     /// Like [`Log::open_with`], if [`Files::sync_file_system`] has succeeded since the log was last written to: what a killed process
@@ -55,6 +56,20 @@ impl Log {
         let log = Self::without_segments(descriptors, dir, config, from);
         let found =
             if log.files().is_on_other_file_system(&log.dir) { Found::MaybeUnsynced } else { Found::Synced };
-        recover(log, from, found, on_damage, now_ms)
+        recover(log, from, None, found, on_damage, now_ms)
+    }
+
+    /// Like [`Log::open`], if the end of the last segment is in a buffer. Damage is never cut, since the journal still has entries.
+    pub(crate) fn open_buffered(
+        descriptors: &Arc<Descriptors>,
+        dir: PathBuf,
+        config: LogConfig,
+        from: OpenFrom,
+        last: BufferedSegment,
+        now_ms: i64,
+    ) -> Result<(Self, RecoveryReport), LogError> {
+        let log = Self::without_segments(descriptors, dir, config, from);
+        // The replay has synced its segments.
+        recover(log, from, Some(last), Found::Synced, OnDamage::Refuse, now_ms)
     }
 }

@@ -7,7 +7,7 @@ use ottla_storage::compaction::{Cleaning, CleaningError, ThrottleFn};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::faulty::{Fault, Operation};
 use ottla_storage::files::{Files as _, Open};
-use ottla_storage::log::{Log, LogConfig, LogError, first_records};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, first_records};
 use ottla_storage::producers::{ACTIVE_MS, SequenceCheck};
 
 use crate::compaction_run;
@@ -218,7 +218,7 @@ fn gaps_that_a_log_gets_while_it_is_read_for_a_cleaning_stay_lawful() {
     builder.append(driver.now_ms, Some(b"k"), Some(b"v"), &[]).unwrap();
     let bytes = builder.finish().unwrap();
     let batches: Vec<_> = Batches::new(&bytes).map(Result::unwrap).collect();
-    driver.log.append_fetched(&batches, Offset(0), driver.now_ms).unwrap();
+    driver.log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), driver.now_ms).unwrap();
     driver.log.sync().unwrap();
     drop(Cleaning::prepare(plan, &driver.options, &mut |_| true).unwrap());
     let config = LogConfig { compact_enabled: false, ..driver.config.clone() };
@@ -513,7 +513,9 @@ fn a_silent_producer_goes_on_at_a_replica_that_was_filled_from_the_cleaned_log()
         assert_eq!(slice.read_at(&mut bytes, 0).unwrap(), bytes.len());
         let batches: Vec<_> = Batches::new(&bytes).map(Result::unwrap).collect();
         // Its leader may clean more than this.
-        replica.append_fetched(&batches, log.end_offset().plus(100), now_ms).unwrap();
+        replica
+            .append_fetched(Acknowledged::BeforeSync, &batches, log.end_offset().plus(100), now_ms)
+            .unwrap();
     }
     replica.begin_epoch(LeaderEpoch(2));
     let end = replica.end_offset();

@@ -11,7 +11,7 @@ use ottla_storage::checkpoint::{read_whole, write_atomically};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::faulty::{FaultyFiles, PAGE_BYTES, Survival};
 use ottla_storage::files::{Files, Open};
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, OpenFrom};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, OpenFrom};
 use ottla_test_support::by_tier;
 
 use crate::committed;
@@ -545,7 +545,7 @@ fn the_note_of_lawful_gaps_has_a_version() {
     for base_offset in [0, 9] {
         let bytes = batch(Offset(base_offset), 0, 2, 500, None).bytes();
         let batches: Vec<_> = Batches::new(&bytes).map(Result::unwrap).collect();
-        log.append_fetched(&batches, Offset(0), now_ms()).unwrap();
+        log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), now_ms()).unwrap();
     }
     log.sync().unwrap();
     drop(log);

@@ -55,6 +55,9 @@ fn next_life(life: &Life, seed: u64, random: &mut Random) -> Life {
         let image = std::mem::take(&mut files);
         copy(&image, &files, Path::new("/"));
     }
+    if survival != Survival::AnyPages && random.below(2) == 0 {
+        files.set_available_bytes(0);
+    }
     Life::new(files, &life.step_at(at).expected, true, seed, STEPS)
 }
 
@@ -76,8 +79,16 @@ fn check(life: &Life, context: &str, seen: &mut BTreeMap<&'static str, usize>) {
             *seen.entry("images").or_default() += 1;
             *seen.entry("images of a replay").or_default() +=
                 usize::from(has_journal && step.what == "start");
-            let start = || drop(Process::start(&image, &step.expected, survival == Survival::AnyPages, 0));
-            if catch_unwind(AssertUnwindSafe(start)).is_err() {
+            let mut start = || {
+                Process::start(&image, &step.expected, survival == Survival::AnyPages, 0);
+                if has_journal && survival != Survival::AnyPages && at % 2 == 0 {
+                    let full = life.files.crash_image(at, survival, 1);
+                    full.set_available_bytes(0);
+                    let has_buffers = Process::start(&full, &step.expected, false, 0).has_buffers();
+                    *seen.entry("starts without room").or_default() += usize::from(has_buffers);
+                }
+            };
+            if catch_unwind(AssertUnwindSafe(&mut start)).is_err() {
                 panic!("{context}, {survival:?} at operation {at} of\n{}", life.describe(at));
             }
         }
@@ -102,7 +113,7 @@ fn check_seeds(seeds: Range<u64>) -> BTreeMap<&'static str, usize> {
 
 #[test]
 fn what_is_durable_survives_a_crash_at_any_moment() {
-    let seen = check_seeds(0..by_tier(1, 4));
+    let seen = check_seeds(0..by_tier(2, 16));
     // `cargo test` keeps what `println!` says to itself where a test passes.
     writeln!(io::stderr(), "{seen:?}").unwrap();
     let common = [
@@ -117,6 +128,7 @@ fn what_is_durable_survives_a_crash_at_any_moment() {
         "images of a replay",
         "retire",
         "roll",
+        "starts without room",
         "truncate",
         "truncate without room",
         "two files",

@@ -10,7 +10,7 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::files::real::RealFiles;
 use ottla_storage::files::{File, Files, Open};
-use ottla_storage::log::{Log, LogConfig, LogError, LogSlice, OpenFrom, max_by_timestamp};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, LogSlice, OpenFrom, max_by_timestamp};
 
 use crate::crash_run;
 use crate::crash_run::{Batch, batch, dir, read_log};
@@ -117,7 +117,7 @@ fn batches_that_are_written_together_lie_as_if_they_had_come_one_by_one() {
             let files = FaultyFiles::new();
             let mut log = open(&files, config.clone());
             for some in batches.chunks(together) {
-                log.append_fetched(some, Offset(0), 0).unwrap();
+                log.append_fetched(Acknowledged::BeforeSync, some, Offset(0), 0).unwrap();
             }
             assert_eq!(log.end_offset(), end);
             log.close().unwrap();
@@ -616,7 +616,7 @@ fn a_log_that_is_filled_from_a_compacted_one_begins_where_that_one_does() {
     builder.append(1_000, None, Some(b"v"), &[]).unwrap();
     let bytes = builder.finish().unwrap();
     let batches: Vec<_> = Batches::new(&bytes).map(Result::unwrap).collect();
-    log.append_fetched(&batches, Offset(0), 0).unwrap();
+    log.append_fetched(Acknowledged::BeforeSync, &batches, Offset(0), 0).unwrap();
     for _ in 0..2 {
         assert_eq!((log.start_offset(), log.end_offset()), (Offset(0), Offset(6)));
         assert_eq!(
@@ -642,7 +642,13 @@ fn a_log_that_is_truncated_to_the_end_of_a_gap_ends_before_it_also_after_a_resta
             log.roll().unwrap();
         }
         let behind = batch(Offset(10), 0, 2, 100, None).bytes();
-        log.append_fetched(&[Batches::new(&behind).next().unwrap().unwrap()], Offset(0), 0).unwrap();
+        log.append_fetched(
+            Acknowledged::BeforeSync,
+            &[Batches::new(&behind).next().unwrap().unwrap()],
+            Offset(0),
+            0,
+        )
+        .unwrap();
         log.advance_start_offset(Offset(start), 0).unwrap();
         log.sync().unwrap();
         let recovery_point = log.truncation_point(Offset(to)).unwrap();

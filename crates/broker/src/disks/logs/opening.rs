@@ -161,6 +161,11 @@ impl Logs {
             return Err(LogError::Failed(format!("the log directory is offline: {why}")));
         }
         let open = || {
+            if let Some(opened) =
+                directory.open_if_buffered(&self.descriptors, (&name, key.topic_id), config, now_ms)?
+            {
+                return Ok(opened);
+            }
             let is_synced =
                 place.is_found_synced.load(Ordering::Acquire) && lock(&place.unrecovered).contains(&name);
             let open_log = if is_synced { Log::open_synced } else { Log::open_with };

@@ -8,7 +8,7 @@ use crate::compaction::{Cleaning, CleaningOptions, KeyHash};
 use crate::descriptors::Descriptors;
 use crate::files::Files as _;
 use crate::files::faulty::{FaultyFiles, Operation, Survival};
-use crate::log::{CommittedRead, CopyState, Log, LogConfig, OpenFrom};
+use crate::log::{Acknowledged, CommittedRead, CopyState, Log, LogConfig, OpenFrom};
 
 const DIR: &str = "/t-0";
 const CLOSED: CopyState = CopyState::Closed { epoch: 1 };
@@ -50,7 +50,7 @@ fn append(log: &mut Log, batches: &[(i64, Vec<u8>)]) {
         let header = BatchHeader { base_offset, partition_leader_epoch, ..batch.header().clone() };
         placed.push(Batch::from_parts(header, batch.payload()));
     }
-    log.append_fetched(&placed, Offset(0), 0).unwrap();
+    log.append_fetched(Acknowledged::BeforeSync, &placed, Offset(0), 0).unwrap();
 }
 
 /// Id, epoch and the beginning of the open transaction.

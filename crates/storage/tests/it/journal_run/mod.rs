@@ -13,8 +13,8 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory, RESERVE_FILE};
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
-use ottla_storage::journal::JournalLimits;
-use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, SyncTicket};
+use ottla_storage::journal::{JournalFormat, JournalLimits};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, SyncTicket};
 use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::names::TopicPartition;
 
@@ -26,7 +26,7 @@ use expected::{Batches, read};
 pub const LOGS: usize = 3;
 const COMPACTED: usize = 1;
 const KEYS: i64 = 3;
-const ENTRY_BYTES: u64 = 900;
+const LARGE_BYTES: u64 = 900;
 
 type Action = fn(&mut Process, usize) -> &'static str;
 
@@ -35,7 +35,11 @@ const RARE: [[Action; 2]; 9] = [
     [Process::truncate, Process::append_large],
     [|process, _| process.compact(), Process::roll],
     [|process, _| process.retain(), Process::roll],
-    [Process::truncate, |process, _| process.fill_or_free()],
+    [Process::truncate, |process, index| {
+        drop(process.logs[index].log.write_buffer());
+        process.fill_or_free();
+        process.truncate(index)
+    }],
     [Process::make_anew, |process, _| process.retire()],
     [Process::empty, Process::append_large],
     [Process::delete_records, Process::roll],
@@ -83,6 +87,7 @@ pub struct Process {
     logs: Vec<Tracked>,
     random: Random,
     limits: JournalLimits,
+    format: JournalFormat,
     favorites: Vec<Action>,
     /// The group that is being synced, and the log of each ticket.
     tickets: Vec<SyncTicket>,
@@ -110,11 +115,20 @@ impl Process {
         let identity =
             Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([7; 16]) };
         let (directory, found) = LogDirectory::open(files.shared(), DATA.into(), &identity).unwrap();
-        assert!(found.warnings.iter().all(|warning| warning.contains("reserve")), "{:?}", found.warnings);
+        assert!(
+            found
+                .warnings
+                .iter()
+                .all(|warning| warning.contains("reserve") || warning.contains("nearly full")),
+            "{:?}",
+            found.warnings
+        );
         files.heal();
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let limits = JournalLimits {
-            entry_bytes: ENTRY_BYTES,
+            entry_bytes: LARGE_BYTES / 4,
+            block_bytes: 512,
+            buffer_bytes: 1_500,
             file_bytes: 1_000 << random.below(4),
             few_segments: if random.below(3) == 0 { 1 } else { 32 },
         };
@@ -129,6 +143,11 @@ impl Process {
             logs: Vec::new(),
             random,
             limits,
+            format: if journal_files(files).is_empty() && seed % 4 == 1 {
+                JournalFormat::Growing
+            } else {
+                JournalFormat::Recycled
+            },
             favorites,
             tickets: Vec::new(),
             owners: Vec::new(),
@@ -137,6 +156,13 @@ impl Process {
             seen: BTreeMap::new(),
         };
         for (index, expected) in expected.iter().enumerate() {
+            if let Some((log, topic_id)) =
+                expected.topic_ids.iter().find_map(|id| Some((process.open_buffered(index, *id)?, *id)))
+            {
+                let batches = Arc::new(expected.check(&log, Some(topic_id)));
+                process.logs.push(Tracked { log, topic_id, batches });
+                continue;
+            }
             let dir = process.directory.partition_dir(&name(index));
             let named = match PartitionMetadata::read(files, &dir) {
                 Ok(named) => named.map(|named| named.topic_id),
@@ -158,7 +184,27 @@ impl Process {
             }
             process.logs.push(Tracked { log, topic_id, batches });
         }
+        files.set_available_bytes(u64::MAX);
         process
+    }
+
+    /// Whether logs were opened whose ends the disk has had no room for.
+    pub fn has_buffers(&self) -> bool {
+        self.directory.journal().buffered_bytes() > 0
+    }
+
+    fn open_buffered(&self, index: usize, topic_id: Uuid) -> Option<Log> {
+        match self.directory.open_if_buffered(
+            &self.descriptors,
+            (&name(index), topic_id),
+            &config(index),
+            START_MS,
+        ) {
+            Ok(opened) => opened.map(|(log, _)| self.attach(log, topic_id)),
+            // It is of another topic.
+            Err(error) if error.is_no_space() => None,
+            Err(error) => panic!("{error}"),
+        }
     }
 
     fn new_id(&mut self) -> Uuid {
@@ -169,10 +215,14 @@ impl Process {
         let name = name(index);
         self.directory.prepare_open(&name).unwrap();
         let (dir, from) = (self.directory.partition_dir(&name), self.directory.open_from(&name));
-        let (mut log, _) = Log::open_with(&self.descriptors, dir, config(index), from, on_damage, START_MS)?;
+        let (log, _) = Log::open_with(&self.descriptors, dir, config(index), from, on_damage, START_MS)?;
+        Ok(self.attach(log, topic_id))
+    }
+
+    fn attach(&self, mut log: Log, topic_id: Uuid) -> Log {
         log.set_metadata(PartitionMetadata { topic_id });
         log.set_journal(Arc::clone(self.directory.journal()));
-        Ok(log)
+        log
     }
 
     fn expected(&self) -> Vec<Expected> {
@@ -228,11 +278,12 @@ impl Process {
         "full disk"
     }
 
-    /// On a full disk the reserve is enough for checkpoints, but not for segments or the journal, whose names end in a number.
+    /// On a full disk the reserve is enough for checkpoints, but not for segments or a growing journal, whose names end in a number.
     fn release_reserve(&self) {
         if self.is_full {
             self.files.heal();
-            for suffix in (0..10).map(|digit| digit.to_string()).chain([".log".into()]) {
+            let digits = (0..10).filter(|_| self.format == JournalFormat::Growing);
+            for suffix in digits.map(|digit| digit.to_string()).chain([".log".into()]) {
                 fail(&self.files, Operation::Write, &suffix, io::ErrorKind::StorageFull);
             }
         }
@@ -245,7 +296,7 @@ impl Process {
     }
 
     fn append_large(&mut self, index: usize) -> &'static str {
-        self.append_of(index, ENTRY_BYTES)
+        self.append_of(index, LARGE_BYTES)
     }
 
     fn roll(&mut self, index: usize) -> &'static str {
@@ -255,13 +306,20 @@ impl Process {
 
     fn append_of(&mut self, index: usize, size: u64) -> &'static str {
         let value = self.random.below(u64::MAX).to_be_bytes().repeat(size as usize / 8);
+        let acknowledged =
+            if self.random.below(8) == 0 { Acknowledged::BeforeSync } else { Acknowledged::AfterSync };
         let log = &mut self.logs[index].log;
         let offset = log.end_offset();
         let epoch = log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
         let mut builder = Builder::new(Compression::None).base_offset(offset).leader_epoch(epoch);
         builder.append(START_MS, Some(&(offset.0 % KEYS).to_be_bytes()), Some(&value), &[]).unwrap();
         let batch = builder.finish().unwrap();
-        let appended = log.append(&BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], START_MS);
+        let appended = log.append_as(
+            acknowledged,
+            &BatchHeader::parse(&batch).unwrap(),
+            &batch[HEADER_BYTES..],
+            START_MS,
+        );
         if !self.has_worked(appended) {
             return "append without room";
         }
@@ -279,7 +337,7 @@ impl Process {
                 (Stage::Begun, "begin syncs")
             }
             Stage::Begun => {
-                let taken = self.directory.journal().write(&mut self.tickets);
+                let taken = SyncTicket::write_to_journal(&mut self.tickets, self.directory.journal());
                 self.count("journaled", taken);
                 self.count("direct", self.tickets.len() - taken);
                 self.count("groups", usize::from(taken > 1));
@@ -293,7 +351,9 @@ impl Process {
             }
             Stage::Synced => {
                 for (index, ticket) in self.owners.drain(..).zip(self.tickets.drain(..)) {
-                    if let Err(error) = self.logs[index].log.sync_end(ticket) {
+                    if let Err(error) = self.logs[index].log.sync_end(ticket)
+                        && !error.is_no_space()
+                    {
                         self.directory.fence(&error.to_string());
                     }
                 }
@@ -312,7 +372,7 @@ impl Process {
 
     fn retire(&mut self) -> &'static str {
         let before = journal_files(&self.files);
-        self.directory.journal().retire().unwrap();
+        self.has_worked(self.directory.journal().retire());
         if journal_files(&self.files) == before { "nothing to retire" } else { "retire" }
     }
 
@@ -331,6 +391,11 @@ impl Process {
         "checkpoints"
     }
 
+    /// A log cannot be cut while that fails. With room, it is left to the code under test.
+    fn write_buffer(&mut self, index: usize) -> bool {
+        !self.is_full || self.logs[index].log.write_buffer().is_ok()
+    }
+
     fn truncate(&mut self, index: usize) -> &'static str {
         let log = &self.logs[index].log;
         let end = log.end_offset().plus(-1 - self.random.below(4) as i64);
@@ -338,6 +403,9 @@ impl Process {
             return "nothing to truncate";
         }
         self.release_reserve();
+        if !self.write_buffer(index) {
+            return "no room for the buffer";
+        }
         self.directory.lower_recovery_point(&name(index), end).unwrap();
         let Tracked { log, batches, .. } = &mut self.logs[index];
         log.truncate_to(end, START_MS).unwrap();
@@ -348,6 +416,9 @@ impl Process {
 
     fn empty(&mut self, index: usize) -> &'static str {
         self.release_reserve();
+        if !self.write_buffer(index) {
+            return "no room for the buffer";
+        }
         self.directory.lower_recovery_point(&name(index), Offset(0)).unwrap();
         let Tracked { log, batches, .. } = &mut self.logs[index];
         // Often its next segment has the name of one that was there.
@@ -396,9 +467,10 @@ impl Process {
         if self.owners.contains(&index) {
             return "no deletion during a sync";
         }
-        drop(self.logs.remove(index));
         self.release_reserve();
-        if self.random.below(3) == 0 {
+        let is_set_aside = self.random.below(3) == 0 && self.write_buffer(index);
+        drop(self.logs.remove(index));
+        if is_set_aside {
             self.directory.set_aside(&[name(index)]).unwrap();
         } else {
             for dir in self.directory.rename_for_deletion(&[name(index)]).unwrap() {
@@ -416,11 +488,11 @@ impl Process {
     }
 
     /// Syncs of segments or of all files fail for a moment. A second attempt would succeed, and prove nothing.
-    fn fail_a_sync(&mut self) {
+    fn fail_a_sync(&mut self, is_of_a_group: bool) {
         self.finish_sync();
         let suffix = if self.random.below(2) == 0 { ".log" } else { "" };
         let had = journal_files(&self.files);
-        if self.random.below(2) == 0 {
+        if is_of_a_group {
             (0..LOGS).for_each(|index| _ = self.append(index));
             fail(&self.files, Operation::Sync, "", io::ErrorKind::Other);
             self.advance_sync();
@@ -495,7 +567,10 @@ impl Life {
         let enabled_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
         for number in 0..steps {
             if number == enabled_at {
-                process.directory.journal().enable(process.limits);
+                process.directory.journal().enable(process.limits, process.format);
+            } else if number == steps * 3 / 4 {
+                process.format = JournalFormat::Recycled;
+                process.directory.journal().enable(process.limits, process.format);
             }
             life.record(&mut process, Process::step);
         }
@@ -503,9 +578,9 @@ impl Life {
             process.fill_or_free();
         }
         life.record(&mut process, |process| {
-            match process.random.below(4) {
-                0 => process.stop(),
-                1 | 2 => process.fail_a_sync(),
+            match (seed + seed / 4) % 4 {
+                3 => process.stop(),
+                kind @ (0 | 1) => process.fail_a_sync(kind == 0),
                 _ => {}
             }
             "end".into()

@@ -8,6 +8,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataRecord};
 use ottla_cluster::replica::Leadership;
 use ottla_partition::TopicSettings;
 use ottla_partition::append::Acks;
+use ottla_partition::commit::{GroupCommit, Work};
 use ottla_partition::partition::OpenLog as _;
 use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
@@ -16,7 +17,8 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::RESERVE_FILE;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
-use ottla_storage::journal::JournalLimits;
+use ottla_storage::flusher::Flushable;
+use ottla_storage::journal::{JournalFormat, JournalLimits};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::producers::SequenceCheck;
 
@@ -105,8 +107,8 @@ impl Run {
         without_reserve(&files);
         let logs = fixtures::logs(&files, &DIRECTORIES, &[]);
         let observer = fixtures::observer(logs.clone());
-        let limits = JournalLimits { file_bytes: 16 << 10, ..JournalLimits::default() };
-        logs.journals().for_each(|journal| journal.enable(limits));
+        let limits = JournalLimits { file_bytes: 16 << 10, block_bytes: 512, ..JournalLimits::default() };
+        logs.journals().for_each(|journal| journal.enable(limits, JournalFormat::Recycled));
         // The test decides when to sync.
         observer.syncs.stop();
         let (log, durability) = (log_config(), Durability::Durable);
@@ -135,12 +137,27 @@ impl Run {
         self.history.push((self.files.operation_count(), self.told));
     }
 
+    fn flush_together(&self, partitions: &[Arc<Partition>], place: usize) {
+        let commit = GroupCommit::new(self.logs.directories[place].directory.journal().clone());
+        let mut due = Vec::new();
+        let schedule = &mut |work| due.push(work);
+        commit.request(partitions, schedule);
+        if let Some(mut flush) = commit.begin_group(0, schedule) {
+            flush.sync();
+            commit.end_group(0, flush, schedule);
+        }
+        for work in due {
+            if let Work::Alone(partition) = work {
+                partition.flush();
+            }
+        }
+    }
+
     /// Appends to partition 0 and its neighbour in this directory, and has them wait for its journal.
     fn write_in(&mut self, place: usize) {
         let both = [0, place + 1].map(|index| self.partitions[index].clone());
         both.iter().for_each(|partition| _ = append(partition));
-        let left = Partition::flush_together(&both, self.logs.directories[place].directory.journal());
-        left.into_iter().for_each(|partition| partition.flush_now());
+        self.flush_together(&both, place);
         self.tell();
     }
 
@@ -369,14 +386,13 @@ fn the_slow_end_of_a_move_holds_up_no_neighbour_and_is_a_hang_only_after_its_gra
     let (mut copy, began) = (run.copy_to(1, 0), Instant::now());
     assert!(append(&run.partitions[0]));
     let (logs, partitions) = (&run.logs, &run.partitions);
-    let journal = logs.directories[0].directory.journal();
     std::thread::scope(|scope| {
         let _hanging = run.files.hang();
         scope.spawn(|| drop(logs.end_move(&partitions[0], &mut copy)));
         assert!(becomes_true(|| partitions[0].write_under_way().is_some()));
-        let together = scope.spawn(|| Partition::flush_together(&partitions[..2], journal).len());
+        let together = scope.spawn(|| run.flush_together(&partitions[..2], 0));
         assert!(becomes_true(|| together.is_finished()), "the journal waits for the move");
-        assert_eq!(together.join().unwrap(), 1);
+        together.join().unwrap();
 
         scope.spawn(|| partitions[0].flush_now());
         assert_eq!(run.observer.fence_hung(Duration::ZERO, began), None);

@@ -1,0 +1,143 @@
+//! Lets one flush at a time have a partition, and holds what its scheduling needs to know without the partition's lock.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+
+use ottla_storage::flusher::FlushState;
+
+use crate::partition::{Partition, SyncUrgency};
+
+#[derive(Default)]
+pub(crate) struct Flushing {
+    partition: Weak<Partition>,
+    /// A leaf.
+    gate: Mutex<Gate>,
+    opened: Condvar,
+    pub(super) state: FlushState,
+    /// See [`Partition::set_topic_owner`].
+    pub(super) topic_owner: AtomicU64,
+    /// Whether this process has made sure that the directory holds the topic's id.
+    pub(super) has_topic_id: AtomicBool,
+    /// See [`Partition::note_for_flush`].
+    pub(super) is_noted: AtomicBool,
+    /// Whether the partition is in the queue of a [`crate::commit::GroupCommit`].
+    is_queued: AtomicBool,
+    /// 0 stands for `None`.
+    tail_bytes: AtomicU64,
+}
+
+#[derive(Default)]
+struct Gate {
+    is_taken: bool,
+    /// A flush has found it taken.
+    is_wanted: bool,
+    /// Threads that wait for it. They come before flushes that only try.
+    waiting: u32,
+}
+
+impl Flushing {
+    pub(crate) fn of(partition: Weak<Partition>) -> Self {
+        Self { partition, ..Self::default() }
+    }
+
+    pub(super) fn partition(&self) -> Arc<Partition> {
+        self.partition.upgrade().expect("the caller has the partition")
+    }
+
+    fn gate(&self) -> MutexGuard<'_, Gate> {
+        self.gate.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the running flush. Nobody does that with the partition's lock or another permit.
+    pub(crate) fn lock(&self) -> FlushPermit {
+        let mut gate = self.gate();
+        gate.waiting += 1;
+        let mut gate =
+            self.opened.wait_while(gate, |gate| gate.is_taken).unwrap_or_else(PoisonError::into_inner);
+        gate.waiting -= 1;
+        gate.is_taken = true;
+        FlushPermit(self.partition())
+    }
+
+    pub(crate) fn is_taken(&self) -> bool {
+        self.gate().is_taken
+    }
+
+    /// Returns whether it was queued before.
+    pub(crate) fn set_queued(&self, is_queued: bool) -> bool {
+        self.is_queued.swap(is_queued, Ordering::AcqRel)
+    }
+
+    /// What the last append has left unsynced, if the journal can take it. A hint.
+    pub(crate) fn tail_bytes(&self) -> Option<u64> {
+        Some(self.tail_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    pub(crate) fn set_tail_bytes(&self, tail_bytes: Option<u64>) {
+        self.tail_bytes.store(tail_bytes.unwrap_or(0), Ordering::Relaxed);
+    }
+}
+
+/// The right to flush a partition. Once [`Partition::retire`] has had it, no flush accesses the files any more.
+#[derive(Debug)]
+pub(crate) struct FlushPermit(Arc<Partition>);
+
+impl FlushPermit {
+    /// `None` if somebody else has it: the partition then asks for another sync when that is over.
+    pub(crate) fn try_take(partition: &Arc<Partition>) -> Option<Self> {
+        let mut gate = partition.flushing.gate();
+        if gate.is_taken || gate.waiting > 0 {
+            gate.is_wanted = true;
+            return None;
+        }
+        gate.is_taken = true;
+        Some(Self(partition.clone()))
+    }
+
+    pub(crate) fn watch(&self) -> FlushWatch {
+        FlushWatch::begin(self.0.clone())
+    }
+}
+
+impl Deref for FlushPermit {
+    type Target = Arc<Partition>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl Drop for FlushPermit {
+    fn drop(&mut self) {
+        let mut gate = self.flushing.gate();
+        gate.is_taken = false;
+        if gate.waiting > 0 {
+            self.flushing.opened.notify_one();
+        } else if std::mem::take(&mut gate.is_wanted) {
+            drop(gate);
+            self.observers.syncs().wants_flush(self, SyncUrgency::Now);
+        }
+    }
+}
+
+/// While it lives, the owner watches whether the partition's disk hangs.
+#[derive(Debug)]
+pub(crate) struct FlushWatch(Arc<Partition>);
+
+impl FlushWatch {
+    pub(super) fn begin(partition: Arc<Partition>) -> Self {
+        partition.observers.disk().flush_begins(partition.key());
+        Self(partition)
+    }
+
+    pub(super) fn note_bytes(&self, size_bytes: u64) {
+        self.0.observers.disk().sync_begins(self.0.key(), size_bytes);
+    }
+}
+
+impl Drop for FlushWatch {
+    fn drop(&mut self) {
+        self.0.observers.disk().flush_ends(self.0.key());
+    }
+}

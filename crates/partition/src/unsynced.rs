@@ -1,0 +1,56 @@
+//! What was appended to a partition and waits for a sync to begin.
+
+use ottla_protocol::ids::Offset;
+
+/// When this many bytes have gathered on a durable topic, a sync is needed soon even if nobody waits.
+const UNSYNCED_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+#[derive(Default)]
+pub(crate) struct Unsynced {
+    /// When the oldest bytes were appended that no sync covers yet.
+    pub(crate) since_ms: Option<i64>,
+    /// Bytes that were appended since the last sync began.
+    bytes: u64,
+    /// The offset after the last batch whose producer did not wait for its commit.
+    acknowledged_end: Offset,
+}
+
+impl Unsynced {
+    pub(crate) fn add_bytes(&mut self, size_bytes: usize) {
+        self.bytes += size_bytes as u64;
+    }
+
+    /// A sync begins, or none is needed any more. Returns the bytes that have waited for it.
+    pub(crate) fn take_bytes(&mut self) -> u64 {
+        self.stop_waiting();
+        std::mem::take(&mut self.bytes)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_waiting() && self.bytes == 0
+    }
+
+    pub(crate) fn is_much(&self) -> bool {
+        self.bytes >= UNSYNCED_BYTES_MAX
+    }
+
+    pub(crate) fn begin_waiting(&mut self, now_ms: i64) {
+        self.since_ms.get_or_insert(now_ms);
+    }
+
+    pub(crate) fn stop_waiting(&mut self) {
+        self.since_ms = None;
+    }
+
+    pub(crate) fn note_acknowledged(&mut self, end: Offset) {
+        self.acknowledged_end = end;
+    }
+
+    pub(crate) fn acknowledged_end(&self) -> Offset {
+        self.acknowledged_end
+    }
+}

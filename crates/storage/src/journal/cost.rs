@@ -1,0 +1,58 @@
+//! What a sync costs on this disk. The journal saves a log its sync, but has its bytes written twice, so it pays for tails that take
+//! less time to write than a sync takes. With 1 ms for a sync and 200 MB/s, that is up to 200 KB.
+
+use std::time::Duration;
+
+/// The time for a byte that is assumed until one is measured, and that few disks exceed: 50 MB/s.
+const SLOW_BYTE_NS: f64 = 20.0;
+/// A time below this is noise: 4 GB/s.
+const FAST_BYTE_NS: f64 = 0.25;
+/// Smaller syncs say little about the time for a byte.
+const MEASURED_BYTES_MIN: u64 = 128 << 10;
+/// The weight of a measurement in an average.
+const WEIGHT: f64 = 0.125;
+
+#[derive(Debug)]
+pub(super) struct SyncCost {
+    /// The time of a sync without bytes. It falls at once and rises slowly, since a slow sync has mostly waited for others.
+    fixed_ns: Option<f64>,
+    byte_ns: f64,
+}
+
+impl Default for SyncCost {
+    fn default() -> Self {
+        Self { fixed_ns: None, byte_ns: SLOW_BYTE_NS }
+    }
+}
+
+impl SyncCost {
+    /// Takes a measurement. Returns how many bytes the disk writes in the time of a sync.
+    pub(super) fn note(&mut self, size_bytes: u64, took: Duration) -> u64 {
+        let (bytes, took_ns) = (size_bytes as f64, took.as_nanos() as f64);
+        let at_least = (took_ns - bytes * SLOW_BYTE_NS).max(0.0);
+        let before = self.fixed_ns.unwrap_or(at_least);
+        let fixed_ns = *self.fixed_ns.insert((before + (at_least - before).max(0.0) * WEIGHT).min(took_ns));
+        if size_bytes >= MEASURED_BYTES_MIN {
+            self.byte_ns += ((took_ns - fixed_ns) / bytes - self.byte_ns) * WEIGHT;
+        }
+        (fixed_ns / self.byte_ns.max(FAST_BYTE_NS)) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn learned(fixed_us: u64, byte_ns: u64, sizes: &[u64]) -> u64 {
+        let mut cost = SyncCost::default();
+        let took = |size_bytes| Duration::from_nanos(fixed_us * 1000 + size_bytes * byte_ns);
+        sizes.iter().cycle().take(200).fold(0, |_, size_bytes| cost.note(*size_bytes, took(*size_bytes)))
+    }
+
+    #[test]
+    fn a_slow_sync_is_told_from_a_low_bandwidth() {
+        assert!((180_000..220_000).contains(&learned(1000, 5, &[1000, 1 << 20])));
+        assert!(learned(200_000, 5, &[300_000]) > 1 << 20, "also without a small sync");
+        assert!(learned(200, 16, &[1 << 20]) < 20_000);
+    }
+}

@@ -1,0 +1,59 @@
+//! How much the journal takes.
+
+use crate::files::DIRECT_BLOCK_BYTES;
+
+/// A file may hold [`JournalLimits::file_bytes`] for each so many logs with entries in it. Retiring it costs a write for each of them,
+/// however little they have.
+pub(super) const LOGS_PER_FILE_SIZE: usize = 250;
+/// But at most this many times, since a replay has both files in memory.
+const FILE_SIZES_MAX: usize = 4;
+
+/// The sizes from which all others follow. Tests and the simulation make them small.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JournalLimits {
+    /// An append up to this size is small: it may be buffered, and writing it twice costs less than a sync on any disk.
+    pub entry_bytes: u64,
+    /// A file of this size is full, unless it has entries of very many logs.
+    pub file_bytes: u64,
+    /// Up to this many segments are synced one by one, more with their whole file system.
+    pub few_segments: usize,
+    /// The frames of a recycled file begin at multiples of this: a power of two from 512 to 4,096.
+    pub block_bytes: u64,
+    /// The memory of all write buffers.
+    pub buffer_bytes: u64,
+}
+
+impl Default for JournalLimits {
+    fn default() -> Self {
+        Self {
+            entry_bytes: 64 << 10,
+            file_bytes: 32 << 20,
+            few_segments: 32,
+            block_bytes: DIRECT_BLOCK_BYTES as u64,
+            buffer_bytes: 64 << 20,
+        }
+    }
+}
+
+impl JournalLimits {
+    /// The size at which a file with entries of so many logs is full.
+    pub(super) fn full_bytes(&self, logs: usize) -> u64 {
+        self.file_bytes.saturating_mul((logs / LOGS_PER_FILE_SIZE).clamp(1, FILE_SIZES_MAX) as u64)
+    }
+
+    /// A write of this size is efficient by itself. A log's buffer holds no more, and a larger batch is always synced in its segment:
+    /// the journal would halve the rate of a saturated disk.
+    pub(crate) fn large_bytes(&self) -> u64 {
+        4 * self.entry_bytes
+    }
+
+    /// For a lone log the journal saves no sync, only the update of the segment's length. That pays up to this size.
+    pub(super) fn lone_bytes(&self) -> u64 {
+        self.entry_bytes / 8
+    }
+
+    /// Keeps the measured size at which a second write costs as much as a sync within reason.
+    pub(super) fn break_even_bytes(&self, measured_bytes: u64) -> u64 {
+        measured_bytes.clamp(self.entry_bytes, 16 * self.entry_bytes)
+    }
+}

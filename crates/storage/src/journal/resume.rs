@@ -1,0 +1,94 @@
+//! A start on a disk that has no room for what the journal holds. The journal then stays, and the batches that segments lack are in
+//! write buffers again, from which they can be read.
+
+use std::io;
+use std::sync::Arc;
+
+use ottla_protocol::ids::{Offset, Uuid};
+
+use super::format::{self, FramePosition, JournalFormat};
+use super::replay::Unfinished;
+use super::{Journal, JournalFile, Live, lock};
+use crate::descriptors::Descriptors;
+use crate::files::{DIRECT_BLOCK_BYTES, Open, is_no_space};
+use crate::meta::PartitionMetadata;
+use crate::names::segment_path;
+use crate::segment::SegmentFile;
+
+/// The last segment of a log, whose end is in a buffer.
+#[derive(Debug)]
+pub(crate) struct BufferedSegment {
+    pub(crate) base_offset: Offset,
+    pub(crate) file: Arc<SegmentFile>,
+}
+
+impl Journal {
+    /// Continues with the files of a replay that has lacked room.
+    pub(crate) fn resume(&self, unfinished: Unfinished) -> io::Result<()> {
+        let Unfinished { ends, segments, lacking } = unfinished;
+        self.set_format(JournalFormat::Recycled);
+        let open = |&(next, format): &(FramePosition, JournalFormat)| -> io::Result<JournalFile> {
+            let file = self.files.open(&format::path(&self.dir, next.generation), Open::Direct)?;
+            // A killed process may not have synced its last frame.
+            file.sync_data()?;
+            let whole_blocks = file.size_bytes()? / DIRECT_BLOCK_BYTES as u64 * DIRECT_BLOCK_BYTES as u64;
+            Ok(JournalFile { file, format, next, size_bytes: whole_blocks.max(next.position) })
+        };
+        let mut files = ends.iter().map(open).collect::<io::Result<Vec<_>>>()?;
+        let mut writer = lock(&self.writer);
+        (writer.current, writer.older) = (files.pop(), files.pop());
+        *lock(&self.live) =
+            Live { older: writer.older.as_ref().map(|_| segments.clone()), current: segments.clone() };
+        self.publish(&writer);
+        drop(writer);
+        let descriptors = Descriptors::new(Arc::clone(&self.files), 1);
+        for (log, end) in lacking {
+            let path = segment_path(&self.dir.join(&*log), end.base_offset, "log");
+            let file = SegmentFile::new(&descriptors, path);
+            if end.lacks_directory {
+                file.defer_directory(PartitionMetadata { topic_id: end.topic_id });
+            }
+            self.buffers.push(&log, end.base_offset, &file, end.position, end.bytes);
+            lock(&self.unopened).insert(log, end.topic_id);
+        }
+        self.buffers.sample();
+        // Opening a log cancels its entries. There is room to do that for all at once, but not for each.
+        let whole: Vec<&str> = segments
+            .last_of_each()
+            .map(|(log, _)| log)
+            .filter(|log| self.buffers.of(log).is_none())
+            .collect();
+        self.void(&whole, Offset(i64::MAX))
+            .or_else(|error| if is_no_space(&error) { Ok(()) } else { Err(error) })
+    }
+
+    /// Writes the buffer of a log that is about to be opened. If it is that of a replay and there is still no room, calls `open` instead.
+    ///
+    /// # Errors
+    /// The buffer can be neither written nor used.
+    pub(crate) fn write_or_open<T, E>(
+        &self,
+        (log, topic_id): (&str, Uuid),
+        descriptors: &Arc<Descriptors>,
+        open: impl FnOnce(BufferedSegment) -> Result<T, E>,
+    ) -> io::Result<Option<Result<T, E>>> {
+        if self.buffers.of(log).is_none() {
+            lock(&self.unopened).remove(log);
+            return Ok(None);
+        }
+        let _retiring = lock(&self.retiring);
+        let is_replayed = lock(&self.unopened).get(log) == Some(&topic_id);
+        let opened = match (self.buffers.write_out(log, Offset(i64::MAX)), self.buffers.of(log)) {
+            (Err(error), Some((base_offset, file))) if is_no_space(&error) && is_replayed => {
+                let file = file.hand_over(descriptors);
+                self.buffers.insert(&log.into(), base_offset, &file);
+                Some(open(BufferedSegment { base_offset, file }))
+            }
+            (written, _) => written.map(|()| None)?,
+        };
+        if opened.as_ref().is_none_or(Result::is_ok) {
+            lock(&self.unopened).remove(log);
+        }
+        Ok(opened)
+    }
+}

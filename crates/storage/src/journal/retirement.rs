@@ -1,0 +1,160 @@
+//! Makes segments independent of the journal: those of a whole file, which is then recycled, or those of some logs.
+
+use std::io;
+use std::sync::atomic::Ordering;
+
+use ottla_protocol::ids::Offset;
+
+use super::format::{self, Frame, FramePosition, JournalFormat};
+use super::segments::Segments;
+use super::{Journal, JournalFile, Live, Writer, lock};
+use crate::files::{is_no_space, is_passing, remove_if_there};
+use crate::planted::{Bug, planted};
+
+impl Journal {
+    /// Writes the buffers of logs that have been idle since the last call, or all if the disk is nearly full; blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::retire`].
+    pub fn write_idle_buffers(&self) -> io::Result<()> {
+        let _retiring = lock(&self.retiring);
+        self.check_usable()?;
+        self.buffers.write_idle().map_err(|error| self.fail_unless_passing("write failed", error))
+    }
+
+    /// Writes and syncs the segments that have entries in the oldest file, and recycles that; blocks. Entries are taken meanwhile. A
+    /// journal that has no entries gives its disk space back.
+    ///
+    /// # Errors
+    /// There was no room or no file descriptor, and it can be called again; or the directory is fenced.
+    pub fn retire(&self) -> io::Result<()> {
+        let _retiring = lock(&self.retiring);
+        let mut writer = lock(&self.writer);
+        if self.size_bytes() > 0 {
+            self.turn(&mut writer);
+        }
+        let Some(older) = &writer.older else { return self.remove_files(&mut writer) };
+        let (generation, format) = (older.next.generation, older.format);
+        drop(writer);
+        let segments = lock(&self.live).older.clone().unwrap_or_default();
+        if !planted(Bug::JournalRecycledEarly) {
+            self.write_buffers(segments.last_of_each())?;
+        }
+        if !planted(Bug::JournalDroppedEarly) {
+            self.sync_segments(&segments)?;
+        }
+        // The generation is the number in the file's name, so a new name makes all frames stale at once, even on a full disk.
+        let (old_name, new_name) =
+            (format::path(&self.dir, generation), format::path(&self.dir, generation + 2));
+        let is_recycled = format == JournalFormat::Recycled
+            && (self.files.rename(&old_name, &new_name).is_ok() || self.files.exists(&new_name)?);
+        if !is_recycled {
+            self.remove_file(generation)?;
+        }
+        // Until then its entries may come back, and have to be cancelled.
+        self.sync_dir()?;
+        let mut writer = lock(&self.writer);
+        let next = FramePosition { generation: generation + 2, position: 0, previous_end: 0 };
+        writer.spare = writer.older.take().filter(|_| is_recycled).map(|older| JournalFile { next, ..older });
+        lock(&self.live).older = None;
+        self.publish(&writer);
+        Ok(())
+    }
+
+    /// Brings everything into its segments, durably, and removes all files.
+    ///
+    /// # Errors
+    /// As [`Journal::retire`].
+    pub fn drain(&self) -> io::Result<()> {
+        let _retiring = lock(&self.retiring);
+        self.remove_files(&mut lock(&self.writer))
+    }
+
+    fn remove_files(&self, writer: &mut Writer) -> io::Result<()> {
+        let Some(current) = writer.current.as_ref().map(|file| file.next.generation) else { return Ok(()) };
+        let Live { current: newer, older } = lock(&self.live).clone();
+        for segments in older.iter().chain([&newer]) {
+            self.write_buffers(segments.last_of_each())?;
+            self.sync_segments(segments)?;
+        }
+        // The older file goes first: a void entry must not go before the entries that it cancels.
+        if writer.older.is_some() {
+            self.remove_file(current - 1)?;
+        }
+        writer.spare = None;
+        self.remove_file(current + 1)?;
+        self.sync_dir()?;
+        self.remove_file(current)?;
+        // The entries stay known until they cannot come back. A new file is made only with a sync of the directory.
+        *writer = Writer { next_generation: current + 2, ..Writer::default() };
+        self.publish(writer);
+        self.lone_syncs.store(0, Ordering::Relaxed);
+        lock(&self.frame_memory).clear();
+        lock(&self.live).older = None;
+        self.sync_dir()?;
+        *lock(&self.live) = Live::default();
+        Ok(())
+    }
+
+    pub(super) fn remove_file(&self, generation: u64) -> io::Result<()> {
+        let removed = remove_if_there(&*self.files, &format::path(&self.dir, generation));
+        removed.map(drop).map_err(|error| self.fail("cannot remove a file of the journal", &error))
+    }
+
+    /// Writes the buffers of these logs, each if its segment begins at or below the offset.
+    fn write_buffers<'a>(&self, mut logs: impl Iterator<Item = (&'a str, Offset)>) -> io::Result<()> {
+        let written = logs.try_for_each(|(log, last)| self.buffers.write_out(log, last.plus(1)));
+        written.map_err(|error| self.fail_unless_passing("write failed", error))
+    }
+
+    /// Succeeds if what was written to these segments is on disk, and no other sync has been told of an error in their place.
+    fn sync_segments(&self, segments: &Segments) -> io::Result<()> {
+        self.check_usable()?;
+        // Not watched: it may take long, and hides no error from the sync of a file.
+        let at_once = segments.sync_if_many(&*self.files, &self.dir, self.limits().few_segments);
+        if !at_once.map_err(|error| self.fail("sync failed", &error))? {
+            self.watch(&self.dir, || segments.sync_each(&*self.files, &self.dir))?;
+        }
+        self.syncing.wait_for_earlier();
+        self.check_usable()
+    }
+
+    /// Makes the segments of these logs that begin below `below` independent of the journal, durably. The logs must not offer a tail
+    /// meanwhile. Works on a full disk, unless one of these segments has a buffer.
+    ///
+    /// # Errors
+    /// As [`Journal::retire`].
+    pub(crate) fn void(&self, logs: &[&str], below: Offset) -> io::Result<()> {
+        self.write_buffers(logs.iter().map(|log| (*log, below.plus(-1))))?;
+        let has_entries =
+            |log: &&str| lock(&self.live).of(log).any(|(_, base_offset, _)| base_offset < below);
+        let voided: Vec<&str> = logs.iter().copied().filter(has_entries).collect();
+        if voided.is_empty() {
+            return Ok(());
+        }
+        // A growing file can only cancel all entries of a log. Logs have no buffers as long as it is the current one.
+        let format = lock(&self.writer).current.as_ref().map_or(self.format(), |file| file.format);
+        let below = if format == JournalFormat::Growing { Offset(i64::MAX) } else { below };
+        let mut segments = Segments::default();
+        for log in &voided {
+            for (log, base_offset, is_new) in lock(&self.live).of(log).filter(|it| it.1 < below) {
+                segments.add(log, base_offset, is_new);
+            }
+        }
+        self.sync_segments(&segments)?;
+        let appended = self.append(&mut lock(&self.writer), &mut Frame::of_voids(&voided, below));
+        match appended {
+            Err(error) if is_no_space(&error) => return self.drain(),
+            appended => appended?,
+        }
+        let Live { current, older } = &mut *lock(&self.live);
+        for segments in older.iter_mut().chain([current]) {
+            voided.iter().for_each(|log| segments.remove(log, below));
+        }
+        Ok(())
+    }
+
+    pub(super) fn fail_unless_passing(&self, what: &str, error: io::Error) -> io::Error {
+        if is_passing(&error) { error } else { self.fail(what, &error) }
+    }
+}
