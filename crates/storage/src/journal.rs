@@ -46,6 +46,7 @@ use format::{Frame, FramePosition};
 use running::RunningSyncs;
 use segments::Segments;
 
+pub(crate) use buffers::SPARED_BYTES;
 pub use format::JournalFormat;
 pub use limits::JournalLimits;
 pub(crate) use replay::replay_at_start;

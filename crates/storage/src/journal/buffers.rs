@@ -18,7 +18,7 @@ const BUFFER_DISK_BYTES: u64 = 16 << 10;
 /// Nothing more is buffered unless the disk has this much room beside twice what the buffers need.
 const MARGIN_BYTES: u64 = 16 << 20;
 /// Buffers that can wait leave this much of the disk to deletions, which get it when the directory releases its reserve.
-pub(super) const SPARED_BYTES: u64 = 2 << 20;
+pub(crate) const SPARED_BYTES: u64 = 2 << 20;
 /// The free space is determined again when this much was appended.
 const SAMPLE_BYTES: u64 = 1 << 20;
 

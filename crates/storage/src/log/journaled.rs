@@ -9,10 +9,10 @@ use ottla_protocol::ids::Offset;
 
 use super::{Log, LogError};
 use crate::files::is_passing;
-use crate::journal::{BufferedSegment, Journal, Tail};
+use crate::journal::{BufferedSegment, Journal, SPARED_BYTES, Tail};
 use crate::meta::PartitionMetadata;
 use crate::planted::{Bug, planted};
-use crate::segment::Segment;
+use crate::segment::{Segment, SegmentFile};
 
 /// When somebody may be told that an append is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,6 +107,11 @@ impl Journaled {
     }
 }
 
+/// Writes a segment's buffer, unless that would take the last room of the disk.
+pub(super) fn write_out(journal: Option<&Arc<Journal>>, file: &SegmentFile) -> io::Result<()> {
+    journal.map_or_else(|| file.write_out(), |journal| journal.buffers().write_sparing(file))
+}
+
 /// Runs a sync of segments, see [`Journal::watch`].
 pub(super) fn watched(
     journal: Option<&Arc<Journal>>,
@@ -181,8 +186,18 @@ impl Log {
     /// # Errors
     /// `NoSpace`, and `Io` if too many files are open: they stay in the buffer. `Failed`.
     pub fn write_buffer(&mut self) -> Result<(), LogError> {
-        let written = self.segments.back().map_or(Ok(()), |active| active.log.write_out());
+        let written =
+            self.segments.back().map_or(Ok(()), |active| write_out(self.journaled.journal(), &active.log));
         written.map_err(|error| self.write_error("write failed", error))
+    }
+
+    /// Like [`Log::write_buffer`], when the segments are about to leave the disk: if they are large, it may take the last room there.
+    pub(super) fn write_buffer_to_free_space(&mut self) -> Result<(), LogError> {
+        if let Some(active) = self.segments.back().filter(|_| self.size_bytes() > SPARED_BYTES) {
+            // An error comes again below.
+            drop(active.log.write_out());
+        }
+        self.write_buffer()
     }
 
     /// Fences the log, unless the error is a passing one.

@@ -51,7 +51,7 @@ impl Log {
             self.make_dir()?;
             self.durability.note_directory();
         }
-        self.write_buffer()?;
+        self.write_buffer_to_free_space()?;
         self.forget_resume_points().map_err(|error| LogError::io("cannot remove a resume point", error))?;
         self.sync()?;
         copy.complete(self).map_err(MoveError::Copy)

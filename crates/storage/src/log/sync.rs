@@ -8,7 +8,7 @@ use ottla_protocol::ids::Offset;
 use rustix::io::Errno;
 
 use super::durability::{Missed, Unsynced};
-use super::journaled::watched;
+use super::journaled::{watched, write_out};
 use super::shared_files::SharedFiles;
 use super::{Log, LogError};
 use crate::descriptors::Descriptors;
@@ -73,14 +73,14 @@ impl SyncTicket {
         if let Some(outcome) = self.tail.as_ref().and_then(|tail| tail.outcome.clone()) {
             return outcome.map(|()| missed).map_err(io::Error::other);
         }
-        match self.without_directory.as_ref().map_or(Ok(()), |file| file.make_directory()) {
+        let write = |file| write_out(self.journal.as_ref(), file);
+        match self.without_directory.as_deref().map_or(Ok(()), write) {
             Err(error) if is_passing(&error) => {
                 return Ok(Missed { data: Some(error), epochs: true, names: true });
             }
             made => made?,
         }
-        let buffered = self.unsynced.data.as_deref().zip(self.journal());
-        match buffered.map_or(Ok(()), |(file, journal)| journal.buffers().write_sparing(file)) {
+        match self.unsynced.data.as_deref().map_or(Ok(()), write) {
             Err(error) if is_passing(&error) => missed.data = Some(error),
             written => written?,
         }

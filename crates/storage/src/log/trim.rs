@@ -89,7 +89,7 @@ impl Log {
 
     /// Closes the active segment so that it can be removed. If there is no room for a new one, it stays.
     pub(super) fn roll_if_room(&mut self) -> Result<(), LogError> {
-        match self.roll() {
+        match self.write_buffer_to_free_space().and_then(|()| self.roll()) {
             Err(LogError::NoSpace) => Ok(()),
             rolled => rolled,
         }
@@ -351,7 +351,7 @@ impl Log {
     pub fn truncate_all_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         if !self.segments.is_empty() {
-            self.write_buffer()?;
+            self.write_buffer_to_free_space()?;
             self.leave_journal(Offset(i64::MAX))?;
             // If no file descriptor is left for this, it fails here, before anything is renamed.
             let synced = self.durability.sync_all_names(&self.descriptors, &self.dir);

@@ -140,7 +140,7 @@ impl SegmentFile {
         self.slot.get()?.sync_data()
     }
 
-    /// Leaves the log's directory, its `partition.metadata` and this file to [`SegmentFile::make_directory`].
+    /// Leaves the log's directory, its `partition.metadata` and this file to [`SegmentFile::write_out`].
     pub(crate) fn defer_directory(&self, metadata: PartitionMetadata) {
         *lock(&self.writing) = Some(metadata);
         self.is_made.store(false, Ordering::Release);
@@ -152,7 +152,7 @@ impl SegmentFile {
     }
 
     /// Makes what was deferred, without a sync. It can be repeated after an error.
-    pub(crate) fn make_directory(&self) -> io::Result<()> {
+    fn make_directory(&self) -> io::Result<()> {
         if self.is_made() {
             return Ok(());
         }

@@ -69,6 +69,11 @@ impl Logs {
 
     fn close_log(&self, partition: &Partition, staging: Option<&Mutex<StagedFiles>>) {
         partition.flush_now();
+        if self.directory(partition.key()).is_some_and(|it| it.is_full() && it.journal().buffered_bytes() > 0)
+        {
+            // The journal has to stay anyway, and the next start needs the last room that side files would take.
+            return self.note_unclean(partition.key());
+        }
         // The next start has to recover logs that are still damaged or could not be opened.
         let mut is_doubtful = partition.has_failed() || partition.is_damaged();
         let close = |log: &mut Log| match staging {

@@ -67,6 +67,7 @@ fn buffers_keep_their_budget_and_the_room_that_they_need() {
     }
     files.set_available_bytes(1000);
     assert!(journal.write_idle_buffers().is_err(), "the rest of the disk is for deletions");
+    assert!(log.close().unwrap_err().is_no_space());
     assert!(
         append_as(&mut open_partition(&directory, 1), Acknowledged::BeforeSync).unwrap_err().is_no_space()
     );
