@@ -103,8 +103,13 @@ impl Process {
         let result = call(&self.syncs.commits[at], &mut |work| due.push(work));
         for work in due {
             let (job, longest_us) = match work {
+                // Parked fetches ask again after every event, so a timer that finds the partition busy would set the next one.
+                Work::Alone(partition) if self.syncs.is_flushing(&partition) => {
+                    assert!(Flush::alone(&partition).is_none(), "a partition has one flush at a time");
+                    continue;
+                }
                 Work::Alone(partition) => {
-                    (SyncJob::Alone((partition.key().topic_id, partition.key().index)), 1)
+                    (SyncJob::Alone((partition.key().topic_id, partition.key().index)), 100)
                 }
                 Work::Group(lane) => {
                     (SyncJob::Group(at, lane), if env.random.one_in(30) { 30_000 } else { 1000 })
