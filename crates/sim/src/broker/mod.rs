@@ -392,9 +392,12 @@ impl Broker {
         process.hangs_until_us = self.hangs_until_us;
         act(process, env, history);
         process.settle(env, history);
+        // The repair is an unclean stop, and records that are acknowledged from memory survive only one of those at a time.
+        let patience_us =
+            if history.is_other_damaged(process.address()) { 5 * OPERATOR_US } else { OPERATOR_US };
         if process.may_stop {
             self.stopped(env);
-        } else if process.offline_since_us.is_some_and(|since| env.now_us > since + OPERATOR_US) {
+        } else if process.offline_since_us.is_some_and(|since| env.now_us > since + patience_us) {
             // Restores a copy if there is one. Other damaged records are given up.
             env.trace.count("repairs");
             env.trace.tell(|| format!("broker {} is repaired", self.id));

@@ -229,6 +229,11 @@ impl History {
         }
     }
 
+    /// Whether the cluster still counts on what another broker has lost.
+    pub(crate) fn is_other_damaged(&self, broker: Address) -> bool {
+        self.damaged.iter().any(|other| *other != broker)
+    }
+
     /// Called when a broker no longer has a replica.
     pub(crate) fn gone(&mut self, broker: Address, tp: Tp) {
         self.views.remove(&(broker, tp));
