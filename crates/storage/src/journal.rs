@@ -242,6 +242,12 @@ impl Journal {
         self.buffers.memory_bytes()
     }
 
+    /// Whether the disk is too full for these batches.
+    #[must_use]
+    pub fn lacks_room(&self) -> bool {
+        self.buffered_bytes() > 0 && self.buffers.sample() < self.buffered_bytes() + SPARED_BYTES
+    }
+
     /// Whether [`Journal::write_idle_buffers`] or [`Journal::retire`] may have something to do.
     #[must_use]
     pub fn is_in_use(&self) -> bool {

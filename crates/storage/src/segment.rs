@@ -16,11 +16,13 @@ use crate::index::{Indexes, Neighbours, OffsetEntry, TimeEntry};
 use crate::names::segment_path;
 
 mod batch_scanner;
+mod buffer;
 mod file;
 mod header_reader;
 
 pub(crate) use batch_scanner::BatchScanner;
-pub(crate) use file::{BufferUsage, SegmentFile};
+pub(crate) use buffer::BufferUsage;
+pub(crate) use file::SegmentFile;
 pub(crate) use header_reader::HeaderReader;
 use header_reader::READ_BYTES;
 

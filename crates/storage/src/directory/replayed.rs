@@ -1,4 +1,4 @@
-//! The journal at a start, and the logs for whose ends the disk has had no room.
+//! The journal at a start, and the logs whose ends its replay leaves in memory.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::journal::{self, Journal};
 use crate::log::{Log, LogConfig, LogError, RecoveryReport};
 use crate::names::TopicPartition;
 
-/// Replays the journal, with the reserve if nothing else helps. Returns warnings, and the partitions whose ends have found no room.
+/// Replays the journal, with the reserve if nothing else helps. Returns warnings, and the partitions whose ends stay in memory.
 pub(super) fn replay_journal(
     files: &dyn Files,
     dir: &Path,
@@ -33,10 +33,10 @@ pub(super) fn replay_journal(
 
 impl LogDirectory {
     /// To be called before anything else looks at the directory of a log that is to be opened. Mostly returns `None`: the files are whole
-    /// then. But if the disk is still too full for what the journal has of the log, this opens it with its end in memory.
+    /// then. But if the replay has left the end of the log in memory, this may open it so.
     ///
     /// # Errors
-    /// As [`Log::open`]; no space if that end is of another topic.
+    /// That end can be neither used nor written.
     pub fn open_if_buffered(
         &self,
         descriptors: &Arc<Descriptors>,
@@ -47,8 +47,10 @@ impl LogDirectory {
         // The checkpoints' lock comes before the journal's.
         let from = self.open_existing_from(partition);
         let opened = self.journal.write_or_open((&partition.dir_name(), topic_id), descriptors, |last| {
+            // What is wrong with the log is dealt with when it is opened as usual, once its files are whole.
             Log::open_buffered(descriptors, self.partition_dir(partition), config.clone(), from, last, now_ms)
+                .ok()
         });
-        opened.map_err(|error| LogError::io("cannot write what the journal has", error))?.transpose()
+        opened.map_err(|error| LogError::io("cannot write what the journal has", error))
     }
 }

@@ -1,12 +1,11 @@
 //! The write buffers of a log directory: which logs have one, and how much memory and disk space they may take.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use ottla_protocol::ids::Offset;
 
 use super::lock;
@@ -81,9 +80,9 @@ impl WriteBuffers {
         base_offset: Offset,
         file: &Arc<SegmentFile>,
         position: u64,
-        bytes: Bytes,
+        parts: &[IoSlice<'_>],
     ) {
-        if file.push(position, bytes, &self.usage) {
+        if file.push(position, parts, &self.usage) {
             self.insert(log, base_offset, file);
         }
     }

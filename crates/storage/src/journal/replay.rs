@@ -5,7 +5,6 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_protocol::ids::{Offset, Uuid};
 
 use super::JournalLimits;
@@ -21,8 +20,20 @@ use crate::planted::{Bug, planted};
 const THREADS_MAX: usize = 8;
 /// Fewer logs than this are not worth a thread.
 const THREAD_LOGS_MIN: usize = 64;
+/// From this many new logs on, their directories are made after the start. Each takes several times as long as a log's recovery.
+pub(super) const DEFERRED_LOGS_MIN: usize = 1000;
 
-/// What is left of a replay that has lacked room.
+/// What a replay does not write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deferred {
+    Nothing,
+    /// New logs that have no directory.
+    Directories,
+    /// Also what the last segments of the others lack.
+    Ends,
+}
+
+/// What is left of a replay that has not written everything.
 #[derive(Debug)]
 pub(crate) struct Unfinished {
     /// Where the frames of each file end, the oldest first.
@@ -37,7 +48,7 @@ pub(crate) struct LackingEnd {
     pub(super) topic_id: Uuid,
     pub(super) base_offset: Offset,
     pub(super) position: u64,
-    pub(super) bytes: Bytes,
+    pub(super) bytes: Vec<u8>,
     pub(super) lacks_directory: bool,
 }
 
@@ -67,7 +78,7 @@ pub fn replay(files: &dyn Files, dir: &Path) -> io::Result<Vec<String>> {
     run(files, dir, false).map(|(warnings, _)| warnings)
 }
 
-/// Like [`replay`], but the ends of logs may be left for [`super::Journal::resume`] if the disk is full.
+/// Like [`replay`], but the ends of logs may be left for [`super::Journal::resume`].
 pub(crate) fn replay_at_start(
     files: &dyn Files,
     dir: &Path,
@@ -88,9 +99,20 @@ fn run(files: &dyn Files, dir: &Path, may_resume: bool) -> io::Result<(Vec<Strin
     let logs = live_entries(dir, &contents, salt, &mut ends)?;
     let may_resume = may_resume && is_resumable(&ends);
     let needed_bytes = ends.iter().map(|(end, _)| end.position).sum::<u64>() + SPARED_BYTES;
-    let is_tight = may_resume && files.available_bytes(dir)? < needed_bytes;
-    let redone = match redo_all(files, dir, &logs, is_tight) {
-        Err(error) if is_no_space(&error) && may_resume && !is_tight => redo_all(files, dir, &logs, true),
+    let new_logs =
+        logs.iter().filter(|(_, entries)| entries.first().is_some_and(|first| first.is_new)).count();
+    let mut deferred = if may_resume && files.available_bytes(dir)? < needed_bytes {
+        Deferred::Ends
+    } else if may_resume && new_logs >= DEFERRED_LOGS_MIN {
+        Deferred::Directories
+    } else {
+        Deferred::Nothing
+    };
+    let redone = match redo_all(files, dir, &logs, deferred) {
+        Err(error) if is_no_space(&error) && may_resume && deferred != Deferred::Ends => {
+            deferred = Deferred::Ends;
+            redo_all(files, dir, &logs, deferred)
+        }
         redone => redone,
     }?;
     let (mut segments, mut warnings, mut lacking) = (Segments::default(), Vec::new(), Vec::new());
@@ -115,7 +137,9 @@ fn run(files: &dyn Files, dir: &Path, may_resume: bool) -> io::Result<(Vec<Strin
     if let Some(Unfinished { ends, lacking, .. }) = &unfinished {
         generations.retain(|generation| ends.iter().all(|(end, _)| end.generation != *generation));
         let (dir, count) = (dir.display(), lacking.len());
-        warnings.push(format!("{dir} is nearly full: its journal keeps the last records of {count} partitions until there is room"));
+        if deferred == Deferred::Ends {
+            warnings.push(format!("{dir} is nearly full: its journal keeps the last records of {count} partitions until there is room"));
+        }
     }
     // The oldest first: a void entry must not go before the entries that it cancels.
     for generation in generations {
@@ -187,15 +211,15 @@ fn damaged(path: &Path, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Writes the entries of all logs, in parallel if there are many. With `is_tight`, the last segments do not grow.
+/// Writes the entries of all logs, in parallel if there are many.
 fn redo_all(
     files: &dyn Files,
     dir: &Path,
     logs: &[LogEntries<'_>],
-    is_tight: bool,
+    deferred: Deferred,
 ) -> io::Result<Vec<Redone>> {
     let redo_some = |logs: &[LogEntries<'_>]| -> io::Result<Vec<Redone>> {
-        logs.iter().map(|(log, entries)| redo_log(files, &dir.join(log), entries, is_tight)).collect()
+        logs.iter().map(|(log, entries)| redo_log(files, &dir.join(log), entries, deferred)).collect()
     };
     let mut shares = logs.chunks(logs.len().div_ceil(THREADS_MAX).max(THREAD_LOGS_MIN));
     let own = shares.next().unwrap_or_default();
@@ -210,11 +234,20 @@ fn redo_all(
     })
 }
 
-fn redo_log(files: &dyn Files, log_dir: &Path, entries: &[Redo<'_>], is_tight: bool) -> io::Result<Redone> {
+fn redo_log(
+    files: &dyn Files,
+    log_dir: &Path,
+    entries: &[Redo<'_>],
+    deferred: Deferred,
+) -> io::Result<Redone> {
     let mut segments = entries.chunk_by(|a, b| a.base_offset == b.base_offset).peekable();
     while let Some(entries) = segments.next() {
-        let may_lack =
-            is_tight && segments.peek().is_none() && is_last(files, log_dir, entries[0].base_offset)?;
+        let may_lack = segments.peek().is_none()
+            && match deferred {
+                Deferred::Nothing => false,
+                Deferred::Directories => entries[0].is_new && !files.exists(log_dir)?,
+                Deferred::Ends => is_last(files, log_dir, entries[0].base_offset)?,
+            };
         match redo_segment(files, log_dir, entries, may_lack)? {
             Redone::Written => {}
             other => return Ok(other),
@@ -294,6 +327,6 @@ fn count_present(file: &dyn File, run: &[Redo<'_>]) -> io::Result<usize> {
 
 fn lacking(run: &[Redo<'_>], lacks_directory: bool) -> Redone {
     let Redo { topic_id, base_offset, position, .. } = run[0];
-    let bytes = run.iter().map(|entry| entry.bytes).collect::<Vec<_>>().concat().into();
+    let bytes = run.iter().map(|entry| entry.bytes).collect::<Vec<_>>().concat();
     Redone::Lacking(LackingEnd { topic_id, base_offset, position, bytes, lacks_directory })
 }

@@ -1,7 +1,7 @@
-//! A start on a disk that has no room for what the journal holds. The journal then stays, and the batches that segments lack are in
-//! write buffers again, from which they can be read.
+//! A start that does not write all that the journal holds: the disk has no room, or very many directories would have to be made first.
+//! The journal then stays, and the batches that segments lack are in write buffers again, from which they can be read.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Uuid};
@@ -23,7 +23,7 @@ pub(crate) struct BufferedSegment {
 }
 
 impl Journal {
-    /// Continues with the files of a replay that has lacked room.
+    /// Continues with the files of an unfinished replay.
     pub(crate) fn resume(&self, unfinished: Unfinished) -> io::Result<()> {
         let Unfinished { ends, segments, lacking } = unfinished;
         self.set_format(JournalFormat::Recycled);
@@ -48,7 +48,7 @@ impl Journal {
             if end.lacks_directory {
                 file.defer_directory(PartitionMetadata { topic_id: end.topic_id });
             }
-            self.buffers.push(&log, end.base_offset, &file, end.position, end.bytes);
+            self.buffers.push(&log, end.base_offset, &file, end.position, &[IoSlice::new(&end.bytes)]);
             lock(&self.unopened).insert(log, end.topic_id);
         }
         self.buffers.sample();
@@ -62,33 +62,36 @@ impl Journal {
             .or_else(|error| if is_no_space(&error) { Ok(()) } else { Err(error) })
     }
 
-    /// Writes the buffer of a log that is about to be opened. If it is that of a replay and there is still no room, calls `open` instead.
+    /// Writes the buffer of a log that is about to be opened. If a replay has left it, and it has no directory or still no room,
+    /// tries `open` instead.
     ///
     /// # Errors
     /// The buffer can be neither written nor used.
-    pub(crate) fn write_or_open<T, E>(
+    pub(crate) fn write_or_open<T>(
         &self,
         (log, topic_id): (&str, Uuid),
         descriptors: &Arc<Descriptors>,
-        open: impl FnOnce(BufferedSegment) -> Result<T, E>,
-    ) -> io::Result<Option<Result<T, E>>> {
+        open: impl FnOnce(BufferedSegment) -> Option<T>,
+    ) -> io::Result<Option<T>> {
         if self.buffers.of(log).is_none() {
             lock(&self.unopened).remove(log);
             return Ok(None);
         }
         let _retiring = lock(&self.retiring);
         let is_replayed = lock(&self.unopened).get(log) == Some(&topic_id);
-        let opened = match (self.buffers.write_out(log, Offset(i64::MAX)), self.buffers.of(log)) {
-            (Err(error), Some((base_offset, file))) if is_no_space(&error) && is_replayed => {
+        let write = || self.buffers.write_out(log, Offset(i64::MAX));
+        let stays = |file: &SegmentFile| !file.is_made() || write().is_err_and(|error| is_no_space(&error));
+        let opened = self.buffers.of(log).filter(|(_, file)| is_replayed && stays(file)).and_then(
+            |(base_offset, file)| {
                 let file = file.hand_over(descriptors);
                 self.buffers.insert(&log.into(), base_offset, &file);
-                Some(open(BufferedSegment { base_offset, file }))
-            }
-            (written, _) => written.map(|()| None)?,
-        };
-        if opened.as_ref().is_none_or(Result::is_ok) {
-            lock(&self.unopened).remove(log);
+                open(BufferedSegment { base_offset, file })
+            },
+        );
+        if opened.is_none() {
+            write()?;
         }
+        lock(&self.unopened).remove(log);
         Ok(opened)
     }
 }

@@ -81,9 +81,7 @@ impl Journaled {
         if !journal.has_memory_for(size_bytes) {
             return Ok(false);
         }
-        let mut bytes = Vec::with_capacity(size_bytes as usize);
-        parts.iter().for_each(|part| bytes.extend_from_slice(part));
-        journal.buffers().push(name, active.base_offset, &active.log, active.size_bytes, bytes.into());
+        journal.buffers().push(name, active.base_offset, &active.log, active.size_bytes, parts);
         Ok(true)
     }
 

@@ -3,28 +3,18 @@
 //!
 //! Locks: `writing`, then `buffer`, which is never held during a call to the file system.
 
-use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use super::buffer::{BufferUsage, WriteBuffer};
 use crate::descriptors::{Borrower, DescriptorSlot, Descriptors, LentFile};
 use crate::files::{File, Open, read_exact_at};
 use crate::meta::PartitionMetadata;
-
-/// The memory that an append takes in a buffer beside its bytes.
-const CHUNK_OVERHEAD_BYTES: u64 = 96;
-
-/// What all write buffers of a log directory hold.
-#[derive(Debug, Default)]
-pub(crate) struct BufferUsage {
-    pub(crate) memory_bytes: AtomicU64,
-    pub(crate) buffers: AtomicU64,
-}
 
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
@@ -33,51 +23,6 @@ pub(crate) struct SegmentFile {
     writing: Mutex<Option<PartitionMetadata>>,
     is_made: AtomicBool,
     buffer: Mutex<Option<Box<WriteBuffer>>>,
-}
-
-#[derive(Debug)]
-struct WriteBuffer {
-    /// Whole batches with their positions, without a gap; never empty.
-    chunks: VecDeque<(u64, Bytes)>,
-    was_appended_to: bool,
-    usage: Arc<BufferUsage>,
-}
-
-impl WriteBuffer {
-    fn range(&self) -> Range<u64> {
-        let (last, bytes) = &self.chunks[self.chunks.len() - 1];
-        self.chunks[0].0..last + bytes.len() as u64
-    }
-
-    fn index_of(&self, position: u64) -> usize {
-        self.chunks.partition_point(|(start, _)| *start <= position) - 1
-    }
-
-    fn copy_to(&self, buf: &mut [u8], position: u64) -> usize {
-        let mut filled = 0;
-        for (start, bytes) in self.chunks.range(self.index_of(position)..) {
-            let rest = &bytes[position.saturating_sub(*start) as usize..];
-            let count = rest.len().min(buf.len() - filled);
-            buf[filled..filled + count].copy_from_slice(&rest[..count]);
-            filled += count;
-            if filled == buf.len() {
-                break;
-            }
-        }
-        filled
-    }
-
-    fn remove_first(&mut self, count: usize) {
-        let freed = self.chunks.drain(..count).map(|(_, bytes)| bytes.len() as u64 + CHUNK_OVERHEAD_BYTES);
-        self.usage.memory_bytes.fetch_sub(freed.sum(), Ordering::Relaxed);
-    }
-}
-
-impl Drop for WriteBuffer {
-    fn drop(&mut self) {
-        self.remove_first(self.chunks.len());
-        self.usage.buffers.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 impl SegmentFile {
@@ -175,22 +120,16 @@ impl SegmentFile {
 
     /// The positions that are in the buffer.
     pub(crate) fn buffered(&self) -> Option<Range<u64>> {
-        lock(&self.buffer).as_ref().map(|buffer| buffer.range())
+        lock(&self.buffer).as_ref().map(|buffer| buffer.range.clone())
     }
 
     /// Adds whole batches to the buffer. True if it was empty.
-    pub(crate) fn push(&self, position: u64, bytes: Bytes, usage: &Arc<BufferUsage>) -> bool {
+    pub(crate) fn push(&self, position: u64, parts: &[IoSlice<'_>], usage: &Arc<BufferUsage>) -> bool {
         let mut buffer = lock(&self.buffer);
-        assert!(buffer.as_ref().is_none_or(|buffer| buffer.range().end == position), "a buffer has no gap");
-        let buffer = buffer.get_or_insert_with(|| {
-            usage.buffers.fetch_add(1, Ordering::Relaxed);
-            let chunks = VecDeque::with_capacity(1);
-            Box::new(WriteBuffer { chunks, was_appended_to: true, usage: Arc::clone(usage) })
-        });
-        usage.memory_bytes.fetch_add(bytes.len() as u64 + CHUNK_OVERHEAD_BYTES, Ordering::Relaxed);
-        buffer.chunks.push_back((position, bytes));
-        buffer.was_appended_to = true;
-        buffer.chunks.len() == 1
+        let buffer = buffer.get_or_insert_with(|| Box::new(WriteBuffer::at(position, usage)));
+        assert_eq!(buffer.range.end, position, "a buffer has no gap");
+        buffer.push(parts);
+        buffer.range.start == position
     }
 
     /// Whether nothing was added to the buffer since the last call.
@@ -202,15 +141,14 @@ impl SegmentFile {
     pub(crate) fn write_out(&self) -> io::Result<()> {
         self.make_directory()?;
         let _writing = lock(&self.writing);
-        let chunks: Vec<(u64, Bytes)> = match &*lock(&self.buffer) {
-            Some(buffer) => buffer.chunks.iter().cloned().collect(),
-            None => return Ok(()),
+        let Some(chunks) = lock(&self.buffer).as_mut().map(|buffer| buffer.seal().to_vec()) else {
+            return Ok(());
         };
-        let mut parts: Vec<_> = chunks.iter().map(|(_, bytes)| IoSlice::new(bytes)).collect();
-        self.slot.get()?.write_all_at(&mut parts, chunks[0].0)?;
+        let mut parts: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(&chunk.bytes)).collect();
+        self.slot.get()?.write_all_at(&mut parts, chunks[0].position)?;
         lock(&self.buffer).take_if(|buffer| {
-            buffer.remove_first(chunks.len());
-            buffer.chunks.is_empty()
+            buffer.remove_chunks(chunks.len());
+            buffer.range.is_empty()
         });
         Ok(())
     }
@@ -232,16 +170,12 @@ impl SegmentFile {
         successor
     }
 
-    /// A part of the segment. The bytes of one append are shared with the buffer; others are copied.
+    /// A part of the segment. The bytes of one large append are shared with the buffer; others are copied.
     pub(crate) fn bytes(self: &Arc<Self>, part: Range<u64>) -> io::Result<Bytes> {
-        let len = (part.end - part.start) as usize;
-        if let Some(buffer) = lock(&self.buffer).as_ref().filter(|it| it.range().contains(&part.start))
-            && let (start, bytes) = &buffer.chunks[buffer.index_of(part.start)]
-            && (*start, bytes.len()) == (part.start, len)
-        {
-            return Ok(bytes.clone());
+        if let Some(chunk) = lock(&self.buffer).as_ref().and_then(|buffer| buffer.chunk(&part)) {
+            return Ok(chunk);
         }
-        let mut bytes = vec![0; len];
+        let mut bytes = vec![0; (part.end - part.start) as usize];
         self.read_exact(&mut bytes, part.start).map(|()| bytes.into())
     }
 
@@ -276,10 +210,10 @@ impl Overlay {
         read: impl FnOnce(&dyn File, &mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
         let len = match &*lock(&self.segment.buffer) {
-            Some(buffer) if buffer.range().contains(&position) => return Ok(buffer.copy_to(buf, position)),
+            Some(buffer) if buffer.range.contains(&position) => return buffer.bytes_at(position).read(buf),
             // Where the buffer begins, the file may go on with filler.
-            Some(buffer) if position < buffer.range().start => {
-                buf.len().min((buffer.range().start - position) as usize)
+            Some(buffer) if position < buffer.range.start => {
+                buf.len().min((buffer.range.start - position) as usize)
             }
             Some(_) | None => buf.len(),
         };

@@ -69,8 +69,7 @@ impl Logs {
 
     fn close_log(&self, partition: &Partition, staging: Option<&Mutex<StagedFiles>>) {
         partition.flush_now();
-        if self.directory(partition.key()).is_some_and(|it| it.is_full() && it.journal().buffered_bytes() > 0)
-        {
+        if self.directory(partition.key()).is_some_and(|it| it.journal().lacks_room()) {
             // The journal has to stay anyway, and the next start needs the last room that side files would take.
             return self.note_unclean(partition.key());
         }

@@ -62,8 +62,9 @@ fn buffers_keep_their_budget_and_the_room_that_they_need() {
     let (files, directory, mut log) =
         in_use(JournalLimits { buffer_bytes: 1100, ..JournalLimits::default() });
     let journal = directory.journal();
-    for _ in 0..50 {
-        assert!(write(journal, &mut log) && (1..1200).contains(&journal.buffered_bytes()));
+    // The last chunk, which is at most as large as all before it, may exceed the budget.
+    for _ in 0..100 {
+        assert!(write(journal, &mut log) && (1..2200).contains(&journal.buffered_bytes()));
     }
     files.set_available_bytes(1000);
     assert!(journal.write_idle_buffers().is_err(), "the rest of the disk is for deletions");
@@ -155,4 +156,25 @@ fn deleting_what_a_move_has_left_on_a_full_disk_keeps_the_new_buffer() {
     source.mark_full();
     source.rename_for_deletion(&[name]).unwrap();
     assert_eq!(read(&log, 0), [0, 1, 2]);
+}
+
+#[test]
+fn a_start_does_not_wait_for_very_many_new_directories() {
+    let (files, directory, _) = in_use(JournalLimits::default());
+    let mut logs: Vec<_> =
+        (1..).take(replay::DEFERRED_LOGS_MIN).map(|index| open_partition(&directory, index)).collect();
+    logs.iter_mut().for_each(append);
+    let mut tickets: Vec<_> = logs.iter_mut().map(Log::sync_begin).collect();
+    SyncTicket::write_to_journal(&mut tickets, directory.journal());
+    let files = after_kill(&files);
+    let directory = open(&files).unwrap();
+    directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
+    let mut log = open_partition(&directory, 7);
+    assert!(write(directory.journal(), &mut log) && !files.exists(log.dir()).unwrap());
+    for _ in 0..2 {
+        let restarted = open(&after_power_loss(&files)).unwrap();
+        assert_eq!([0, 7, 8].map(|index| read(&open_partition(&restarted, index), 0).len()), [1, 2, 1]);
+        directory.journal().retire().unwrap();
+    }
+    assert_eq!(file_bytes(&directory, 7), log.size_bytes());
 }
