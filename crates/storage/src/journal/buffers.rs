@@ -21,13 +21,16 @@ pub(crate) const SPARED_BYTES: u64 = 2 << 20;
 /// The free space is determined again when this much was appended.
 const SAMPLE_BYTES: u64 = 1 << 20;
 
+/// Its base offset and its file.
+type ActiveSegment = (Offset, Arc<SegmentFile>);
+
 #[derive(Debug)]
 pub(crate) struct WriteBuffers {
     files: Arc<dyn Files>,
     dir: PathBuf,
     usage: Arc<BufferUsage>,
     /// By the name of the log: its active segment, which is the only one that can have a buffer. Taken before a segment's `buffer`.
-    segments: Mutex<BTreeMap<Arc<str>, (Offset, Arc<SegmentFile>)>>,
+    segments: Mutex<BTreeMap<Arc<str>, ActiveSegment>>,
     free_bytes: AtomicU64,
     /// Bytes that were appended since `free_bytes` was determined.
     appended_bytes: AtomicU64,
@@ -95,7 +98,7 @@ impl WriteBuffers {
     }
 
     /// The log's segment that may have a buffer.
-    pub(super) fn of(&self, log: &str) -> Option<(Offset, Arc<SegmentFile>)> {
+    pub(super) fn of(&self, log: &str) -> Option<ActiveSegment> {
         lock(&self.segments).get(log).cloned()
     }
 
