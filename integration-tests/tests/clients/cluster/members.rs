@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::repeat_until;
+use ottla_integration_tests::{repeat_until, wait_until};
 use ottla_test_support::TimedOut;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 
@@ -93,7 +94,13 @@ impl Member {
         for partition in self.committed.keys() {
             asked.add_partition(&self.topic, *partition);
         }
-        let known = self.consumer.committed_offsets(asked, WAIT).expect("the committed offsets");
+        // The group may just have returned to its preferred broker, and librdkafka leaves it to its caller to ask there.
+        let known = wait_until(WAIT, "the group's coordinator", || {
+            match self.consumer.committed_offsets(asked.clone(), WAIT) {
+                Err(KafkaError::MetadataFetch(RDKafkaErrorCode::NotCoordinator)) => None,
+                answer => Some(answer.expect("the committed offsets")),
+            }
+        });
         for element in known.elements() {
             element.error().expect("an answer for each partition");
             let (partition, offset) = (element.partition(), element.offset());
