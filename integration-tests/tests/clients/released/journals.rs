@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ottla_integration_tests::cluster::Node;
-use ottla_integration_tests::{Broker, BrokerOptions, Cluster, broker, cli, wait_until};
+use ottla_integration_tests::{Cluster, broker, cli, wait_until};
 
 use super::WAIT_MAX;
 use crate::cluster::history::History;
@@ -61,20 +61,25 @@ fn a_cluster_that_is_killed_before_the_level_is_finalized_goes_back_with_every_r
 
 #[test]
 fn it_refuses_a_journal_of_the_new_level_and_leaves_it_whole() {
-    let mut killed = Broker::start_default();
-    cli::said(&killed, &["topic", "create", "wide", "--partitions", "32"]);
+    // A broker with a coordinator in its process would stop before it looks at the journal.
+    let mut cluster = Cluster::prepare(&[]).begin();
+    cli::said(&cluster, &["topic", "create", "wide", "--partitions", "32", "--replication-factor", "1"]);
     let records: Vec<_> = (0..200).map(|key| format!("{key}:small\n")).collect();
     for _ in 0..3 {
-        cli::said_with(&killed, &["produce", "wide", "--key-separator", ":"], records.concat().as_bytes());
+        cli::said_with(&cluster, &["produce", "wide", "--key-separator", ":"], records.concat().as_bytes());
     }
+    let killed = &mut cluster.brokers[0];
     killed.kill();
     let left = journal(killed.directory());
     assert!(!left.is_empty());
 
-    let release = BrokerOptions::default().programs(&broker::released()).directory(killed.directory());
-    let (status, log) = release.start_refused();
-    assert!(!status.success() && log.contains("this program is too old"), "{status}: {log}");
-    assert!(journal(killed.directory()) == left, "the release has changed the journal");
+    killed.use_programs(&broker::released());
     killed.start();
-    assert_eq!(cli::said(&killed, &["consume", "wide"]), "small\n".repeat(600));
+    let log = killed.wait_refused();
+    assert!(log.contains("this program is too old"), "{log}");
+    assert!(journal(killed.directory()) == left, "the release has changed the journal");
+    killed.use_programs(&broker::programs());
+    killed.start();
+    killed.wait_in_sync();
+    assert_eq!(cli::said(&cluster, &["consume", "wide"]), "small\n".repeat(600));
 }
