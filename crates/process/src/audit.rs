@@ -412,6 +412,8 @@ mod tests {
     fn logged(run: impl FnOnce()) -> String {
         let log = tempfile::NamedTempFile::new().unwrap();
         let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+        // With only one subscriber, tracing disables for good a line that a thread without it reaches first.
+        let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         tracing::subscriber::with_default(lines.finish(), run);
         std::fs::read_to_string(log.path()).unwrap()
     }

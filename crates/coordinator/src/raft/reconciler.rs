@@ -257,6 +257,8 @@ mod tests {
         let forget = |id| MembershipChange::RemoveLearners([VoterId { id, ..me }].into());
         let log = tempfile::NamedTempFile::new().unwrap();
         let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+        // With only one subscriber, tracing disables for good a line that a thread without it reaches first.
+        let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         tracing::subscriber::with_default(lines.finish(), || {
             reconciler.log_result(&forget(2), Err(RequestError::NotLeader));
             reconciler.log_result(&forget(2), Err(RequestError::NotLeader));

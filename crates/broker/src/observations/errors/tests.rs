@@ -107,6 +107,8 @@ fn errors_that_do_not_count_yet_push_out_none_that_do() {
 fn the_first_of_each_kind_is_logged_in_one_line_and_only_so_many() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // With only one subscriber, tracing disables for good a line that a thread without it reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _kept = tracing::subscriber::set_default(subscriber.finish());
     // With only one subscriber, a call site that another test's thread reaches first would stay switched off.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());

@@ -147,6 +147,8 @@ async fn a_broker_whose_control_connection_breaks_makes_another_at_once() {
 async fn heartbeats_that_fail_are_told_once_a_minute() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // With only one subscriber, tracing disables for good a line that a thread without it reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _kept = tracing::subscriber::set_default(lines.finish());
     // Nobody listens there.
     let options = RemoteOptions::new(vec!["127.0.0.1:1".to_owned()], "broker-1".to_owned());
