@@ -514,14 +514,33 @@ impl ExplainedBudget {
 }
 
 /// Part of `ExplainBrokerResponse`.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ClosedTopic {
     /// (versions 0+)
     pub name: Str,
     /// Names the log that is copied; empty unless the caller may describe the cluster. (versions 0+)
     pub origin: Str,
+    /// The copy has all that its source had at this time; -1 if no mirror has completed a round. (versions 0+, tag 0)
+    pub round_time_ms: i64,
+    /// Keys that were deleted on the source may live on in the copy. (versions 0+, tag 1)
+    pub may_lack_tombstones: bool,
+    /// A failback has closed it, and has not yet made it a copy. (versions 0+, tag 2)
+    pub sealed: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
+}
+
+impl Default for ClosedTopic {
+    fn default() -> Self {
+        Self {
+            name: Str::default(),
+            origin: Str::default(),
+            round_time_ms: -1,
+            may_lack_tombstones: false,
+            sealed: false,
+            unknown_tags: Tags::default(),
+        }
+    }
 }
 
 impl ClosedTopic {
@@ -530,7 +549,16 @@ impl ClosedTopic {
         let mut out = Self::default();
         out.name = r.str();
         out.origin = r.str();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.round_time_ms = r.i64(),
+                1 => out.may_lack_tombstones = r.bool(),
+                2 => out.sealed = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -538,7 +566,23 @@ impl ClosedTopic {
     pub fn write(&self, w: &mut Writer, _version: i16) {
         w.str(&self.name);
         w.str(&self.origin);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.round_time_ms != -1 {
+                w.tag(0, |w| {
+                    w.i64(self.round_time_ms);
+                });
+            }
+            if self.may_lack_tombstones {
+                w.tag(1, |w| {
+                    w.bool(self.may_lack_tombstones);
+                });
+            }
+            if self.sealed {
+                w.tag(2, |w| {
+                    w.bool(self.sealed);
+                });
+            }
+        });
     }
 }
 

@@ -1742,12 +1742,16 @@ pub struct TopicCopyRecord {
     pub origin: Str,
     /// Rises with each claim. (versions 0+)
     pub copy_epoch: i32,
-    /// Whether clients may not write to the topic, and nothing is cleaned. (versions 0+)
+    /// Whether clients may not write to the topic. (versions 0+)
     pub closed: bool,
     /// Only the copying program reads it. (versions 0+)
     pub note: Bytes,
     /// The log end of each partition when the topic was opened; empty before that. (versions 0+)
     pub end_offsets: Vec<i64>,
+    /// The closed topic has records of its own, and still takes the markers of this cluster's transactions. (versions 0+, tag 0)
+    pub sealed: bool,
+    /// Copied offsets replace those that clients have committed. (versions 0+, tag 1)
+    pub is_failback: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -1763,7 +1767,15 @@ impl TopicCopyRecord {
         out.closed = r.bool();
         out.note = r.bytes();
         out.end_offsets = r.array(8, Reader::i64);
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.sealed = r.bool(),
+                1 => out.is_failback = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -1776,7 +1788,18 @@ impl TopicCopyRecord {
         w.bool(self.closed);
         w.bytes(&self.note);
         w.array(&self.end_offsets, |w, x| w.i64(*x));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.sealed {
+                w.tag(0, |w| {
+                    w.bool(self.sealed);
+                });
+            }
+            if self.is_failback {
+                w.tag(1, |w| {
+                    w.bool(self.is_failback);
+                });
+            }
+        });
     }
 }
 
@@ -2118,5 +2141,134 @@ impl MarkWriter {
         w.i64(self.token);
         w.i64(self.counter);
         w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Ottla only: a mirror has completed a round for these closed topics.
+///
+/// metadata 1005, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct CopyRoundRecord {
+    /// The copies have all that the other logs had at this time. (versions 0+)
+    pub time_ms: i64,
+    /// (versions 0+)
+    pub topics: Vec<TopicRound>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl CopyRoundRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.time_ms = r.i64();
+        out.topics = r.array(19, |r| TopicRound::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.set_flexible(true);
+        w.i64(self.time_ms);
+        w.array(&self.topics, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for CopyRoundRecord {
+    const NAME: &'static str = "CopyRoundRecord";
+    const KEY: Option<i16> = Some(1005);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
+    }
+}
+
+/// Part of `CopyRoundRecord`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct TopicRound {
+    /// (versions 0+)
+    pub topic_id: Uuid,
+    /// The ends of the other log's partitions at that time; null if they are those of the last round. (versions 0+, nullable in 0+)
+    pub end_offsets: Option<Vec<i64>>,
+    /// The other log may have dropped tombstones before they were copied. (versions 0+)
+    pub may_lack_tombstones: bool,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl TopicRound {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.topic_id = r.uuid();
+        out.end_offsets = r.nullable_array(8, Reader::i64);
+        out.may_lack_tombstones = r.bool();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.uuid(&self.topic_id);
+        w.nullable_array(&self.end_offsets, |w, x| w.i64(*x));
+        w.bool(self.may_lack_tombstones);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Ottla only: replaces a note of the copying program that belongs to no topic.
+///
+/// metadata 1006, versions 0, flexible 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct SharedNoteRecord {
+    /// (versions 0+)
+    pub name: Str,
+    /// Empty removes the note. (versions 0+)
+    pub value: Bytes,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl SharedNoteRecord {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        r.set_flexible(true);
+        let mut out = Self::default();
+        out.name = r.str();
+        out.value = r.bytes();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.set_flexible(true);
+        w.str(&self.name);
+        w.bytes(&self.value);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+impl crate::wire::Message for SharedNoteRecord {
+    const NAME: &'static str = "SharedNoteRecord";
+    const KEY: Option<i16> = Some(1006);
+    const VERSIONS: (i16, i16) = (0, 0);
+    const FLEXIBLE_SINCE: Option<i16> = Some(0);
+
+    fn read(r: &mut Reader, version: i16) -> Self {
+        Self::read(r, version)
+    }
+
+    fn write(&self, w: &mut Writer, version: i16) {
+        self.write(w, version);
     }
 }

@@ -22,12 +22,12 @@ pub use group::{
 };
 pub use metadata::{
     AbortTransactionRecord, AccessControlEntryRecord, BeginTransactionRecord, BrokerRegistrationChangeRecord,
-    BucketOwnerRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord, EndTransactionRecord,
-    FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
-    PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
+    BucketOwnerRecord, ClearElrRecord, ClientQuotaRecord, ConfigRecord, CopyRoundRecord,
+    EndTransactionRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord,
+    PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
     RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord,
-    TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
-    UserScramCredentialRecord,
+    SharedNoteRecord, TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord,
+    UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 pub use ottla::{MetadataSnapshotHeader, RaftLogEntry};
 pub use quorum::{

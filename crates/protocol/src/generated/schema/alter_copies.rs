@@ -4,19 +4,24 @@
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
 static WANTED_COPY: StructSchema = StructSchema {
-    name: "WantedCopy",
+name: "WantedCopy",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Origin", Type::Str, 0, i16::MAX).about("For actions 1, 7 and 8: names the log that is copied."),
+FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("For all actions but 0, 1 and 6: as the claim or the sealing has returned it. Another one is refused with PRODUCER_FENCED."),
+FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("For storing a note, which only the copying program reads. Opening replaces it by this one; below ottla.version 10 by none."),
+FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().about("For opening: the log end of each partition. No batch below makes producer state. For a round: its ends."),
+FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(0, 0, i16::MAX).default("-1").about("For a round: the copy has all that the other log had at this time. With -1 the stored round stays."),
+FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("For a round: the other log may have dropped tombstones before they were copied. It stays set."),
+FieldSchema::new("Partitions", Type::Int32, 0, i16::MAX).tag(2, 0, i16::MAX).about("For replacing: how many partitions the new topic gets."),
+],
+};
+
+static WANTED_NOTE: StructSchema = StructSchema {
+    name: "WantedNote",
     fields: &[
-        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("Origin", Type::Str, 0, i16::MAX)
-            .about("For claiming: names the log that is copied."),
-        FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about(
-            "For actions 2 to 4: as the claim has returned it. Another one is refused with PRODUCER_FENCED.",
-        ),
-        FieldSchema::new("Note", Type::Bytes, 0, i16::MAX)
-            .about("For storing a note, which only the copying program reads. Opening removes it."),
-        FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX)
-            .array()
-            .about("For opening: the log end of each partition. No batch below makes producer state."),
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Value", Type::Bytes, 0, i16::MAX).about("Empty removes the note."),
     ],
 };
 
@@ -26,26 +31,38 @@ kind: Kind::Request,
 key: Some(1014),
 versions: Versions { min: 0, max: 0 },
 flexible_since: Some(0),
-description: "Closes topics to clients' writes and to cleaning while another log is copied into them, and opens them afterwards.",
+description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10.",
 fields: &[
-FieldSchema::new("Action", Type::Int8, 0, i16::MAX).about("0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes the closing of a topic that was found to have records."),
+FieldSchema::new("Action", Type::Int8, 0, i16::MAX).about("0 describes. 1 claims: closes a topic that was never copied into, or raises the epoch of a closed one of the same origin. 2 stores a note. 3 opens. 4 releases: undoes a sealing, or the closing of a topic that was found to have records. 5 stores a complete round, and shared notes. 6 seals an open topic, or raises the epoch of a sealed one. 7 reclaims: makes a sealed topic a closed copy that keeps its records. 8 replaces a sealed topic, also a protected one, by an empty closed copy."),
 FieldSchema::new("Topics", Type::Struct(&WANTED_COPY), 0, i16::MAX).array(),
+FieldSchema::new("SharedNotes", Type::Struct(&WANTED_NOTE), 0, i16::MAX).array().tag(0, 0, i16::MAX).about("Notes that belong to no topic. Action 0 asks for those with these names, and action 5 stores them."),
 ],
 recode: recode::<crate::generated::alter_copies::AlterCopiesRequest>,
 decode: decode::<crate::generated::alter_copies::AlterCopiesRequest>,
 };
 
 static DESCRIBED_COPY: StructSchema = StructSchema {
-    name: "DescribedCopy",
+name: "DescribedCopy",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX).about("After replacing, that of the new topic."),
+FieldSchema::new("Origin", Type::Str, 0, i16::MAX).about("Empty if the topic was never copied into."),
+FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("1 after the first claim."),
+FieldSchema::new("Closed", Type::Bool, 0, i16::MAX).about("Also true while it is sealed."),
+FieldSchema::new("Note", Type::Bytes, 0, i16::MAX),
+FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().about("Where the topic was opened; empty before that, and after it was reclaimed."),
+FieldSchema::new("Sealed", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("It has records of its own, and takes only the markers of this cluster's transactions. Origin, Note and EndOffsets are those from before."),
+FieldSchema::new("IsFailback", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("It was reclaimed or replaced: while it is closed, copied offsets replace those that clients have committed."),
+FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(2, 0, i16::MAX).default("-1").about("Of the last complete round; -1 if there is none. Opening keeps the round."),
+FieldSchema::new("RoundOffsets", Type::Int64, 0, i16::MAX).array().tag(3, 0, i16::MAX).about("Its ends. Partitions that were added later have none."),
+FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).tag(4, 0, i16::MAX),
+],
+};
+
+static DESCRIBED_NOTE: StructSchema = StructSchema {
+    name: "DescribedNote",
     fields: &[
-        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("Origin", Type::Str, 0, i16::MAX).about("Empty if the topic was never copied into."),
-        FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("1 after the first claim."),
-        FieldSchema::new("Closed", Type::Bool, 0, i16::MAX),
-        FieldSchema::new("Note", Type::Bytes, 0, i16::MAX),
-        FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX)
-            .array()
-            .about("Where the topic was opened; empty before that."),
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Value", Type::Bytes, 0, i16::MAX).about("Empty if there is no such note."),
     ],
 };
 
@@ -55,7 +72,7 @@ pub(super) static ALTER_COPIES_RESPONSE: Schema = Schema {
     key: Some(1014),
     versions: Versions { min: 0, max: 0 },
     flexible_since: Some(0),
-    description: "Closes topics to clients' writes and to cleaning while another log is copied into them, and opens them afterwards.",
+    description: "Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10.",
     fields: &[
         FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX)
             .ignorable()
@@ -69,7 +86,11 @@ pub(super) static ALTER_COPIES_RESPONSE: Schema = Schema {
             .about("Explanation of the error; null if there is none."),
         FieldSchema::new("Topics", Type::Struct(&DESCRIBED_COPY), 0, i16::MAX)
             .array()
-            .about("In the order of the request."),
+            .about("In the order of the request. Empty for action 5."),
+        FieldSchema::new("SharedNotes", Type::Struct(&DESCRIBED_NOTE), 0, i16::MAX)
+            .array()
+            .tag(0, 0, i16::MAX)
+            .about("For action 0, in the order of the request."),
     ],
     recode: recode::<crate::generated::alter_copies::AlterCopiesResponse>,
     decode: decode::<crate::generated::alter_copies::AlterCopiesResponse>,

@@ -120,6 +120,15 @@ static CLOSED_TOPIC: StructSchema = StructSchema {
         FieldSchema::new("Name", Type::Str, 0, i16::MAX).is("topicName"),
         FieldSchema::new("Origin", Type::Str, 0, i16::MAX)
             .about("Names the log that is copied; empty unless the caller may describe the cluster."),
+        FieldSchema::new("RoundTimeMs", Type::Int64, 0, i16::MAX).tag(0, 0, i16::MAX).default("-1").about(
+            "The copy has all that its source had at this time; -1 if no mirror has completed a round.",
+        ),
+        FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX)
+            .tag(1, 0, i16::MAX)
+            .about("Keys that were deleted on the source may live on in the copy."),
+        FieldSchema::new("Sealed", Type::Bool, 0, i16::MAX)
+            .tag(2, 0, i16::MAX)
+            .about("A failback has closed it, and has not yet made it a copy."),
     ],
 };
 

@@ -530,26 +530,24 @@ pub(super) static CLEAR_ELR_RECORD: Schema = Schema {
 };
 
 pub(super) static TOPIC_COPY_RECORD: Schema = Schema {
-    name: "TopicCopyRecord",
-    kind: Kind::Metadata,
-    key: Some(1000),
-    versions: Versions { min: 0, max: 0 },
-    flexible_since: Some(0),
-    description: "Ottla only: replaces all that is known of the copy of another log into a topic.",
-    fields: &[
-        FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
-        FieldSchema::new("Origin", Type::Str, 0, i16::MAX)
-            .about("Names the log that is copied; empty after a release."),
-        FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("Rises with each claim."),
-        FieldSchema::new("Closed", Type::Bool, 0, i16::MAX)
-            .about("Whether clients may not write to the topic, and nothing is cleaned."),
-        FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("Only the copying program reads it."),
-        FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX)
-            .array()
-            .about("The log end of each partition when the topic was opened; empty before that."),
-    ],
-    recode: recode::<crate::generated::records::metadata::TopicCopyRecord>,
-    decode: decode::<crate::generated::records::metadata::TopicCopyRecord>,
+name: "TopicCopyRecord",
+kind: Kind::Metadata,
+key: Some(1000),
+versions: Versions { min: 0, max: 0 },
+flexible_since: Some(0),
+description: "Ottla only: replaces all that is known of the copy of another log into a topic.",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("Origin", Type::Str, 0, i16::MAX).about("Names the log that is copied; empty after a release."),
+FieldSchema::new("CopyEpoch", Type::Int32, 0, i16::MAX).about("Rises with each claim."),
+FieldSchema::new("Closed", Type::Bool, 0, i16::MAX).about("Whether clients may not write to the topic."),
+FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("Only the copying program reads it."),
+FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().about("The log end of each partition when the topic was opened; empty before that."),
+FieldSchema::new("Sealed", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("The closed topic has records of its own, and still takes the markers of this cluster's transactions."),
+FieldSchema::new("IsFailback", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("Copied offsets replace those that clients have committed."),
+],
+recode: recode::<crate::generated::records::metadata::TopicCopyRecord>,
+decode: decode::<crate::generated::records::metadata::TopicCopyRecord>,
 };
 
 pub(super) static TOPIC_TIER_RECORD: Schema = Schema {
@@ -656,4 +654,44 @@ FieldSchema::new("Writers", Type::Struct(&MARK_WRITER), 0, i16::MAX).array().abo
 ],
 recode: recode::<crate::generated::records::metadata::BucketOwnerRecord>,
 decode: decode::<crate::generated::records::metadata::BucketOwnerRecord>,
+};
+
+static TOPIC_ROUND: StructSchema = StructSchema {
+name: "TopicRound",
+fields: &[
+FieldSchema::new("TopicId", Type::Uuid, 0, i16::MAX),
+FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().nullable(0, i16::MAX).default("null").about("The ends of the other log's partitions at that time; null if they are those of the last round."),
+FieldSchema::new("MayLackTombstones", Type::Bool, 0, i16::MAX).about("The other log may have dropped tombstones before they were copied."),
+],
+};
+
+pub(super) static COPY_ROUND_RECORD: Schema = Schema {
+    name: "CopyRoundRecord",
+    kind: Kind::Metadata,
+    key: Some(1005),
+    versions: Versions { min: 0, max: 0 },
+    flexible_since: Some(0),
+    description: "Ottla only: a mirror has completed a round for these closed topics.",
+    fields: &[
+        FieldSchema::new("TimeMs", Type::Int64, 0, i16::MAX)
+            .about("The copies have all that the other logs had at this time."),
+        FieldSchema::new("Topics", Type::Struct(&TOPIC_ROUND), 0, i16::MAX).array(),
+    ],
+    recode: recode::<crate::generated::records::metadata::CopyRoundRecord>,
+    decode: decode::<crate::generated::records::metadata::CopyRoundRecord>,
+};
+
+pub(super) static SHARED_NOTE_RECORD: Schema = Schema {
+    name: "SharedNoteRecord",
+    kind: Kind::Metadata,
+    key: Some(1006),
+    versions: Versions { min: 0, max: 0 },
+    flexible_since: Some(0),
+    description: "Ottla only: replaces a note of the copying program that belongs to no topic.",
+    fields: &[
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Value", Type::Bytes, 0, i16::MAX).about("Empty removes the note."),
+    ],
+    recode: recode::<crate::generated::records::metadata::SharedNoteRecord>,
+    decode: decode::<crate::generated::records::metadata::SharedNoteRecord>,
 };
