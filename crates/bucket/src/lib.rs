@@ -9,5 +9,6 @@ mod place;
 mod s3;
 mod store;
 
+pub use object_store::aws::AwsCredential;
 pub use place::{Entry, Flaw, Place, PlaceError, Purpose, environment};
-pub use s3::BucketError;
+pub use s3::{AwsIdentity, BucketError};

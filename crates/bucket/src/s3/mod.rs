@@ -6,6 +6,7 @@
 mod credentials;
 mod error;
 mod http;
+mod identity;
 mod pace;
 mod retries;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use object_store::{
 
 pub use self::error::BucketError;
 pub(crate) use self::error::ENDPOINT_HINT;
+pub use self::identity::AwsIdentity;
 use self::pace::PACE;
 use self::retries::{Limit, Retries};
 use self::variables::Variables;
