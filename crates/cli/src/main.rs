@@ -19,6 +19,7 @@ mod habits;
 mod login;
 mod manual;
 mod moves;
+mod msk;
 mod oauth;
 mod options;
 mod output;

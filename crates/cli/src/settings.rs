@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use ottla_admin::units;
-use ottla_client_sdk::{Client, ClientOptions, SaslLogin, Tls};
+use ottla_client_sdk::{Client, ClientOptions, OAuthLogin, SaslLogin, Tls};
 use ottla_protocol::settings::{properties, typed};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::unreadable;
 use crate::login::{self, Encryption, Login, Mechanism, SecurityArgs};
+use crate::msk::MskIam;
 use crate::oauth::{ClientCredentials, TokenSource};
 use crate::options::{Color, GlobalArgs, OutputFormat};
 use crate::output::{Column, OutputWriter, remark};
@@ -379,6 +380,8 @@ pub struct Settings {
     pub registry: Option<RegistrySettings>,
     /// Kafka's own settings, with the name of their file.
     properties: Option<(PathBuf, String)>,
+    /// What `properties` say about IAM, if they authenticate with it.
+    iam: Option<MskIam>,
     /// Addresses and time limit from the command line, which take precedence over `properties`.
     said: (Option<String>, Option<Duration>),
 }
@@ -444,7 +447,11 @@ impl Settings {
         let own_timeout = global.timeout.or(of_profile);
         let properties = global.security.command_config.as_ref().or(profile.command_config.as_ref());
         let properties = properties.map(typed::path).map(|path| read_text(&path).map(|text| (path, text)));
-        let properties = properties.transpose()?;
+        let mut properties = properties.transpose()?;
+        let iam = properties.as_ref().and_then(|(_, text)| MskIam::find(text));
+        if let (Some((_, text)), Some(_)) = (&mut properties, &iam) {
+            *text = MskIam::for_client(text);
+        }
         let mechanism = properties.as_ref().and_then(|(_, text)| mechanism_in(text));
         let tokens = sources.tokens()?;
         let bootstrap = sources.nearest(&global.bootstrap, &profile.bootstrap, &environment.bootstrap);
@@ -460,6 +467,7 @@ impl Settings {
             encryption: sources.encryption()?,
             registry: sources.registry(&global.registry, is_of_profile, own_timeout.unwrap_or(TIMEOUT)),
             properties,
+            iam,
             said: (global.bootstrap.clone(), global.timeout),
         })
     }
@@ -489,7 +497,11 @@ impl Settings {
         let within = |options, limit| within(options, limit, self.bootstrap.split(',').count());
         let mut options = within(Client::options(&self.bootstrap).client_id("ottla-cli"), self.timeout);
         let login = self.login.as_ref().map(Login::complete).transpose()?;
-        let oauth = self.tokens.as_ref().map(TokenSource::complete).transpose()?;
+        let oauth = match &self.tokens {
+            Some(tokens) => Some(tokens.complete()?),
+            None if login.is_none() => self.iam_login()?,
+            None => None,
+        };
         let with_login = |options: ClientOptions| match (&login, &oauth) {
             (Some(login), _) => options.login(login.clone()),
             (None, Some(oauth)) => options.oauth(oauth.clone()),
@@ -512,18 +524,28 @@ impl Settings {
         Ok(with_login(with_tls(options, &tls)))
     }
 
+    fn iam_login(&self) -> Result<Option<OAuthLogin>> {
+        let (Some(iam), Some((path, _))) = (&self.iam, &self.properties) else { return Ok(None) };
+        let login = iam.login(&self.addresses()?, ottla_bucket::environment());
+        login.map(Some).with_context(|| path.display().to_string())
+    }
+
     /// The first address of a broker, without asking for any password.
     ///
     /// # Errors
     /// Invalid addresses or settings of Kafka's.
     pub fn first_address(&self) -> Result<String> {
+        Ok(self.addresses()?[0].clone())
+    }
+
+    fn addresses(&self) -> Result<Vec<String>> {
         let mut options = Client::options(&self.bootstrap);
         if let (Some((path, text)), None) = (&self.properties, &self.said.0) {
             // It stands in for credentials that the file leaves out, and is never sent.
             let nobody = SaslLogin::plain("", "");
             options = options.login(nobody).properties(text).with_context(|| path.display().to_string())?;
         }
-        Ok(options.addresses()?[0].clone())
+        Ok(options.addresses()?.to_vec())
     }
 }
 

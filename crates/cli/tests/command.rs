@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
 mod mock_cluster;
+mod msk;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -3,6 +3,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{self, Receiver, Sender};
 
 use ottla_protocol::generated::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
 use ottla_protocol::generated::api_versions::{ApiVersion, ApiVersionsResponse};
@@ -25,11 +26,15 @@ use ottla_protocol::generated::incremental_alter_configs::{
 use ottla_protocol::generated::metadata::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
+use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ottla_protocol::generated::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader, ResponseHeader};
 use ottla_protocol::wire::{Reader, Writer};
 
 /// APIs that are served, each in one version.
-const SERVED: [(ApiKey, i16); 9] = [
+const SERVED: [(ApiKey, i16); 11] = [
+    (ApiKey::SaslHandshake, 1),
+    (ApiKey::SaslAuthenticate, 1),
     (ApiKey::DescribeLogDirs, 4),
     (ApiKey::ApiVersions, 3),
     (ApiKey::Metadata, 12),
@@ -49,17 +54,34 @@ pub fn start(heard_ms: [i64; 3]) -> String {
 
 /// With a topic `t`, if there are `in_sync` replicas for any partition. All are on brokers 1 to 3, and need two in sync.
 pub fn start_with_topic(heard_ms: [i64; 3], in_sync: &'static [&[i32]]) -> String {
+    listen(heard_ms, in_sync, None)
+}
+
+/// Accepts every login, and reports its mechanism and then its message.
+pub fn start_with_logins() -> (String, Receiver<String>) {
+    let (logins, received) = mpsc::channel();
+    (listen([0; 3], &[], Some(logins)), received)
+}
+
+fn listen(heard_ms: [i64; 3], in_sync: &'static [&[i32]], logins: Option<Sender<String>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
-            std::thread::spawn(move || serve(stream, address, heard_ms, in_sync));
+            let logins = logins.clone();
+            std::thread::spawn(move || serve(stream, address, heard_ms, in_sync, logins.as_ref()));
         }
     });
     address.to_string()
 }
 
-fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3], in_sync: &[&[i32]]) {
+fn serve(
+    mut stream: TcpStream,
+    address: SocketAddr,
+    heard_ms: [i64; 3],
+    in_sync: &[&[i32]],
+    logins: Option<&Sender<String>>,
+) {
     let mut length = [0; 4];
     // Until the command has ended.
     while stream.read_exact(&mut length).is_ok() {
@@ -74,6 +96,16 @@ fn serve(mut stream: TcpStream, address: SocketAddr, heard_ms: [i64; 3], in_sync
         header.write(&mut writer, api.response_header_version(version));
         match api {
             ApiKey::ApiVersions => versions().write(&mut writer, version),
+            ApiKey::SaslHandshake => {
+                let mechanism = SaslHandshakeRequest::read(&mut reader, version).mechanism;
+                logins.unwrap().send(mechanism.to_string()).unwrap();
+                SaslHandshakeResponse::default().write(&mut writer, version);
+            }
+            ApiKey::SaslAuthenticate => {
+                let message = SaslAuthenticateRequest::read(&mut reader, version).auth_bytes;
+                logins.unwrap().send(String::from_utf8(message.to_vec()).unwrap()).unwrap();
+                SaslAuthenticateResponse::default().write(&mut writer, version);
+            }
             ApiKey::Metadata => metadata(address, in_sync).write(&mut writer, version),
             ApiKey::DescribeQuorum => quorum(heard_ms).write(&mut writer, version),
             ApiKey::DeleteTopics => {
