@@ -169,13 +169,15 @@ start_service() {
     start setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs --reset-env env --chdir "$(unit WorkingDirectory)" "${command[@]}"
 }
 
-# package ASKED ARGUMENT...: runs dpkg, and expects that the package asks systemd for this and for nothing else.
+# package ASKED ARGUMENT...: runs dpkg, and expects that the package asks systemd for this, for the mirror too, and for nothing else.
 package() {
     local asked
     : >/tmp/systemctl.log
     dpkg --no-triggers --force-unsafe-io "${@:2}" >/dev/null
     asked=$(grep -owE '(try-restart|restart|start|stop) ottla.service' /tmp/systemctl.log || true)
     [[ $asked == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked' instead of '$1'"
+    asked=$(grep -owE '(try-restart|restart|start|stop) ottla-mirror.service' /tmp/systemctl.log || true)
+    [[ ${asked/-mirror/} == "$1" ]] || fail "dpkg ${*:2} asked systemd for '$asked', and for '$1'"
 }
 
 deb() {
@@ -184,7 +186,7 @@ deb() {
     touch broker.log
     # A machine that never had Ottla, and lacks the rules of containers against manual pages and services. Its systemd only takes notes.
     dpkg --no-triggers --purge ottla &>/dev/null
-    rm -rf /{etc,var/lib}/ottla /etc/systemd/system/{,*/}ottla.service* /etc/dpkg/dpkg.cfg.d/* /usr/sbin/policy-rc.d /bin/systemctl
+    rm -rf /{etc,var/lib}/ottla /etc/systemd/system/{,*/}ottla{,-mirror}.service* /etc/dpkg/dpkg.cfg.d/* /usr/sbin/policy-rc.d /bin/systemctl
     mkdir -p /run/systemd/system
     printf '#!/bin/sh\necho "$*" >>/tmp/systemctl.log\n' >/bin/systemctl
     chmod +x /bin/systemctl
@@ -192,9 +194,11 @@ deb() {
     package "" --install ottla.deb
     has_manuals /usr vendor-completions
     [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla.service ]] || fail "the service would start before it is configured"
+    [[ ! -L /etc/systemd/system/multi-user.target.wants/ottla-mirror.service ]] || fail "the mirror would start before it is configured"
+    [[ -f /etc/ottla/mirror.env ]] || fail "the mirror has no settings"
     [[ $(stat --format '%U:%G %a' /etc/ottla) == "root:ottla 750" ]] || fail "others can read the settings"
     # It only warns of unknown keys and bad values.
-    complaints=$(systemd-analyze verify --man=no /lib/systemd/system/ottla.service 2>&1) || fail "$complaints"
+    complaints=$(systemd-analyze verify --man=no /lib/systemd/system/ottla{,-mirror}.service 2>&1) || fail "$complaints"
     [[ $complaints != *ottla* ]] || fail "$complaints"
     start_service
     ottla topic create kept >/dev/null

@@ -15,6 +15,10 @@ def topic(settings, **more):
     return {"topics": [{"name": "a", "partitions": 1, "settings": settings, **more}]}
 
 
+def mirror(**more):
+    return {"mirror": {"enabled": True, "from": "primary:9092", **more}}
+
+
 REFUSED = [
     ({"tls": {"enabled": True}}, "'enabled' not allowed"),
     ({"brokers": {"replica": 1}}, "'replica' not allowed"),
@@ -54,9 +58,18 @@ REFUSED = [
     ({"coordinators": {"dedicated": True, "storage": {"size": "0Gi"}}}, "coordinators.storage.size"),
     ({"brokers": {"volumes": [{"name": "nodes"}]}}, "a volume named nodes"),
     ({"brokers": {"volumeMounts": [{"name": "data", "mountPath": "/var/lib/ottla"}]}}, "at /var/lib/ottla already"),
+    ({"mirror": {"enabled": True}}, "mirror.from is missing"),
+    (mirror(replicas=2), "'replicas' not allowed"),
+    (mirror(topics="orders"), "mirror/topics"),
+    (mirror(user="alice"), "alice is neither in auth.superUsers"),
+    (mirror(env=[{"name": "POD_NAMESPACE"}]), "leave out POD_NAMESPACE"),
+    (mirror(resources={"requests": {"memory": "3Gi"}}), "mirror.resources.requests.memory is above"),
+    (mirror() | {"image": {"digest": DIGEST}}, "image.mirror.digest is missing"),
 ]
 
 WARNED = [
+    (mirror(enabled=False), "mirror.from has no effect without mirror.enabled"),
+    ({"image": {"mirror": {"digest": DIGEST}}}, "image.mirror.digest has no effect"),
     ({"external": {"type": "LoadBalancer"}}, "external.type has no effect without external.enabled"),
     ({"external": {"annotations": {"a": "b"}}}, "external.annotations has no effect"),
     ({"external": EVERYTHING["external"] | {"nodePort": 31000}}, "external.nodePort has no effect"),
@@ -85,6 +98,11 @@ def render(values, kind="StatefulSet", version="1.35.0"):
 
 def pods(values):
     return [item["spec"]["template"]["spec"] for item in render(values)]
+
+
+def mirror_pod(values):
+    [deployment] = render(values, "Deployment")
+    return deployment["spec"]["template"]["spec"]
 
 
 def setting(values, key):
@@ -182,9 +200,60 @@ class Chart(unittest.TestCase):
             "a:1:3::cleanup.policy=compact,delete preallocate=false retention.ms=604800000;b:2:3:compact;c:3:3",
         )
 
+    def test_one_mirror_runs_with_the_selection_and_the_restrictions_of_the_brokers(self):
+        self.assertEqual(render({}, "Deployment"), [])
+        values = mirror(topics=["a.*", "-b$(c)"], excludeTopics=["ab"], groups=["g"], syncAcls=True)
+        values["mirror"] |= {"extraArgs": ["--no-quotas"], "serviceAccountName": "msk"}
+        values |= {"openshift": True, "image": {"registry": "example.com", "tag": "7", "pullSecrets": ["pull"]}}
+        [deployment] = render(values, "Deployment")
+        self.assertEqual((deployment["spec"]["replicas"], deployment["spec"]["strategy"]), (1, {"type": "Recreate"}))
+        pod, [brokers] = mirror_pod(values), pods(values)
+        [container] = pod["containers"]
+        self.assertEqual(
+            " ".join(container["args"]),
+            "migrate --follow --bootstrap=shop-broker.$(POD_NAMESPACE).svc:9092 --from=primary:9092 "
+            "--topic=a.* --topic=-b$$(c) --exclude-topic=ab --group=g --sync-acls --no-quotas",
+        )
+        self.assertEqual((container["image"], pod["serviceAccountName"]), ("example.com/ottla:7", "msk"))
+        self.assertEqual(container["securityContext"], brokers["containers"][0]["securityContext"])
+        for key in "securityContext", "imagePullSecrets", "automountServiceAccountToken":
+            self.assertEqual(pod[key], brokers[key])
+
+    def test_no_service_or_budget_selects_the_mirror(self):
+        values = EVERYTHING | mirror()
+        labels = render(values, "Deployment")[0]["spec"]["template"]["metadata"]["labels"]
+        selectors = [it["spec"]["selector"] for it in render(values, "Service")]
+        selectors += [it["spec"]["selector"]["matchLabels"] for it in render(values, "PodDisruptionBudget")]
+        self.assertEqual([it for it in selectors if it.items() <= labels.items()], [])
+
+    def test_the_mirror_gets_the_secrets_that_its_arguments_name_and_no_others(self):
+        auth = {"auth": {"secretName": "users", "superUsers": ["admin"], "users": ["alice"]}}
+        for values, files in [
+            (mirror(), []),
+            (mirror() | auth | {"tls": {"secretName": "tls"}}, ["tls/ca.crt", "users/admin"]),
+            (mirror(user="alice", secretName="source") | auth, ["source/client.properties", "users/alice"]),
+            (
+                mirror() | {"tls": {"secretName": "tls", "clientCertificates": True}},
+                ["tls/ca.crt", "tls/tls.crt", "tls/tls.key"],
+            ),
+        ]:
+            with self.subTest(values):
+                pod = mirror_pod(values)
+                [container] = pod["containers"]
+                paths = {it["name"]: it["mountPath"] for it in container.get("volumeMounts", [])}
+                mounted = [
+                    f"{paths[volume['name']]}/{item['path']}"
+                    for volume in pod.get("volumes", [])
+                    for item in volume["secret"].get("items", [{"path": "client.properties"}])
+                ]
+                named = [it.partition("=")[2] for it in container["args"] if "=/" in it]
+                expected = [f"/etc/ottla/{file}" for file in files]
+                self.assertEqual((mounted, named), (expected, expected))
+
     def test_reused_values_of_the_release_lack_the_newer_keys(self):
         without = {
-            "image": dict.fromkeys(["repository", "digest", "coordinator"]),
+            "image": dict.fromkeys(["repository", "digest", "coordinator", "mirror"]),
+            "mirror": None,
             "openshift": None,
             "fullnameOverride": None,
         }

@@ -1,7 +1,7 @@
 # By default, three pods that are both broker and coordinator. See examples/, and docs/kubernetes.md.
 
 image:
-  # Where ottla-broker and ottla-coordinator are, such as registry.example.com/team. Empty: the nodes have them.
+  # Where ottla-broker, ottla-coordinator and ottla are, such as registry.example.com/team. Empty: the nodes have them.
   registry: ""
   # The brokers' image, below that registry or with its own, such as registry.example.com/team/broker. Empty: ottla-broker.
   repository: ""
@@ -11,6 +11,8 @@ image:
   digest: ""
   # The same for the image of dedicated coordinators.
   coordinator: {repository: "", digest: ""}
+  # The same for the image of the command, which the mirror runs. Empty: ottla.
+  mirror: {repository: "", digest: ""}
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
@@ -115,6 +117,35 @@ tieredStorage:
   endpoint: ""
   # A Secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secretName: ""
+
+# Makes this cluster a standby: a pod runs `ottla migrate --follow` from another cluster to this one. Turn it off after a promotion.
+mirror:
+  enabled: false
+  # The source's brokers, such as primary1:9092,primary2:9092. Empty: bootstrap.servers of the Secret's client.properties.
+  from: ""
+  # A Secret with client.properties for the source, and the files that it names. They are mounted at /etc/ottla/source.
+  secretName: ""
+  # Regular expressions for whole names. Empty: all topics, and all groups.
+  topics: []
+  excludeTopics: []
+  groups: []
+  # Whether ACLs that are changed or removed on the source are changed or removed here.
+  syncAcls: false
+  # With auth, the mirror's user in this cluster. Empty: the first of auth.superUsers.
+  user: ""
+  # More arguments of `ottla migrate`, such as --rate=50MiB.
+  extraArgs: []
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 2Gi}
+  podLabels: {}
+  podAnnotations: {}
+  # These are as in a pod.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  serviceAccountName: ""
+  env: []
 
 # For the Prometheus Operator.
 monitoring:

@@ -1,7 +1,13 @@
-{{/* Templates that differ by component take the root context with `component`: broker or coordinator. */}}
+{{/* Templates that differ by component take the root context with `component`: broker, coordinator or mirror. */}}
 
+{{/* Those that are nodes. */}}
 {{- define "ottla.components" -}}
 broker{{ if .Values.coordinators.dedicated }} coordinator{{ end }}
+{{- end }}
+
+{{/* Reused values of an earlier release lack the key. */}}
+{{- define "ottla.hasMirror" -}}
+{{ if (.Values.mirror | default dict).enabled }}true{{ end }}
 {{- end }}
 
 {{- define "ottla.prefix" -}}
@@ -25,9 +31,9 @@ app.kubernetes.io/component: {{ . }}
 
 {{- define "ottla.image" -}}
 {{- $image := .Values.image }}
-{{- $own := eq .component "broker" | ternary $image ($image.coordinator | default dict) }}
+{{- $own := eq .component "broker" | ternary $image (get $image .component | default dict) }}
 {{- $tag := or (kindIs "string" $image.tag) (kindIs "invalid" $image.tag) | ternary $image.tag (toJson $image.tag) }}
 {{- with $image.registry }}{{ trimSuffix "/" . }}/{{ end }}
-{{- $own.repository | default (print "ottla-" .component) }}
+{{- $own.repository | default (eq .component "mirror" | ternary "ottla" (print "ottla-" .component)) }}
 {{- with $own.digest }}{{ with $tag }}:{{ . }}{{ end }}@{{ . }}{{ else }}:{{ $tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}

@@ -14,23 +14,7 @@ metadata:
 spec:
   # Leaderships are moved and the logs are closed before the process ends.
   terminationGracePeriodSeconds: {{ ternary 120 60 $broker }}
-  automountServiceAccountToken: false
-  # A service named `kafka` would add its own KAFKA_* variables to ours.
-  enableServiceLinks: false
-  {{- $security := .Values.podSecurityContext | default dict }}
-  {{- range list "runAsUser" "runAsGroup" "fsGroup" }}
-  {{- if and $.Values.openshift (eq (get $security . | int) 65532) }}{{ $security = omit $security . }}{{ end }}
-  {{- end }}
-  securityContext: {{- toYaml $security | nindent 4 }}
-  {{- with .Values.image.pullSecrets }}
-  imagePullSecrets:
-    {{- range . }}
-    - name: {{ quote . }}
-    {{- end }}
-  {{- end }}
-  {{- range $key, $value := pick .own "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
-  {{- if $value }}{{ dict $key $value | toYaml | nindent 2 }}{{ end }}
-  {{- end }}
+  {{- include "ottla.podSettings" . | nindent 2 }}
   {{- if ne .own.antiAffinity "none" }}
   {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $labels) }}
   {{- if eq .own.antiAffinity "preferred" }}{{ $term = dict "weight" 100 "podAffinityTerm" $term }}{{ end }}
@@ -92,16 +76,40 @@ spec:
         timeoutSeconds: 3
       terminationMessagePolicy: FallbackToLogsOnError
       resources: {{- toYaml .own.resources | nindent 8 }}
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL]}
+      securityContext: {{- include "ottla.containerSecurity" . | nindent 8 }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/ottla}
         {{- range $volumes }}
         - {name: {{ .name }}, mountPath: /etc/ottla/{{ .name }}, readOnly: true}
         {{- end }}
         {{- with .own.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+{{- end }}
+
+{{/* What the pods of nodes and of the mirror have in common. */}}
+{{- define "ottla.podSettings" -}}
+automountServiceAccountToken: false
+# A service named `kafka` would add its own KAFKA_* variables to ours.
+enableServiceLinks: false
+{{- $security := .Values.podSecurityContext | default dict }}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if and $.Values.openshift (eq (get $security . | int) 65532) }}{{ $security = omit $security . }}{{ end }}
+{{- end }}
+securityContext: {{- toYaml $security | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $key, $value := pick .own "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
+{{- if $value }}{{ dict $key $value | toYaml | nindent 0 }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.containerSecurity" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: {drop: [ALL]}
 {{- end }}
 
 {{/* A variable can refer only to those before it. */}}

@@ -6,3 +6,20 @@
 {{- $binary := dict "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 }}
 {{- with and $number (trimPrefix $number $text | get (merge $decimal $binary)) }}{{ mulf $number . }}{{ end }}
 {{- end }}
+
+{{/* Takes a list: a path, and the resources there. */}}
+{{- define "ottla.checkResources" -}}
+{{- $path := first . }}
+{{- $resources := last . }}
+{{- range $kind, $amounts := $resources }}
+{{- range $name, $amount := $amounts }}
+{{- $number := include "ottla.quantity" ($amount | default 0) }}
+{{- $limit := get ($resources.limits | default dict) $name }}
+{{- if not $number }}
+{{- fail (printf "%s.resources.%s.%s: %v is not a quantity such as 500m or 4Gi" $path $kind $name $amount) }}
+{{- else if and $limit (gt (float64 $number) (include "ottla.quantity" $limit | float64)) }}
+{{- fail (printf "%s.resources.requests.%s is above limits.%s, which is %v" $path $name $name $limit) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -26,6 +26,11 @@ disruptionBudget.maxUnavailable is 0, so that no machine with one of these pods 
 {{- include "ottla.unused" (list "coordinators" (omit .Values.coordinators "replicas" "shrunkTo") $defaults "coordinators.dedicated") }}
 {{- include "ottla.unused" (list "image.coordinator" .Values.image.coordinator dict "coordinators.dedicated") }}
 {{- end }}
+{{- if not (include "ottla.hasMirror" .) }}
+{{- $resources := dict "requests" (dict "cpu" "250m" "memory" "256Mi") "limits" (dict "memory" "2Gi") }}
+{{- include "ottla.unused" (list "mirror" .Values.mirror (dict "resources" $resources) "mirror.enabled") }}
+{{- include "ottla.unused" (list "image.mirror" .Values.image.mirror dict "mirror.enabled") }}
+{{- end }}
 
 {{- if and .Values.zones.enabled (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}
 zones.enabled needs the pod label topology.kubernetes.io/zone, which Kubernetes sets by default only from 1.35 on.

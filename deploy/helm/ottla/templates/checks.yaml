@@ -17,6 +17,8 @@
 {{- range $key, $value := pick . "repository" "digest" }}
 {{- if and $value $.Values.coordinators.dedicated (not (get ($.Values.image.coordinator | default dict) $key)) }}
 {{- fail (printf "image.coordinator.%s is missing: image.%s is only for the brokers' image" $key $key) }}
+{{- else if and $value (include "ottla.hasMirror" $) (not (get ($.Values.image.mirror | default dict) $key)) }}
+{{- fail (printf "image.mirror.%s is missing: image.%s is only for the brokers' image" $key $key) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -26,17 +28,7 @@
 {{- if not (include "ottla.quantity" $own.storage.size | float64) }}
 {{- fail (printf "%ss.storage.size must be above 0" $component) }}
 {{- end }}
-{{- range $kind, $amounts := $own.resources }}
-{{- range $name, $amount := $amounts }}
-{{- $number := include "ottla.quantity" ($amount | default 0) }}
-{{- $limit := get ($own.resources.limits | default dict) $name }}
-{{- if not $number }}
-{{- fail (printf "%ss.resources.%s.%s: %v is not a quantity such as 500m or 4Gi" $component $kind $name $amount) }}
-{{- else if and $limit (gt (float64 $number) (include "ottla.quantity" $limit | float64)) }}
-{{- fail (printf "%ss.resources.requests.%s is above limits.%s, which is %v" $component $name $name $limit) }}
-{{- end }}
-{{- end }}
-{{- end }}
+{{- include "ottla.checkResources" (list (print $component "s") $own.resources) }}
 {{- $names := list }}
 {{- $paths := list "/var/lib/ottla" }}
 {{- range include "ottla.volumes" (merge (dict "component" $component) $) | fromYamlArray }}
@@ -58,6 +50,20 @@
 {{- fail "auth.superUsers is empty: name at least one user, who can create ACLs for the others" }}
 {{- else if concat .users .superUsers | has "ottla-node" }}
 {{- fail "auth: the user ottla-node is only for the nodes" }}
+{{- end }}
+{{- end }}
+
+{{- if include "ottla.hasMirror" . }}
+{{- with .Values.mirror }}
+{{- if not (or .from .secretName) }}
+{{- fail "mirror.from is missing: name the source there, or in client.properties of mirror.secretName" }}
+{{- else if and .user (not (concat $.Values.auth.superUsers $.Values.auth.users | has .user)) }}
+{{- fail (printf "mirror.user: %s is neither in auth.superUsers nor in auth.users" .user) }}
+{{- end }}
+{{- range .env }}
+{{- if eq .name "POD_NAMESPACE" }}{{ fail "mirror.env: leave out POD_NAMESPACE, which the chart sets" }}{{ end }}
+{{- end }}
+{{- include "ottla.checkResources" (list "mirror" .resources) }}
 {{- end }}
 {{- end }}
 
