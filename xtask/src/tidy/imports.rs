@@ -141,6 +141,7 @@ const TABLE: &[Row] = &[
         package: "ottla",
         imports: &[
             "ottla-admin",
+            "ottla-bucket",
             "ottla-client-sdk",
             "ottla-console",
             "ottla-copy",
