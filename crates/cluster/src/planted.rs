@@ -61,6 +61,8 @@ pub enum Bug {
     ShareLeaderNotFenced,
     /// A copy that sends batches again is told that they are committed because the leader has them.
     RepeatedCopyAnsweredEarly,
+    /// A closed partition takes the batches of a run that a later claim has fenced.
+    FencedCopyAppends,
     /// Local retention of a tiered topic removes segments that are not uploaded.
     RemovedBeforeUpload,
     /// A replica removes uploaded segments without having read the manifest itself.

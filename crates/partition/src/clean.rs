@@ -1,5 +1,8 @@
 //! Compaction of a partition's log: planned and swapped in under the partition's lock, copied without it.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -140,6 +143,7 @@ impl Partition {
 
     /// Says whether a replica is outside of the ISR. Meanwhile compaction removes no marker, on followers either, since they may lead when
     /// it returns: without the marker it would take the producer's next one for the end of a transaction of which it has a part.
+    /// Copied tombstones stay as well.
     pub fn set_lacks_replicas(&self, lacks_replicas: bool) {
         self.lock().lacks_replicas = lacks_replicas;
     }

@@ -116,6 +116,11 @@ impl CopyStatus {
     }
 
     fn check_epoch(&self, asked: i32) -> Result<(), PartitionError> {
+        if planted(Bug::FencedCopyAppends)
+            && matches!(self.state, CopyState::Closed { epoch } if epoch > asked)
+        {
+            return Ok(());
+        }
         match self.state {
             CopyState::Closed { epoch } if epoch == asked => Ok(()),
             CopyState::Closed { epoch } if epoch > asked => Err(PartitionError::CopyFenced(format!(

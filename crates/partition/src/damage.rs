@@ -270,11 +270,13 @@ impl Partition {
     }
 
     /// Cuts the log before the damage. If a header is damaged, it is unknown where its batch begins: then the whole segment is cut,
-    /// or the whole log.
+    /// or the whole log. A compacted log with copied batches is always cut whole.
     fn cut_damage(&self, inner: &mut Inner, from: Offset, now_ms: i64) -> Result<(), PartitionError> {
         let log = self.log(inner, now_ms)?;
         let (segment_start, start) = (log.segment_start(from), log.start_offset());
-        for to in [from, segment_start] {
+        // The tombstones and markers behind the cut may be gone from the leader, while damage has kept compaction from applying them here.
+        let is_compacted_copy = log.config().compact_enabled && start < log.config().copy.mark();
+        for to in [from, segment_start].into_iter().filter(|_| !is_compacted_copy) {
             let point = match self.log(inner, now_ms)?.truncation_point(to) {
                 Ok(point) => point,
                 // A lack of file descriptors is no damage.

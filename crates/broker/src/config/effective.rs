@@ -197,6 +197,7 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
         delete_retention_ms: topic.delete_retention_ms,
         // Each partition fills in its own.
         copy: CopyState::None,
+        compacts_while_closed: false,
         tiered_start: None,
     }
 }

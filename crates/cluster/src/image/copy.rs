@@ -16,7 +16,7 @@ pub struct TopicCopy {
     pub origin: String,
     /// Rises with each claim, which fences earlier runs of the copying program.
     pub epoch: i32,
-    /// Whether clients may not write to the topic, and nothing is cleaned.
+    /// Whether clients may not write to the topic, and retention removes nothing.
     pub closed: bool,
     /// Only the copying program reads it.
     pub note: Bytes,

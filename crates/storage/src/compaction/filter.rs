@@ -25,6 +25,10 @@ pub(super) struct Filter {
     pub(super) map: OffsetMap,
     /// The map covers all records below; those at or above it stay.
     pub(super) map_end: Offset,
+    /// No earlier cleaning has reached the records from here on.
+    pub(super) first_dirty: Offset,
+    /// The batches below were copied from another log.
+    pub(super) mark: Offset,
     pub(super) transactions: Transactions,
     pub(super) last_batches: HashMap<ProducerId, (i16, Option<Offset>)>,
     pub(super) now_ms: i64,
@@ -105,7 +109,7 @@ impl Filter {
         // A batch that the map covers only in part is handled by a later cleaning.
         let begins_retention = may_begin
             && has_tombstone
-            && !header.attributes.has_delete_horizon()
+            && (!header.attributes.has_delete_horizon() || self.has_copied_horizon(header))
             && header.last_offset() < self.map_end;
         if retained.is_whole() && !begins_retention {
             return Ok(BatchRetention::Unchanged);
@@ -126,11 +130,21 @@ impl Filter {
         let last = self.map.get(key);
         let is_last =
             last.is_none_or(|last| if planted(Bug::CleanerForgets) { offset < last } else { offset >= last });
-        is_last && (record.value.is_some() || !self.is_past_horizon(header))
+        let is_awaited = self.keeps_markers && header.base_offset < self.mark;
+        is_last && (record.value.is_some() || is_awaited || !self.is_past_horizon(header))
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
-        header.attributes.has_delete_horizon() && self.now_ms >= header.base_timestamp
+        header.attributes.has_delete_horizon()
+            && !self.has_copied_horizon(header)
+            && self.now_ms >= header.base_timestamp
+    }
+
+    /// Whether the batch has a delete horizon that may be another log's.
+    fn has_copied_horizon(&self, header: &BatchHeader) -> bool {
+        header.attributes.has_delete_horizon()
+            && header.base_offset < self.mark
+            && header.last_offset() >= self.first_dirty
     }
 
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
@@ -147,10 +161,21 @@ impl Filter {
         may_begin: bool,
     ) -> Result<BatchRetention, CleaningError> {
         let header = &batch.header;
+        let is_beyond = header.last_offset() >= self.map_end;
+        if header.records_count == 0 {
+            // It ends nothing, so that a transaction before it needs the next marker.
+            return Ok(if must_stay || is_beyond {
+                BatchRetention::Unchanged
+            } else {
+                BatchRetention::Dropped
+            });
+        }
         let has_data = self.in_transaction.remove(&header.producer_id);
+        if may_begin && !is_beyond && self.has_copied_horizon(header) {
+            return self.dated_marker(batch);
+        }
         let last = self.last_batches.get(&header.producer_id);
         let tells_epoch = last.is_some_and(|last| *last == (header.producer_epoch, None));
-        let is_beyond = header.last_offset() >= self.map_end;
         if has_data || must_stay || tells_epoch || is_beyond || header.producer_id.0 < 0 {
             return Ok(BatchRetention::Unchanged);
         }
@@ -161,10 +186,11 @@ impl Filter {
                 BatchRetention::Unchanged
             });
         }
-        if !may_begin {
-            return Ok(BatchRetention::Unchanged);
-        }
-        let retained = Retained::read(header, batch.payload(), DecompressLimit::STORED, |_| true)?;
+        if may_begin { self.dated_marker(batch) } else { Ok(BatchRetention::Unchanged) }
+    }
+
+    fn dated_marker(&self, batch: &StoredBatch<'_>) -> Result<BatchRetention, CleaningError> {
+        let retained = Retained::read(&batch.header, batch.payload(), DecompressLimit::STORED, |_| true)?;
         let (header, payload) =
             retained.encode(Some(self.now_ms.saturating_add(self.delete_retention_ms)))?;
         Ok(BatchRetention::Rewritten(header, payload))
@@ -185,6 +211,8 @@ mod tests {
         let mut filter = Filter {
             map,
             map_end: Offset(3),
+            first_dirty: Offset(0),
+            mark: Offset(0),
             transactions: Transactions::default(),
             last_batches: HashMap::new(),
             now_ms: 1 << 40,

@@ -5,6 +5,9 @@
 //! A record is obsolete only if a later one of its key is in the log. That one, even a tombstone, is removed only by this or a
 //! later cleaning, in this or a later swap: so a crash between two swaps never brings a deleted key back.
 //!
+//! Batches that were copied from another log may bring its delete horizon. That may have passed, while replicas and consumers here have
+//! yet to read from an older value to its tombstone, or from a transaction to its marker. So the first cleaning here sets a new one.
+//!
 //! There is no clock and no lock here. Time is an argument, the log's owner plans and swaps under its lock, and a callback, which
 //! gets the number of bytes read and written, throttles or stops the cleaning.
 
@@ -133,6 +136,8 @@ impl Cleaning {
             filter: Filter {
                 map,
                 map_end: plan.end,
+                first_dirty: plan.first_dirty,
+                mark: plan.config.copy.mark(),
                 transactions,
                 last_batches: plan.last_batches.clone(),
                 now_ms: options.now_ms,

@@ -63,6 +63,10 @@ impl Transactions {
     }
 
     fn end(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
+        // As for readers, a marker that another cluster's compaction has emptied ends nothing.
+        if header.records_count == 0 {
+            return;
+        }
         let Some(first) = self.open.remove(&header.producer_id) else { return };
         if marker.is_some_and(|marker| marker.is_abort) {
             let failed = self.failed.entry(header.producer_id).or_default();

@@ -133,8 +133,8 @@ impl CleaningPlan {
         PlanStamp { truncations: self.truncations, first }
     }
 
-    /// Has the cleaning remove no marker. A replica that is behind may have batches of its transaction, and would never learn
-    /// how that has ended.
+    /// Has the cleaning remove no marker and no copied tombstone. A replica that is behind may have batches of the marker's transaction,
+    /// and would never learn how that has ended; or it may have a value of the tombstone's key.
     pub fn keep_markers(&mut self) {
         self.keeps_markers = true;
     }
@@ -180,7 +180,7 @@ impl Log {
         let mut found =
             Cleanable { first_dirty, end: first_dirty, clean_bytes: 0, dirty_bytes: 0, is_overdue: false };
         let is_clean = self.segments.back().is_none_or(|active| active.base_offset <= first_dirty);
-        if is_clean || self.is_being_filled() {
+        if is_clean || !self.may_be_compacted() {
             return Ok(found);
         }
         let limit = self.cleaning_limit(upper);
@@ -234,7 +234,7 @@ impl Log {
         };
         let first = active.first_timestamp.filter(|&first| first >= 0).or(self.segments.begun_ms());
         let age_ms = first.map_or(0, |first| now_ms.saturating_sub(first));
-        if !compact_enabled || self.is_being_filled() || age_ms <= max_compaction_lag_ms {
+        if !compact_enabled || !self.may_be_compacted() || age_ms <= max_compaction_lag_ms {
             return Ok(false);
         }
         self.roll().map(|()| true)

@@ -47,6 +47,8 @@ pub struct LogConfig {
     pub delete_retention_ms: i64,
     /// Not a setting, but part of the cluster's metadata. Recovery needs it.
     pub copy: CopyState,
+    /// Metadata, too: whether the log is compacted while it is closed for a copy.
+    pub compacts_while_closed: bool,
     /// Metadata, too: where the log begins for clients, once a part of it was uploaded.
     pub tiered_start: Option<Offset>,
 }
@@ -60,7 +62,7 @@ pub enum CopyState {
     /// It does not.
     #[default]
     None,
-    /// It is being filled with them, and neither retention nor compaction removes any.
+    /// It is being filled with them, and retention removes none.
     Closed {
         /// Tells the run that may append from earlier ones.
         epoch: i32,
@@ -111,6 +113,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3600 * 1000,
             copy: CopyState::None,
+            compacts_while_closed: false,
             tiered_start: None,
         }
     }

@@ -1,14 +1,15 @@
 //! A log that begins with the batches of another cluster's; they end at its mark. Only this module reads [`LogConfig::copy`].
 //!
 //! Below the mark, segments are closed less eagerly and never begin behind a gap, and deleting records ends their transactions. At
-//! the mark, all producers are forgotten. Until the copy has ended, the mark is infinite, and nothing is removed.
+//! the mark, all producers are forgotten. Until the copy has ended, the mark is infinite, and retention is left to the other log, whose
+//! start the copy follows. Compaction cannot be left to it, and goes on here: see [`crate::compaction`] for what differs.
 
 use std::ops::Range;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::records::Batch;
 
-use super::{Log, LogConfig, LogError};
+use super::{CopyState, Log, LogConfig, LogError};
 use crate::planted::{Bug, planted};
 
 /// In a compacted log, a gap among copied batches allows further ones for this many times the offsets of its append, up to
@@ -75,7 +76,20 @@ impl Log {
         self.end_offset() > Offset(0) && self.end_offset() == self.config.copy.mark()
     }
 
-    /// Whether the copy is under way, so that neither retention nor compaction removes anything.
+    /// Whether the state of the copy lets the log be compacted.
+    pub(super) fn may_be_compacted(&self) -> bool {
+        let takes_copies = matches!(self.config.copy, CopyState::Closed { .. });
+        !self.is_being_filled() || (takes_copies && self.config.compacts_while_closed)
+    }
+
+    /// Whether the other log's start has reached into the active segment. The other log may have closed and removed a segment there, as
+    /// retention does with an idle one, while this one would keep those records until it is full.
+    pub(super) fn has_copied_start_in_active(&self) -> bool {
+        self.is_being_filled()
+            && self.segments.back().is_some_and(|active| active.base_offset < self.start_offset())
+    }
+
+    /// Whether the copy is under way, so that retention removes nothing.
     pub(super) fn is_being_filled(&self) -> bool {
         self.config.copy.is_closed()
     }

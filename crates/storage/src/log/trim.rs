@@ -73,7 +73,7 @@ impl Log {
     }
 
     pub(super) fn remove_below_start(&mut self, now_ms: i64) -> Result<Vec<RemovedSegment>, LogError> {
-        if self.start_offset() == self.end_offset() {
+        if self.start_offset() == self.end_offset() || self.has_copied_start_in_active() {
             self.roll_if_room()?;
         }
         self.remove_first(self.segments.count_below_start(), now_ms)

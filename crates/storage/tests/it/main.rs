@@ -6,6 +6,7 @@ mod committed;
 mod compaction;
 mod compaction_crash;
 mod compaction_run;
+mod copied;
 mod corpus;
 mod crash;
 mod crash_run;

@@ -248,36 +248,27 @@ async fn a_copied_marker_wakes_consumers_that_wait_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_and_compaction_wait_until_the_topic_is_opened() {
+async fn retention_waits_until_the_topic_is_opened_and_compaction_does_not() {
     let broker = started(&FaultyFiles::new()).await;
     // Each is in a segment of its own.
     let batches: Vec<_> = (0..4).map(|offset| dated(offset, LONG_AGO_MS + 60_000 * offset, b"v")).collect();
     let mut copies = Vec::new();
-    for policy in ["delete", "compact"] {
-        for topic in [format!("{policy}-closed"), format!("{policy}-opened")] {
-            let copy = broker.create_closed(&topic, &[("cleanup.policy", policy)]).await;
-            for (from, batch) in (0..).zip(batches.chunks(1)) {
-                copy.append(&broker.client, from, batch).await;
-            }
-            copies.push(copy);
+    for (topic, policy) in [("first", "delete"), ("second", "delete"), ("compacted", "compact,delete")] {
+        let copy = broker.create_closed(topic, &[("cleanup.policy", policy)]).await;
+        for (from, batch) in (0..).zip(batches.chunks(1)) {
+            copy.append(&broker.client, from, batch).await;
         }
+        copies.push((topic, copy));
     }
     let broker = broker.restarted(End::Stop).await;
-    let is_whole = async |topic: &str| {
-        broker.bounds(topic).await == (0, 4) && offsets_of(&broker.fetch(topic, 0).await).first() == Some(&0)
-    };
+    let has_first = async |topic: &str| offsets_of(&broker.fetch(topic, 0).await).first() == Some(&0);
     // This opens the logs, which the cleaner needs.
-    for topic in ["delete-closed", "compact-closed"] {
-        assert!(is_whole(topic).await, "{topic}");
-    }
-    for (suffix, first) in [("opened", 1), ("closed", 0)] {
-        let topics = ["delete", "compact"].map(|policy| format!("{policy}-{suffix}"));
-        for (topic, copy) in topics.iter().zip(copies[first..].iter().step_by(2)) {
-            assert!(is_whole(topic).await, "{topic}");
-            broker.alter_copy(*copy, CopyAction::Open, &[4]).await;
-        }
-        until("retention", async || broker.bounds(&topics[0]).await == (4, 4)).await;
-        until("compaction", async || !is_whole(&topics[1]).await).await;
+    assert!(has_first("second").await);
+    until("compaction", async || !has_first("compacted").await).await;
+    for (topic, copy) in copies {
+        assert_eq!(broker.bounds(topic).await, (0, 4), "{topic}");
+        broker.alter_copy(copy, CopyAction::Open, &[4]).await;
+        until("retention", async || broker.bounds(topic).await == (4, 4)).await;
     }
     broker.stop().await;
 }

@@ -1,0 +1,93 @@
+use ottla_cluster::replica::Following;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::records::{Batches, Builder, Compression, HEADER_BYTES};
+use ottla_storage::compaction::KeyHash;
+use ottla_storage::files::faulty::FaultyFiles;
+use ottla_storage::log::LogConfig;
+
+use super::*;
+use crate::copied::{CopiedBatches, CopyState};
+use crate::node::{LIMITS, NOW, Node};
+
+fn closed(id: i32) -> Node {
+    let log = LogConfig {
+        compact_enabled: true,
+        compacts_while_closed: true,
+        delete_retention_ms: 0,
+        ..LogConfig::default()
+    };
+    let node = Node::on(id, FaultyFiles::new(), log);
+    node.partition.set_copy(CopyState::Closed { epoch: 1 });
+    node
+}
+
+/// Copies a record to the end of the log, and cleans the log with it.
+fn copy_and_clean(leader: &Node, key: &str, value: Option<&str>) {
+    let end = leader.partition.high_watermark();
+    let mut builder = Builder::new(Compression::None).base_offset(end);
+    builder.append(1, Some(key.as_bytes()), value.map(str::as_bytes), &[]).unwrap();
+    let batch = builder.finish().unwrap();
+    leader.partition.append_copied(1, end, &CopiedBatches::verify(&batch).unwrap(), NOW).unwrap();
+    leader.partition.with_open_log(|log| log.roll().unwrap());
+    leader.partition.flush_now();
+    let (hash, now_ms) = (KeyHash::random(), NOW);
+    let options =
+        CleaningOptions { dedupe_buffer_bytes: 0, load_factor: 0.9, io_buffer_bytes: 1 << 10, hash, now_ms };
+    leader.partition.clean(&options, &mut |_| true).unwrap().unwrap();
+}
+
+/// The offsets that have records in the first segment.
+fn offsets(leader: &Node) -> Vec<i64> {
+    let slice = leader.partition.read(Offset(0), LIMITS, LeaderEpoch::NONE, NOW).unwrap().slice.unwrap();
+    let mut bytes = vec![0; slice.len_bytes()];
+    slice.read_at(&mut bytes, 0).unwrap();
+    let headers = Batches::new(&bytes).map(|batch| batch.unwrap().header().clone());
+    headers.filter(|header| header.records_count > 0).map(|header| header.base_offset.0).collect()
+}
+
+#[test]
+fn a_copied_tombstone_waits_for_a_replica_that_is_away() {
+    let (leader, follower) = (closed(1), closed(2));
+    leader.lead(0, 0, &[1], 1);
+    follower.follow(1, 0);
+    leader.partition.set_lacks_replicas(true);
+    copy_and_clean(&leader, "deleted", Some("v"));
+    leader.catch_up(&follower);
+    copy_and_clean(&leader, "deleted", None);
+    (0..3).for_each(|_| copy_and_clean(&leader, "live", Some("v")));
+    assert_eq!(offsets(&leader), [1, 4]);
+
+    leader.catch_up(&follower);
+    follower.lead(1, 1, &[2], 1);
+    follower.partition.flush_now();
+    assert_eq!(offsets(&follower), [0, 1, 4]);
+    copy_and_clean(&follower, "live", Some("v"));
+    assert_eq!(offsets(&follower), [1, 5]);
+    copy_and_clean(&follower, "live", Some("v"));
+    assert_eq!(offsets(&follower), [6]);
+}
+
+#[test]
+fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
+    let (leader, follower) = (closed(1), closed(2));
+    leader.lead(0, 0, &[1], 1);
+    follower.follow(1, 0);
+    for (key, value) in [("deleted", Some("v")), ("deleted", None), ("live", Some("v"))] {
+        copy_and_clean(&leader, key, value);
+        leader.catch_up(&follower);
+    }
+    assert_eq!(offsets(&leader), [2]);
+    follower.partition.flush_now();
+    let second = Batches::new(&follower.file()).next().unwrap().unwrap().header().size_bytes();
+    let file = "/data/t-0/00000000000000000000.log";
+    follower.files.flip(file.as_ref(), (second + HEADER_BYTES) as u64, 1).unwrap();
+    assert!(follower.partition.confirm_damage(Offset(1)));
+
+    leader.lead(1, 1, &[1], 1);
+    let following = Following { leader: BrokerId(1), epoch: LeaderEpoch(1) };
+    follower.partition.follow_and_mend(following, NOW).unwrap();
+    leader.catch_up(&follower);
+    follower.lead(2, 2, &[2], 1);
+    follower.partition.flush_now();
+    assert_eq!(offsets(&follower), [2]);
+}
