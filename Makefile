@@ -35,8 +35,8 @@ test: test-build ## the tests that need only Rust and a C compiler: all crates, 
 test-all: ## every tier of tests, on the programs of `make dist`, with a summary; needs root, Docker and micromamba
 	scripts/test-all $(TIERS)
 
-test-clients: programs ## tier: librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3 and a browser; ARGS=WORD selects
-	$(SETUP) librdkafka kcat openssl chromium python java franz nextest seaweedfs
+test-clients: programs ## tier: librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3, Azurite and a browser; ARGS=WORD selects
+	$(SETUP) librdkafka kcat openssl chromium python java franz nextest seaweedfs azurite
 	$(TIMED) "real clients" 20 scripts/test-runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)
 
@@ -187,7 +187,7 @@ cluster-down: ## remove those containers and keep their data: cluster-up goes on
 cluster-delete: ## remove those containers AND ALL THEIR DATA
 	scripts/cluster-up delete
 
-setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS and nextest in .venv
+setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS, Azurite and nextest in .venv
 	@integration-tests/setup
 
 tools: ; @scripts/tools

@@ -38,6 +38,7 @@ REFUSED = [
     ({"tieredStorage": {"url": "file:///var/lib/ottla/tier"}}, "that all brokers share"),
     ({"settings": {"log.retention.ms": 2**63 - 1}}, "maximum"),
     ({"tieredStorage": {"secretName": "bucket"}}, "tieredStorage.url is missing"),
+    ({"tieredStorage": {"url": "gs://bucket", "region": "eu"}}, "region is only for s3://"),
     ({"topics": [{"name": "a", "partitions": 1, "replicas": 4}]}, "more replicas than there are brokers"),
     (topic({"log.retention.ms": 1}), "log.retention.ms, which is not a setting of topics"),
     (topic({"retention.ms": "1;b"}), "a semicolon in retention.ms"),

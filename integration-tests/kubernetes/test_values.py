@@ -57,6 +57,15 @@ def test_the_rules_are_all_alerts_and_the_monitor_scrapes_each_pod_once(namespac
     assert scraped == ["ottla-broker", "ottla-coordinator"]
 
 
+@pytest.mark.parametrize(
+    ("scheme", "name"), [("s3", "AWS_ENDPOINT_URL"), ("gs", "GOOGLE_BASE_URL"), ("az", "AZURE_STORAGE_ENDPOINT")]
+)
+def test_the_endpoint_of_a_bucket_is_in_the_variable_of_its_service(namespace, scheme, name):
+    values = {"tieredStorage": {"url": f"{scheme}://bucket/ottla", "endpoint": "https://store.test"}}
+    pod = accepted(namespace, render(values))["StatefulSet", "ottla-broker"]["template"]["spec"]
+    assert {"name": name, "value": "https://store.test"} in pod["containers"][0]["env"]
+
+
 def test_settings_and_parts_of_pods_arrive_as_they_are_written(namespace):
     settings = {
         "a.b_c-d": 604800000,

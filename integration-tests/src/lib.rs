@@ -2,6 +2,7 @@
 //! for requests that no well-behaved client sends, and an independent encoder of record batches. Everything here panics
 //! on failure, since only tests use it.
 
+pub mod azurite;
 pub mod batch;
 pub mod broker;
 pub mod cli;

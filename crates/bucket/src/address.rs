@@ -6,29 +6,42 @@ use std::path::Path;
 
 use ottla_protocol::text::printable;
 
+use crate::cloud::Service;
 use crate::place::Purpose;
 
 /// Takes what stands before it as it is written.
 const LITERAL: &str = "/.";
 const QUOTES: [char; 9] = ['"', '\'', '`', '“', '”', '‘', '’', '<', '>'];
-const SCHEMES: [&str; 7] = ["s3", "s3a", "s3n", "gs", "http", "https", "file"];
+const SCHEMES: [&str; 8] = ["s3", "s3a", "s3n", "gs", "az", "http", "https", "file"];
 const DOMAINS: [&str; 4] = [".amazonaws.com", ".googleapis.com", ".windows.net", ".cloudflarestorage.com"];
+/// How other programs and slips of the hand begin a bucket's address.
+const SPELLINGS: [(Service, &[&str]); 3] = [
+    (Service::S3, &["s3:", "s3a:", "s3n:", "s3//", "s3;", "arn:aws:s3:::"]),
+    (Service::Google, &["gs:", "gcs:", "gs//", "gs;", "https://storage.googleapis.com/"]),
+    (Service::Azure, &["az:", "azure:", "azblob:", "abfs:", "abfss:", "wasb:", "wasbs:", "az//", "az;"]),
+];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Address<'a> {
     Directory(Cow<'a, str>),
-    Bucket { name: &'a str, prefix: &'a str },
+    Bucket { service: Service, name: &'a str, prefix: &'a str },
 }
 
 impl Address<'_> {
     /// The error quotes nothing that may be a password.
     pub(super) fn parse(text: &str, purpose: Purpose) -> Result<Address<'_>, String> {
         let usage = match purpose {
-            Purpose::Backups => "a place of backups is a directory or s3://BUCKET/PREFIX",
-            Purpose::Tiering => "a place of tiered storage is file:///DIR or s3://BUCKET/PREFIX",
+            Purpose::Backups => {
+                "a place of backups is a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+            }
+            Purpose::Tiering => {
+                "a place of tiered storage is file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+            }
         };
         let literal = text.strip_suffix(LITERAL);
-        let location = after(literal.unwrap_or(text), "s3://");
+        let location = Service::ALL
+            .into_iter()
+            .find_map(|service| Some((service, after(literal.unwrap_or(text), service.scheme())?)));
         if let Some(doubt) = doubt(text, location.is_some()).filter(|_| literal.is_none()) {
             let likely = likely(text).map(|likely| format!("; did you mean {}?", printable(&likely)));
             return Err(format!(
@@ -36,7 +49,7 @@ impl Address<'_> {
                 likely.as_deref().unwrap_or(".")
             ));
         }
-        let Some(location) = location else {
+        let Some((service, location)) = location else {
             let path = match path_of_url(text) {
                 Some(path) if literal.is_none() => decoded(path).ok_or_else(|| {
                     format!("{usage}, but this one has a % that stands for no character: write %25 for it")
@@ -50,12 +63,24 @@ impl Address<'_> {
             return Ok(Address::Directory(path));
         };
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
-        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
-            return Err("s3://BUCKET/PREFIX needs the name of a bucket; a server belongs into AWS_ENDPOINT_URL, and keys into \
-                        AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-                .to_owned());
+        // With a dot, it is the host of a storage account.
+        let signs = if service == Service::Azure { "-" } else { "-._" };
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c)) {
+            let why = match service {
+                Service::S3 => {
+                    "s3://BUCKET/PREFIX needs the name of a bucket; a server belongs into AWS_ENDPOINT_URL, and keys into \
+                     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                }
+                Service::Google => {
+                    "gs://BUCKET/PREFIX needs the name of a bucket; a server belongs into GOOGLE_BASE_URL"
+                }
+                Service::Azure => {
+                    "az://CONTAINER/PREFIX needs the name of a container; its storage account belongs into AZURE_STORAGE_ACCOUNT"
+                }
+            };
+            return Err(why.to_owned());
         }
-        Ok(Address::Bucket { name, prefix })
+        Ok(Address::Bucket { service, name, prefix })
     }
 }
 
@@ -94,7 +119,7 @@ fn doubt(text: &str, is_bucket: bool) -> Option<&'static str> {
     } else if text.starts_with('~') {
         "begins with a ~ that no shell has expanded to the home directory"
     } else if is_bucket && text.contains(['?', '#']) {
-        "has options, which belong into variables such as AWS_REGION and AWS_ENDPOINT_URL"
+        "has options, which belong into variables such as AWS_REGION, AWS_ENDPOINT_URL and AZURE_STORAGE_SAS_TOKEN"
     } else if path_of_url(text).is_some() {
         if !text.contains(['?', '#']) {
             return None;
@@ -143,11 +168,16 @@ fn is_remote(text: &str) -> bool {
 /// The place that a doubtful text is nearest to.
 fn likely(text: &str) -> Option<String> {
     let bare = text.trim_matches(|c| is_invisible(c) || QUOTES.contains(&c));
-    let of_s3 =
-        ["s3:", "s3a:", "s3n:", "s3//", "s3;", "arn:aws:s3:::"].iter().find_map(|scheme| after(bare, scheme));
-    let likely = match of_s3 {
-        Some(location) => {
-            format!("s3://{}", location.trim_start_matches(['/', '\\']).split(['?', '#']).next()?)
+    let of_bucket = SPELLINGS
+        .iter()
+        .find_map(|(service, starts)| Some((service, starts.iter().find_map(|start| after(bare, start))?)));
+    let likely = match of_bucket {
+        Some((service, location)) => {
+            format!(
+                "{}{}",
+                service.scheme(),
+                location.trim_start_matches(['/', '\\']).split(['?', '#']).next()?
+            )
         }
         None => match after(bare, "file:") {
             Some(path)
@@ -158,7 +188,7 @@ fn likely(text: &str) -> Option<String> {
             _ => bare.to_owned(),
         },
     };
-    (!text.contains('@') && doubt(&likely, of_s3.is_some()).is_none()).then_some(likely)
+    (!text.contains('@') && doubt(&likely, of_bucket.is_some()).is_none()).then_some(likely)
 }
 
 fn after<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
@@ -191,6 +221,11 @@ mod tests {
         ];
         let pairs = of_bucket.map(|text| (text, "s3://b/p"));
         for (text, meant) in pairs.into_iter().chain([
+            ("gcs://b/p", "gs://b/p"),
+            ("'gs://b/p'", "gs://b/p"),
+            ("https://storage.googleapis.com/b/p", "gs://b/p"),
+            ("abfss://b/p", "az://b/p"),
+            ("az://b/p?sig=s", "az://b/p"),
             ("file://mnt/b", "file:///mnt/b"),
             ("file:/mnt/b", "file:///mnt/b"),
             ("'file:///mnt/b'", "file:///mnt/b"),
@@ -202,7 +237,10 @@ mod tests {
         }
         for text in [
             "",
-            "gs://b",
+            "gs://",
+            "az://b@account.dfs.core.windows.net/p",
+            "az://account.blob.core.windows.net/b",
+            "https://account.blob.core.windows.net/b?sig=hunter2",
             "https://host/b",
             "minio:9000/b",
             "10.0.0.11:9000/b",
@@ -271,7 +309,16 @@ mod tests {
             assert_eq!(Address::parse(text, Purpose::Backups), Ok(Address::Directory(text.into())));
         }
         for (text, prefix) in [("S3://b", ""), ("s3://b/a b/12:00/", "a b/12:00/"), ("s3://b/p?x/.", "p?x")] {
-            assert_eq!(Address::parse(text, Purpose::Backups), Ok(Address::Bucket { name: "b", prefix }));
+            assert_eq!(
+                Address::parse(text, Purpose::Backups),
+                Ok(Address::Bucket { service: Service::S3, name: "b", prefix })
+            );
+        }
+        for (text, service) in [("gs://b/p", Service::Google), ("AZ://b/p", Service::Azure)] {
+            assert_eq!(
+                Address::parse(text, Purpose::Tiering),
+                Ok(Address::Bucket { service, name: "b", prefix: "p" })
+            );
         }
     }
 }

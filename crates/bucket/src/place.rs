@@ -6,10 +6,10 @@ use bytes::Bytes;
 use ottla_protocol::text::printable;
 
 use crate::address::Address;
+use crate::cloud::{Bucket, BucketError};
 use crate::directory::Directory;
-use crate::s3::{Bucket, BucketError};
 
-/// A directory, or a prefix in an S3 bucket.
+/// A directory, or a prefix in a bucket.
 #[derive(Clone)]
 pub struct Place {
     /// As the user has written it.
@@ -65,7 +65,7 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
 }
 
 impl Place {
-    /// A broker's place: `file:///DIR`, or `s3://BUCKET/PREFIX` with the environment's `AWS_*` variables. Touches neither.
+    /// A broker's place: `file:///DIR`, or a bucket such as `s3://BUCKET/PREFIX` with the environment's variables. Touches neither.
     pub fn parse(text: &str) -> Result<Place, String> {
         Place::new(text, Purpose::Tiering, environment())
     }
@@ -80,8 +80,8 @@ impl Place {
         let refused = |why: String| format!("cannot use {shown}: {}", printable(&why));
         let kind = match Address::parse(text, purpose)? {
             Address::Directory(path) => Kind::Directory(Directory::new(&path, purpose)),
-            Address::Bucket { name, prefix } => {
-                Kind::Bucket(Bucket::new(name, prefix, purpose, variables).map_err(refused)?)
+            Address::Bucket { service, name, prefix } => {
+                Kind::Bucket(Bucket::new(service, name, prefix, purpose, variables).map_err(refused)?)
             }
         };
         Ok(Place { text: shown, kind })

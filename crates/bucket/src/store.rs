@@ -7,8 +7,8 @@ use object_store::path::Path;
 use ottla_protocol::text::printable;
 use ottla_tier::{Store, StoreError};
 
+use crate::cloud::BucketError;
 use crate::place::{Kind, Place};
-use crate::s3::{BucketError, ENDPOINT_HINT};
 
 const PROBE: &[u8] = b"Ottla tries whether it can use this place, and deletes this file again.\n";
 
@@ -90,9 +90,9 @@ impl Place {
             }
             if !self.files(directory).await.map_err(|error| error.to_string())?.contains(&bare) {
                 let why = format!("{self} does not list a file that was just written");
-                return Err(match self.kind {
+                return Err(match &self.kind {
                     Kind::Directory(_) => why,
-                    Kind::Bucket(_) => format!("{why}; {ENDPOINT_HINT}"),
+                    Kind::Bucket(bucket) => format!("{why}; {}", bucket.service.endpoint_hint()),
                 });
             }
             Ok(())
@@ -126,7 +126,7 @@ fn bare<'a>(paths: impl Iterator<Item = &'a Path>) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::Purpose;
-    use crate::s3::server::Server;
+    use crate::cloud::server::Server;
 
     fn in_directory(path: &std::path::Path) -> Place {
         Place::parse(&format!("file://{}/", path.display())).unwrap()
@@ -158,6 +158,9 @@ mod tests {
             in_directory(&root.path().join("new")),
             in_bucket(&server, "s3://b/p/"),
             in_bucket(&server, "s3://b"),
+            in_bucket(&server, "gs://b/g ä"),
+            in_bucket(&server, "az://b/a ä"),
+            in_bucket(&server, "az://b"),
         ] {
             place.probe("c", "1").await.unwrap();
             for name in ["c/t/0/a", "c/t/0/a", "c/t/0/b", "c/t/1/a", "c/t/about", "c/t2/a"] {
@@ -245,7 +248,7 @@ mod tests {
         let variables = server.variables(&format!("AWS_ENDPOINT_URL={}/b", server.url));
         let place = Place::new("s3://b/p", Purpose::Tiering, variables.into_iter()).unwrap();
         let why = place.probe("c", "1").await.unwrap_err();
-        assert!(why.contains(ENDPOINT_HINT), "{why}");
+        assert!(why.contains("check that AWS_ENDPOINT_URL"), "{why}");
     }
 
     #[tokio::test]

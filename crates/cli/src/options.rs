@@ -145,7 +145,7 @@ pub enum Command {
     Quota(QuotaArgs),
     /// Copies a running Kafka or Ottla into this cluster: records at their offsets, positions, settings, rights, quotas
     Migrate(MigrateArgs),
-    /// Backs up a running cluster to a directory or an S3 bucket; lists and verifies backups
+    /// Backs up a running cluster to a directory or a bucket; lists and verifies backups
     Backup(BackupArgs),
     /// Restores a backup or tiered storage, or some of its topics, with every offset
     Restore(RestoreArgs),

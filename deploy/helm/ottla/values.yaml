@@ -110,12 +110,14 @@ schemaRegistry:
   enabled: false
 
 tieredStorage:
-  # s3://BUCKET/PREFIX
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
   url: ""
+  # Only for S3.
   region: ""
-  # Only for other stores than Amazon's.
+  # Only for another server than the cloud's usual one.
   endpoint: ""
-  # A Secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # A Secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
+  # AZURE_STORAGE_CONNECTION_STRING. For a workload identity, see docs/tiered-storage.md.
   secretName: ""
 
 # Makes this cluster a standby: a pod runs `ottla migrate --follow` from another cluster to this one. Turn it off after a promotion.

@@ -1,4 +1,4 @@
-//! `ottla backup` and `ottla restore` with real brokers, to a directory and to an S3 server.
+//! `ottla backup` and `ottla restore` with real brokers, to a directory, an S3 server and Azurite.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,6 +8,7 @@ use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ottla_integration_tests::azurite::{self, Azurite, CONTAINER};
 use ottla_integration_tests::broker::built;
 use ottla_integration_tests::s3::{BUCKET, S3Server, SECRET};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until, work_directory};
@@ -43,7 +44,11 @@ impl Drop for Running {
 
 impl<'a> User<'a> {
     fn new(directory: &'a TempDir) -> Self {
-        let options = BrokerOptions::default().set("transaction.state.log.num.partitions", 1);
+        Self::with(directory, BrokerOptions::default())
+    }
+
+    fn with(directory: &'a TempDir, options: BrokerOptions) -> Self {
+        let options = options.set("transaction.state.log.num.partitions", 1);
         let broker = options.set("offsets.topic.num.partitions", 1).start();
         Self { broker, directory: directory.path(), variables: Vec::new() }
     }
@@ -295,4 +300,60 @@ fn a_bucket_takes_backups_and_gives_them_back() {
     source.run(0, &format!("backup {place} --verify"), "");
     target.run(0, &format!("restore {place}"), "");
     assert!(target.records("t") == source.records("t"));
+}
+
+#[test]
+fn a_container_of_azure_takes_backups_and_gives_them_back() {
+    let (directory, server) = (scratch(), Azurite::start());
+    let (mut source, mut target) = (User::new(&directory), User::new(&directory));
+    let place = format!("az://{CONTAINER}/nightly/ä+1");
+    source.run(0, "topic create t --partitions 2", "");
+    source.run(0, "produce t", &bulk(80));
+
+    source.variables = server.with_key(&format!("Not1{}", azurite::KEY));
+    assert!(!source.hears(5, &format!("backup {place}"), "AuthorizationFailure").contains(azurite::KEY));
+    source.variables = server.with_signature("rl");
+    assert!(!source.hears(5, &format!("backup {place}"), "AuthorizationPermissionMismatch").contains("sig="));
+    source.variables = server.with_key(azurite::KEY);
+    source.hears(3, "backup az://absent/p", "does not exist");
+    target.variables = server.with_signature("rl");
+    target.hears(3, &format!("restore {place}"), "there is no backup at");
+
+    let said = source.run(0, &format!("backup {place}"), "").concat();
+    assert!(!said.contains("unsafe"), "conditional writes work: {said}");
+    source.run(0, "produce t --transaction -p 1", "late\n");
+    assert_eq!(source.back_up(&place), 2);
+    target.run(0, &format!("backup {place} --verify"), "");
+    target.run(0, &format!("restore {place}"), "");
+    assert!(target.records("t") == source.records("t"));
+}
+
+#[test]
+fn a_container_of_azure_serves_a_tiered_topic_and_restores_it_until_it_is_deleted() {
+    let (directory, server) = (scratch(), Azurite::start());
+    let (place, variables) = (format!("az://{CONTAINER}"), server.with_key(azurite::KEY));
+    let options = BrokerOptions::default()
+        .set("remote.log.storage.system.enable", true)
+        .set("ottla.remote.storage", &place)
+        .set("remote.log.manager.task.interval.ms", 200)
+        .set("log.retention.check.interval.ms", 200);
+    let options = variables.iter().fold(options, |options, (name, value)| options.environment(name, value));
+    let (source, mut target) = (User::with(&directory, options), User::new(&directory));
+    target.variables = variables;
+    let tiered = "-c remote.storage.enable=true -c segment.bytes=1048576 -c local.retention.bytes=1";
+    source.run(0, &format!("topic create t --partitions 1 {tiered}"), "");
+    source.run(0, "produce t", &bulk(40));
+    let first = source.broker.directory().join(format!("t-0/{:020}.log", 0));
+    wait_until(TIMEOUT, "the first segment to leave the disk", || (!first.exists()).then_some(()));
+
+    let written = source.records("t");
+    assert!(written.values().map(|(_, value)| value.as_str().expect("text")).eq(bulk(40).lines()));
+    target.run(0, &format!("restore {place}"), "");
+    let restored = target.records("t");
+    assert!(!restored.is_empty() && restored.iter().eq(written.iter().take(restored.len())));
+
+    assert!(server.listing().contains("/0/"));
+    source.run(0, "topic delete t --yes", "");
+    wait_until(TIMEOUT, "the objects to be deleted", || (!server.listing().contains("/0/")).then_some(()));
+    assert!(!source.broker.log_text().contains(azurite::KEY));
 }

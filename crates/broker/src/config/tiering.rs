@@ -9,6 +9,7 @@ use crate::limits::PERIOD_MIN;
 
 const SWITCH: &str = "remote.log.storage.system.enable";
 const PLACE: &str = "ottla.remote.storage";
+const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIR";
 
 #[derive(Clone, Debug)]
 pub(crate) struct TieringConfig {
@@ -27,9 +28,9 @@ impl TieringConfig {
     /// What to tell an operator who has set only one of the two settings that tiered storage needs.
     pub(crate) fn half_set(&self) -> Option<String> {
         match (self.is_enabled, &self.place) {
-            (true, None) => Some(format!(
-                "tiered storage is off, although {SWITCH} is true: set {PLACE} to s3://BUCKET/PREFIX or file:///DIR"
-            )),
+            (true, None) => {
+                Some(format!("tiered storage is off, although {SWITCH} is true: set {PLACE} to {FORMS}"))
+            }
             (false, Some(_)) => {
                 Some(format!("tiered storage is off, although {PLACE} is set: set {SWITCH} to true"))
             }
@@ -40,8 +41,7 @@ impl TieringConfig {
 
 pub(super) fn read(r: &Reader<'_>) -> Result<TieringConfig, ConfigError> {
     let place = r.text(PLACE).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
-    let place =
-        place.transpose().map_err(|why| r.bad(PLACE, why, "write s3://BUCKET/PREFIX or file:///DIR"))?;
+    let place = place.transpose().map_err(|why| r.bad(PLACE, why, format!("write {FORMS}")))?;
     let task_interval = r.millis("remote.log.manager.task.interval.ms").max(PERIOD_MIN);
     Ok(TieringConfig { is_enabled: r.boolean(SWITCH), place, task_interval })
 }

@@ -34,10 +34,11 @@ const OF_COPY: [&str; 10] = [
 #[command(after_help = "Examples:
   ottla backup /mnt/backups/ottla              stores what is new since the last backup there
   ottla backup s3://backups/ottla              credentials are read from the variables AWS_...
+  ottla backup gs://backups/ottla              from GOOGLE_...; for az://, from AZURE_...
   ottla backup /mnt/backups/ottla --list
   ottla backup /mnt/backups/ottla --verify")]
 pub struct BackupArgs {
-    /// A directory, file:///DIR or s3://BUCKET/PREFIX
+    /// A directory, file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     place: String,
     /// Lists the backups that are there; needs no cluster
     #[arg(long, conflicts_with = "verify", conflicts_with_all = OF_COPY)]

@@ -26,7 +26,7 @@ use crate::settings::Settings;
 
 Patterns match the names in the backup. Nothing is changed if a file that is needed is damaged, unless --skip-damaged is given.")]
 pub struct RestoreArgs {
-    /// A directory, file:///DIR or s3://BUCKET/PREFIX, with backups or with tiered topics
+    /// A directory, file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with backups or with tiered topics
     place: String,
     /// The backup with this number, as `ottla backup PLACE --list` shows it [default: the first one after --until, else the last
     /// complete one]

@@ -10,7 +10,7 @@ mod place;
 mod resume;
 #[cfg(test)]
 #[expect(dead_code, reason = "its own crate uses the rest")]
-#[path = "../../../bucket/src/s3/server.rs"]
+#[path = "../../../bucket/src/cloud/server.rs"]
 mod server;
 mod sink;
 mod source;

@@ -8,14 +8,15 @@ use ottla_bucket::{BucketError, Flaw, PlaceError, Purpose};
 
 use crate::error::Error;
 
-/// A directory, or a prefix in an S3 bucket.
+/// A directory, or a prefix in a bucket.
 #[derive(Clone, Debug)]
 pub struct Place {
     pub(crate) store: ottla_bucket::Place,
 }
 
 impl Place {
-    /// Understands the path of a directory, `file:///DIR`, and `s3://BUCKET/PREFIX` with the environment's `AWS_*` variables. Touches none.
+    /// Understands the path of a directory, `file:///DIR`, and `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` and `az://CONTAINER/PREFIX`
+    /// with the environment's variables for those. Touches none.
     ///
     /// # Errors
     /// [`Error::Refused`] if it is none of them, or if the variables do not tell how to log in to the bucket.

@@ -350,6 +350,20 @@ async fn another_cluster_is_refused_although_the_last_manifest_is_archived() {
 }
 
 #[tokio::test]
+async fn backups_to_google_and_azure_build_on_each_other_and_are_whole() {
+    for text in ["gs://b/p", "az://b/p"] {
+        let (server, mut cluster) = (Server::start(None).await, Cluster::with(&["t"]));
+        let place = Place::with_variables(text, server.variables("").into_iter()).unwrap();
+        let shelf = Shelf { place, ..Shelf::new() };
+        shelf.back_up(&cluster).await;
+        cluster.append("t", 0, &["d"]);
+        assert_eq!(shelf.back_up(&cluster).await, (1, String::new()), "{text}");
+        verify(&shelf.place, None, &Heard::default()).await.unwrap();
+        assert_eq!(shelf.conditions().await, ["complete", "complete"], "{text}");
+    }
+}
+
+#[tokio::test]
 async fn a_backup_warns_of_a_server_that_ignores_if_none_match() {
     let server = Server::start(None).await;
     server.contents.lock().unwrap().ignores_conditions = true;
@@ -568,7 +582,7 @@ async fn only_a_real_backup_creates_a_place() {
     assert_has(&failure(shelf.open(Restore::default(), None).await), "there is no backup at");
     shelf.run(&cluster, true).await.unwrap();
     assert!(!shelf.root.exists());
-    for text in ["", " ", "s3:/bucket", "gs://bucket", "ftp://me:hunter2@127.0.0.1/"] {
+    for text in ["", " ", "s3:/bucket", "gs:/bucket", "ftp://me:hunter2@127.0.0.1/"] {
         assert!(failure(Place::parse(text)).starts_with("a place of backups is"), "{text}");
     }
     Place::parse("C:/backups").unwrap();

@@ -125,7 +125,8 @@ capabilities: {drop: [ALL]}
 - {name: AWS_REGION, value: {{ quote . }}}
 {{- end }}
 {{- with .Values.tieredStorage.endpoint }}
-- {name: AWS_ENDPOINT_URL, value: {{ quote . }}}
+{{- $name := get (dict "gs" "GOOGLE_BASE_URL" "az" "AZURE_STORAGE_ENDPOINT") ($.Values.tieredStorage.url | default "" | trunc 2) }}
+- {name: {{ $name | default "AWS_ENDPOINT_URL" }}, value: {{ quote . }}}
 {{- end }}
 {{- end }}
 {{- $variables := include "ottla.variables" . }}

@@ -82,6 +82,8 @@
 {{- with .Values.tieredStorage }}
 {{- if and (or .region .endpoint .secretName) (not .url) }}
 {{- fail "tieredStorage.url is missing" }}
+{{- else if and .region (regexMatch "^(gs|az):" .url) }}
+{{- fail "tieredStorage.region is only for s3://" }}
 {{- end }}
 {{- $shared := not (hasPrefix "file:" (.url | default "")) }}
 {{- range $mount := $.Values.brokers.volumeMounts }}

@@ -57,7 +57,7 @@ pub(super) const BROKER_TIERED: &[Key] = &[
         ReadOnly,
         Any,
         Honoured(
-            "Where tiered topics are kept: `s3://BUCKET/PREFIX`, or `file:///DIRECTORY` that all brokers share. Needs remote.log.storage.system.enable.",
+            "Where tiered topics are kept: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or `file:///DIRECTORY` that all brokers share. Needs remote.log.storage.system.enable.",
         ),
     ),
     Key::new(

@@ -12,11 +12,13 @@ use ottla_transport::proxy::Proxies;
 use ottla_transport::tls::{Secret, Store, https_config};
 use reqwest::{Certificate, Proxy};
 
-use super::BucketError;
 use super::credentials::Expiry;
+use super::error::of_http;
+use super::{BucketError, Service};
 
 #[derive(Debug)]
 pub(super) struct Connector {
+    pub service: Service,
     /// The path of the trusted certificates; `None` for the system's.
     pub bundle: Option<String>,
     pub proxies: Proxies,
@@ -28,15 +30,15 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let service = self.service(options);
+        let sender = self.sender(options);
         Ok(HttpClient::new(
-            service.map_err(|why| object_store::Error::Generic { store: "S3", source: why.into() })?,
+            sender.map_err(|why| object_store::Error::Generic { store: "HTTP", source: why.into() })?,
         ))
     }
 }
 
 impl Connector {
-    fn service(&self, options: &ClientOptions) -> Result<Service, String> {
+    fn sender(&self, options: &ClientOptions) -> Result<Sender, String> {
         let is_on = |key| options.get_config_value(&key).is_some_and(|value| is_true(&value));
         let agent = options.get_config_value(&ClientConfigKey::UserAgent);
         let mut builder = reqwest::Client::builder()
@@ -44,17 +46,17 @@ impl Connector {
             .https_only(!self.allows_http && !is_on(ClientConfigKey::AllowHttp))
             .http1_only()
             .proxy(self.proxy()?);
-        if let Some(limit) = duration(options, ClientConfigKey::Timeout)? {
+        if let Some(limit) = duration(self.service, options, ClientConfigKey::Timeout)? {
             builder = builder.timeout(limit);
         }
-        if let Some(limit) = duration(options, ClientConfigKey::ConnectTimeout)? {
+        if let Some(limit) = duration(self.service, options, ClientConfigKey::ConnectTimeout)? {
             builder = builder.connect_timeout(limit);
         }
-        if let Some(limit) = duration(options, ClientConfigKey::ReadTimeout)? {
+        if let Some(limit) = duration(self.service, options, ClientConfigKey::ReadTimeout)? {
             builder = builder.read_timeout(limit);
         }
         let more = options.get_config_value(&ClientConfigKey::ProxyCaCertificate);
-        let certificates = more.as_deref().map(parse_certificates).transpose()?;
+        let certificates = more.as_deref().map(|pem| parse_certificates(self.service, pem)).transpose()?;
         let uses_system = self.bundle.is_none() && !is_on(ClientConfigKey::NoSystemCertificates);
         let (builder, distrust) = match certificates {
             _ if is_on(ClientConfigKey::AllowInvalidCertificates) => {
@@ -66,14 +68,16 @@ impl Connector {
                 let store = if uses_system { Ok(None) } else { self.store(more).map(Some) };
                 match store.and_then(|store| https_config(store).map_err(|error| error.to_string())) {
                     Ok(config) => (builder.tls_backend_preconfigured(config), None),
-                    Err(why) if self.bundle.is_some() => {
-                        (builder.tls_certs_only([]), Some(format!("AWS_CA_BUNDLE: {why}")))
-                    }
+                    Err(why) if self.bundle.is_some() => (
+                        builder.tls_certs_only([]),
+                        Some(format!("{}: {why}", self.service.variable("CA_BUNDLE"))),
+                    ),
                     Err(why) => (builder.tls_certs_only([]), Some(why)),
                 }
             }
         };
-        Ok(Service {
+        Ok(Sender {
+            service: self.service,
             client: builder.build().map_err(|error| error.to_string())?,
             distrust,
             expiry: self.expiry.clone(),
@@ -91,12 +95,16 @@ impl Connector {
             }
             (None, Some(more)) => more,
             (None, None) => {
-                return Err(
-                    "AWS_DISABLE_SYSTEM_CERTIFICATES leaves nobody to trust: set AWS_CA_BUNDLE".to_owned()
-                );
+                let [none, bundle] =
+                    ["DISABLE_SYSTEM_CERTIFICATES", "CA_BUNDLE"].map(|name| self.service.variable(name));
+                return Err(format!("{none} leaves nobody to trust: set {bundle}"));
             }
         };
-        Ok(Store::Pem { place: "AWS_PROXY_CA_CERTIFICATE", text: Secret(text), password: None })
+        Ok(Store::Pem {
+            place: "the trusted certificates of the bucket and its proxy",
+            text: Secret(text),
+            password: None,
+        })
     }
 
     fn proxy(&self) -> Result<Proxy, String> {
@@ -119,23 +127,31 @@ pub(super) fn is_true(value: &str) -> bool {
     matches!(value.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y")
 }
 
-fn parse_certificates(pem: &str) -> Result<Vec<Certificate>, &'static str> {
+fn parse_certificates(service: Service, pem: &str) -> Result<Vec<Certificate>, String> {
     let parsed = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|all| !all.is_empty());
-    parsed.ok_or("AWS_PROXY_CA_CERTIFICATE must be a certificate in PEM, not the name of a file")
+    let name = service.variable("PROXY_CA_CERTIFICATE");
+    parsed.ok_or_else(|| format!("{name} must be a certificate in PEM, not the name of a file"))
 }
 
-fn duration(options: &ClientOptions, key: ClientConfigKey) -> Result<Option<Duration>, String> {
-    options.get_config_value(&key).map(|text| parse_duration(&text, key)).transpose()
+fn duration(
+    service: Service,
+    options: &ClientOptions,
+    key: ClientConfigKey,
+) -> Result<Option<Duration>, String> {
+    options.get_config_value(&key).map(|text| parse_duration(service, &text, key)).transpose()
 }
 
-pub(super) fn parse_duration(text: &str, key: ClientConfigKey) -> Result<Duration, String> {
+pub(super) fn parse_duration(service: Service, text: &str, key: ClientConfigKey) -> Result<Duration, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().filter(jiff::SignedDuration::is_positive);
-    let wrong = || format!("AWS_{} must be a time such as 30s or 5m", key.as_ref().to_ascii_uppercase());
+    let wrong = || {
+        format!("{} must be a time such as 30s or 5m", service.variable(&key.as_ref().to_ascii_uppercase()))
+    };
     parsed.map(jiff::SignedDuration::unsigned_abs).ok_or_else(wrong)
 }
 
 #[derive(Debug)]
-struct Service {
+struct Sender {
+    service: Service,
     client: reqwest::Client,
     /// Why no server can be trusted, which does not matter for `http:`.
     distrust: Option<String>,
@@ -143,33 +159,49 @@ struct Service {
 }
 
 #[async_trait::async_trait]
-impl HttpService for Service {
+impl HttpService for Sender {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let failed = |error| Err(HttpError::new(HttpErrorKind::Unknown, error));
+        let issuer = self.expiry.as_ref().and(request.uri().host()).map(str::to_owned);
+        self.send(request).await.map_err(|error| {
+            let error = if let Some(host) = issuer { error.of_issuer(&host) } else { error };
+            HttpError::new(HttpErrorKind::Unknown, error)
+        })
+    }
+}
+
+impl Sender {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, BucketError> {
         if let Some(why) = self.distrust.as_ref().filter(|_| request.uri().scheme_str() == Some("https")) {
-            return failed(BucketError::Failed(why.clone()));
+            return Err(BucketError::Failed(why.clone()));
         }
-        let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
-        let response = HttpService::call(&self.client, request).await?;
+        let (mark, roots): (_, &[_]) = match self.service {
+            Service::S3 | Service::Google => ("list-type=2", &["ListBucket", "ListObjects"]),
+            Service::Azure => ("comp=list", &["EnumerationResults"]),
+        };
+        let is_listing = request.uri().query().is_some_and(|query| query.contains(mark));
+        let failed = |error| of_http(self.service, &error);
+        let response = HttpService::call(&self.client, request).await.map_err(failed)?;
         let status = response.status();
         match status.as_u16() {
-            502 | 504 => failed(BucketError::Unanswered(format!("a gateway answers {status}"))),
-            408 | 429 | 500 | 503 | 520.. => {
-                failed(BucketError::Busy(format!("the server answers {status}")))
-            }
+            502 | 504 => Err(BucketError::Unanswered(format!("a gateway answers {status}"))),
+            408 | 429 | 500 | 503 | 520.. => Err(BucketError::Busy(format!("the server answers {status}"))),
             200..300 if is_listing || self.expiry.is_some() => {
                 let (head, body) = response.into_parts();
-                let body = body.bytes().await?;
+                let body = body.bytes().await.map_err(failed)?;
                 let text = String::from_utf8_lossy(&body);
                 if let Some(expiry) = &self.expiry {
                     expiry.note(&text);
-                } else if !text.contains("ListBucket") && !text.contains("ListObjects") {
+                } else if !roots.iter().any(|root| text.contains(root)) {
                     // The library would read any page, such as a proxy's, as the listing of an empty directory.
-                    return failed(BucketError::Unanswered(
+                    return Err(BucketError::Unanswered(
                         "the answer is not the listing of a bucket".to_owned(),
                     ));
                 }
                 Ok(HttpResponse::from_parts(head, body.into()))
+            }
+            // Amazon's issuers answer as S3 does.
+            status if self.expiry.is_some() && self.service != Service::S3 => {
+                Err(BucketError::of_oauth(status, &response.into_body().bytes().await.map_err(failed)?))
             }
             _ => Ok(response),
         }

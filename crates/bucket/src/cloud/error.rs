@@ -7,8 +7,8 @@ use object_store::client::HttpError;
 use ottla_protocol::text::printable;
 use ottla_transport::tls::explain;
 
-pub(crate) const ENDPOINT_HINT: &str =
-    "check that AWS_ENDPOINT_URL does not have the bucket's name in its host or path";
+use super::Service;
+
 const NO_CONNECTION: &str = "no connection to the server or its proxy";
 /// Parts of the codes with which S3, STS and their imitations ask for another try, whatever the status is. In lower case.
 const BUSY_CODES: [&str; 13] = [
@@ -28,21 +28,21 @@ const BUSY_CODES: [&str; 13] = [
 ];
 
 /// No text contains a secret.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum BucketError {
     #[error("there is no such bucket")]
     NoBucket,
-    /// The server says `NoSuchKey`, or its listing lacks the object.
+    /// The server says `NoSuchKey` or `BlobNotFound`, or its listing lacks the object.
     #[error("the server answers 404 Not Found")]
     NotFound,
     /// Any other 404. It is an outage, and says nothing about the object.
     #[error(
-        "the answer is 404 Not Found without S3's code NoSuchKey, as from a proxy that has no route to the bucket"
+        "the answer is 404 Not Found without a code such as NoSuchKey, as from a proxy that has no route to the bucket"
     )]
     Unrouted,
     #[error("the object has {0} bytes, which is too large")]
     TooLarge(u64),
-    /// As in Glacier: it is listed, but has to be restored before it can be read.
+    /// As in Glacier or Azure's archive tier: it is listed, but has to be restored before it can be read.
     #[error("the object is archived")]
     Archived,
     /// The server does not accept the credentials or the request.
@@ -64,14 +64,30 @@ impl BucketError {
     pub(super) fn is_unsent(&self) -> bool {
         matches!(self, Self::Unanswered(why) if why.starts_with(NO_CONNECTION))
     }
-}
 
-impl From<object_store::Error> for BucketError {
+    /// Says that the request was for credentials, and to whom.
+    pub(super) fn of_issuer(mut self, host: &str) -> Self {
+        if let Self::Refused(why) | Self::Busy(why) | Self::Unanswered(why) | Self::Failed(why) = &mut self {
+            *why = format!("{why} (when asking {host} for credentials)");
+        }
+        self
+    }
+
+    /// An issuer of OAuth's tokens has refused. Of its answer only the error and its description are told.
+    pub(super) fn of_oauth(status: u16, body: &[u8]) -> Self {
+        let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+        let said = [&json["error"], &json["error_description"], &json["error"]["message"], &json["message"]];
+        let said = said.into_iter().filter_map(|text| text.as_str()?.lines().next());
+        let why = said.fold(format!("status {status}"), |why, text| format!("{why}: {}", printable(text)));
+        // Azure's metadata service is being updated.
+        if status == 410 { Self::Busy(why) } else { Self::Refused(why) }
+    }
+
     /// Of a server's answer only code and message are told: the rest may repeat the request, with its token.
-    fn from(error: object_store::Error) -> Self {
+    pub(super) fn of(service: Service, error: &object_store::Error) -> Self {
         use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
-        if let Some(http) = causes(&error).find_map(|cause| cause.downcast_ref::<HttpError>()) {
-            return of_http(http);
+        if let Some(http) = causes(error).find_map(|cause| cause.downcast_ref::<HttpError>()) {
+            return of_http(service, http);
         }
         let text = error.to_string();
         // Only the text has the status of a listing, a deletion in bulk, or a request for credentials.
@@ -79,31 +95,41 @@ impl From<object_store::Error> for BucketError {
         let is_404 = matches!(error, NotFound { .. }) || response.starts_with("404");
         let Some(code) = element(&text, "Code") else {
             let code_of_deletion = text.rsplit_once("(code: ").map(|(_, code)| code);
+            // A proxy's page may repeat the URL, which can have one of Azure's shared access signatures.
+            let told = text
+                .split_once("sig=")
+                .or_else(|| text.split_once("sig%3D"))
+                .map_or(&*text, |(told, _)| told);
             return match error {
                 _ if is_404 => Self::Unrouted,
                 _ if response.starts_with("400") && is_busy(response)
-                    || code_of_deletion.is_some_and(is_busy) =>
+                    || code_of_deletion.is_some_and(|code| is_busy(code) || code.starts_with('5')) =>
                 {
                     Self::Busy("the server asks to try again later".to_owned())
                 }
                 PermissionDenied { .. } | Unauthenticated { .. } => {
-                    Self::Refused(printable(&text).into_owned())
+                    Self::Refused(printable(told).into_owned())
                 }
-                _ => Self::Failed(printable(&text).into_owned()),
+                _ => Self::Failed(printable(told).into_owned()),
             };
         };
-        let message = element(&text, "Message").unwrap_or_default();
-        let answer = printable(&format!("{code}: {message}")).into_owned();
+        // Azure's has further lines, with the request's id. Google names a missing permission only in the details.
+        let message =
+            element(&text, "Message").and_then(|message| message.lines().next()).unwrap_or_default();
+        let details = element(&text, "Details").filter(|_| code == "AccessDenied").unwrap_or_default();
+        let answer = printable(format!("{code}: {message} {details}").trim_end()).into_owned();
         match code {
-            "NoSuchBucket" => Self::NoBucket,
-            "NoSuchKey" if matches!(error, NotFound { .. }) => Self::NotFound,
+            "NoSuchBucket" | "ContainerNotFound" => Self::NoBucket,
+            "NoSuchKey" | "BlobNotFound" if matches!(error, NotFound { .. }) => Self::NotFound,
             // The request has named no object.
             "NoSuchKey" => Self::Failed(format!(
-                "the server takes the bucket's name for that of an object; {ENDPOINT_HINT}"
+                "the server takes the bucket's name for that of an object; {}",
+                service.endpoint_hint()
             )),
             _ if is_404 => Self::Unrouted,
-            "InvalidObjectState" => Self::Archived,
+            "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => Self::Archived,
             _ if is_busy(code) => Self::Busy(answer),
+            _ if service != Service::S3 => Self::Refused(answer),
             "NotImplemented" => Self::Refused(format!(
                 "{answer}; a server without checksums needs AWS_REQUEST_CHECKSUM_CALCULATION=when_required, and one without conditional \
                  writes AWS_CONDITIONAL_PUT=disabled"
@@ -123,11 +149,9 @@ fn is_busy(code: &str) -> bool {
 }
 
 /// What `http` has found out already is among the causes.
-fn of_http(error: &HttpError) -> BucketError {
-    match causes(error).find_map(|cause| cause.downcast_ref::<BucketError>()) {
-        Some(BucketError::Busy(why)) => return BucketError::Busy(why.clone()),
-        Some(BucketError::Failed(why)) => return BucketError::Failed(why.clone()),
-        _ => {}
+pub(super) fn of_http(service: Service, error: &HttpError) -> BucketError {
+    if let Some(known) = causes(error).find_map(|cause| cause.downcast_ref::<BucketError>()) {
+        return known.clone();
     }
     let request = causes(error).find_map(|cause| cause.downcast_ref::<reqwest::Error>());
     let is_of_tls = |cause: &&io::Error| cause.kind() == io::ErrorKind::InvalidData;
@@ -135,8 +159,9 @@ fn of_http(error: &HttpError) -> BucketError {
     let root = printable(&causes(error).last().unwrap_or(error).to_string()).into_owned();
     match (request, tls) {
         (Some(request), Some(tls)) if request.is_connect() => BucketError::Failed(format!(
-            "{}; the variable AWS_CA_BUNDLE names a PEM file with the certificates to trust",
-            printable(&explain(tls))
+            "{}; the variable {} names a PEM file with the certificates to trust",
+            printable(&explain(tls)),
+            service.variable("CA_BUNDLE")
         )),
         (Some(request), _) if request.is_builder() || request.is_redirect() => BucketError::Failed(root),
         (Some(request), _) if request.is_connect() => {

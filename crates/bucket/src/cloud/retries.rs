@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::BucketError;
+use super::{BucketError, Service};
 use crate::place::Purpose;
 
 /// How long a request is repeated after it has first failed.
@@ -30,6 +30,7 @@ const BROKER_TRYING_MAX: Duration = Duration::from_secs(15);
 const BROKER_BYTES_PER_SECOND_MIN: f64 = 820.0 * 1024.0;
 
 pub(super) struct Retries {
+    service: Service,
     tries_max: u32,
     pub silence_max: Duration,
     pub purpose: Purpose,
@@ -43,6 +44,7 @@ pub(super) struct Retries {
 /// How long one try may be silent.
 #[derive(Clone, Copy)]
 pub(super) struct Limit {
+    service: Service,
     silence: Duration,
     bytes_per_second: f64,
     factor: u32,
@@ -57,13 +59,14 @@ impl Limit {
         let limit =
             (self.silence + Duration::from_secs_f64(sent_bytes as f64 / self.bytes_per_second)) * self.factor;
         let silent = |_| BucketError::Unanswered(format!("no answer within {} s", limit.as_secs()));
-        Ok(timeout(limit, answer).await.map_err(silent)??)
+        timeout(limit, answer).await.map_err(silent)?.map_err(|error| BucketError::of(self.service, &error))
     }
 }
 
 impl Retries {
-    pub(super) fn new(tries_max: u32) -> Self {
+    pub(super) fn new(service: Service, tries_max: u32) -> Self {
         Self {
+            service,
             tries_max,
             silence_max: SILENCE_MAX,
             purpose: Purpose::Backups,
@@ -114,7 +117,7 @@ impl Retries {
         F: Future<Output = Result<T, BucketError>>,
     {
         let bytes_per_second = BROKER_BYTES_PER_SECOND_MIN / f64::from(self.factor.load(Ordering::Relaxed));
-        let limit = Limit { silence: self.silence_max, bytes_per_second, factor: 1 };
+        let limit = Limit { service: self.service, silence: self.silence_max, bytes_per_second, factor: 1 };
         let (began, mut tries) = (Instant::now(), 0);
         loop {
             tries += 1;
@@ -133,7 +136,12 @@ impl Retries {
         F: Future<Output = Result<T, BucketError>>,
     {
         let factor = self.factor.load(Ordering::Relaxed);
-        let mut limit = Limit { silence: self.silence_max, bytes_per_second: BYTES_PER_SECOND_MIN, factor };
+        let mut limit = Limit {
+            service: self.service,
+            silence: self.silence_max,
+            bytes_per_second: BYTES_PER_SECOND_MIN,
+            factor,
+        };
         let (mut tries, mut pause, mut first_failure) = (0, PAUSE_MIN, None);
         loop {
             let began = Instant::now();
@@ -200,18 +208,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_outage_of_minutes_is_ridden_out_and_a_longer_one_is_an_error() {
-        let retries = Retries::new(u32::MAX);
+        let retries = Retries::new(Service::S3, u32::MAX);
         for fault in [Some(BucketError::Busy as fn(_) -> _), Some(BucketError::Unanswered), None] {
             assert!(outcome(&retries, fault, 9 * MINUTE).await.0);
             assert!(matches!(outcome(&retries, fault, 60 * MINUTE).await, (false, 600..1000)));
         }
         assert_eq!(outcome(&retries, Some(BucketError::Refused), MINUTE).await, (false, 0));
-        assert_eq!(outcome(&Retries::new(2), Some(BucketError::Busy), MINUTE).await, (false, 0));
+        assert_eq!(outcome(&Retries::new(Service::S3, 2), Some(BucketError::Busy), MINUTE).await, (false, 0));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_place_that_never_answered_is_given_up_soon_but_not_at_the_first_try() {
-        let new = || Retries::new(u32::MAX);
+        let new = || Retries::new(Service::S3, u32::MAX);
         assert_eq!(outcome(&new(), Some(BucketError::Unanswered), MINUTE).await, (false, 6));
         assert_eq!(outcome(&new(), None, MINUTE).await, (false, 30));
         assert_eq!(outcome(&new(), None, Duration::from_secs(1)).await, (true, 10));
@@ -219,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_broker_gets_through_a_short_fault_and_hears_of_a_long_one_within_half_a_minute() {
-        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(u32::MAX) };
+        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(Service::S3, u32::MAX) };
         assert_eq!(outcome(&retries, Some(BucketError::Busy), Duration::from_millis(500)).await, (true, 0));
         assert_eq!(outcome(&retries, None, Duration::from_secs(1)).await, (true, 10));
         assert_eq!(outcome(&retries, Some(BucketError::Unanswered), MINUTE).await, (false, 0));
@@ -231,7 +239,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_broker_gets_its_uploads_through_a_slow_line_and_is_impatient_again_on_a_fast_one() {
-        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(u32::MAX) };
+        let retries = Retries { purpose: Purpose::Tiering, ..Retries::new(Service::S3, u32::MAX) };
         let mut outcomes = Vec::new();
         for seconds in [80, 80, 80, 80, 1, 80] {
             let sent = || async move {
@@ -251,7 +259,7 @@ mod tests {
             sleep(4 * MINUTE).await;
             Ok(())
         };
-        let retries = Retries::new(u32::MAX);
+        let retries = Retries::new(Service::S3, u32::MAX);
         for expected in [4, 1] {
             retries.run(|_| async { Ok(()) }).await.unwrap();
             retries.run(|limit| limit.wait(4 << 20, upload())).await.unwrap();

@@ -1,3 +1,5 @@
+mod logins;
+
 use std::time::Duration;
 
 use super::server::{KEYS, Server, environment};
@@ -5,10 +7,16 @@ use super::*;
 
 impl Server {
     fn bucket(&self, more: &str) -> Bucket {
-        Bucket::new("b", "p", Purpose::Backups, self.variables(more).into_iter()).unwrap()
+        self.bucket_of(Service::S3, more)
+    }
+
+    fn bucket_of(&self, service: Service, more: &str) -> Bucket {
+        Bucket::new(service, "b", "p", Purpose::Backups, self.variables(more).into_iter()).unwrap()
     }
 }
 
+/// Saves the time that reading them takes.
+const NO_TRUST: &str = "DISABLE_SYSTEM_CERTIFICATES=true";
 const BARE_404: &str = "HTTP/1.1 404 X\r\n\r\npage not found";
 
 #[tokio::test]
@@ -24,8 +32,9 @@ async fn every_request_gets_through_faults_and_hangs() {
         "HTTP/1.1 400 X\r\n\r\n<Error><Code>ThrottlingException</Code></Error>",
         "HTTP/1.1 400 X\r\n\r\n{\"__type\": \"TooManyRequestsException\"}",
     ];
-    let runs = faults.map(|fault| async move {
-        let (server, bucket) = impatient_bucket().await;
+    let runs = Service::ALL.into_iter().flat_map(|service| faults.map(|fault| (service, fault)));
+    let runs = runs.map(|(service, fault)| async move {
+        let (server, bucket) = impatient_bucket(service).await;
         let began = std::time::Instant::now();
         server.fail(fault);
         bucket.write("d/new", Bytes::from_static(b"new")).await.unwrap();
@@ -38,16 +47,18 @@ async fn every_request_gets_through_faults_and_hangs() {
         bucket.delete(&["d/new".to_owned()]).await.unwrap();
         server.fail(fault);
         assert_eq!(bucket.list("d").await.unwrap().objects.len(), 1);
-        assert!(bucket.singly.store.get().is_none(), "{fault}");
+        if let Deletion::InBulk { singly, .. } = &bucket.client.deletion {
+            assert!(singly.get().is_none(), "{fault}");
+        }
     });
     futures_util::future::join_all(runs).await;
 }
 
 /// It has `d/object`.
-async fn impatient_bucket() -> (Server, Bucket) {
+async fn impatient_bucket(service: Service) -> (Server, Bucket) {
     let server = Server::start(None).await;
     server.contents.lock().unwrap().objects.insert("p/d/object".to_owned(), vec![4; 9]);
-    let mut bucket = server.bucket("");
+    let mut bucket = server.bucket_of(service, &service.variable(NO_TRUST));
     Arc::get_mut(&mut bucket.retries).unwrap().silence_max = Duration::from_millis(500);
     (server, bucket)
 }
@@ -81,6 +92,83 @@ async fn after_a_bare_404_only_a_listing_shows_that_an_object_is_absent() {
 }
 
 #[tokio::test]
+async fn each_service_tells_what_is_absent_archived_or_denied() {
+    let answer = |status: u16, code: &str, more: &str| {
+        &*format!("HTTP/1.1 {status} X\r\n\r\n<Error><Code>{code}</Code>{more}</Error>").leak()
+    };
+    for (service, no_bucket, denied, told) in [
+        (
+            Service::Google,
+            "NoSuchBucket",
+            answer(
+                403,
+                "AccessDenied",
+                "<Message>Access denied.</Message><Details>me lacks storage.objects.get</Details>",
+            ),
+            "AccessDenied: Access denied. me lacks storage.objects.get",
+        ),
+        (
+            Service::Azure,
+            "ContainerNotFound",
+            answer(
+                403,
+                "AuthenticationFailed",
+                "<Message>No.\nRequestId:1</Message><AuthenticationErrorDetail>hunter2</AuthenticationErrorDetail>",
+            ),
+            "AuthenticationFailed: No.",
+        ),
+    ] {
+        let server = Server::start(None).await;
+        let bucket = server.bucket_of(service, &service.variable("MAX_ATTEMPTS=1"));
+        assert!(bucket.create("a").await.unwrap());
+        assert!(matches!(bucket.read("other", 1).await, Err(BucketError::NotFound)));
+        // The object is there, whatever a proxy says.
+        server.fail(BARE_404);
+        assert!(matches!(bucket.read("a", 1).await, Err(BucketError::Unrouted)));
+        server.fail("HTTP/1.1 200 X\r\n\r\n<html><body>Back soon</body></html>");
+        assert!(matches!(bucket.list("").await, Err(BucketError::Unanswered(_))));
+        server.fail(answer(404, no_bucket, ""));
+        assert!(matches!(bucket.list("").await, Err(BucketError::NoBucket)));
+        server.fail(denied);
+        assert!(matches!(bucket.read("a", 1).await, Err(BucketError::Refused(why)) if why == told));
+        server.contents.lock().unwrap().archived.insert("p/a".to_owned());
+        assert!(matches!(bucket.read("a", 1).await, Err(BucketError::Archived)));
+    }
+}
+
+#[tokio::test]
+async fn a_batch_of_deletions_fails_if_one_of_them_does() {
+    let (server, bucket) = impatient_bucket(Service::Azure).await;
+    let batch = |status: u16| {
+        let part = |id, status| format!("--p\r\nContent-ID: {id}\r\n\r\nHTTP/1.1 {status} X\r\n\r\n");
+        let head = "HTTP/1.1 202 X\r\ncontent-type: multipart/mixed; boundary=p\r\n\r\n";
+        &*format!("{head}{}{}--p--", part(0, 404), part(1, status)).leak()
+    };
+    let names = ["absent", "d/object"].map(str::to_owned);
+    server.fail(batch(403));
+    assert!(bucket.delete(&names).await.unwrap_err().to_string().contains("403"));
+    server.fail(batch(503));
+    bucket.delete(&names).await.unwrap();
+    assert!(server.contents.lock().unwrap().objects.is_empty());
+}
+
+#[tokio::test]
+async fn each_service_has_the_variables_for_trust_and_proxies() {
+    let (encrypted, pem) = encrypted_server(rcgen::IsCa::NoCa).await;
+    let (server, proxy) = (Server::start(None).await, Server::start(None).await);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, pem).unwrap();
+    for service in Service::ALL {
+        let bundle = service.variable("CA_BUNDLE");
+        let why = encrypted.bucket_of(service, "").list("d").await.unwrap_err().to_string();
+        assert!(why.contains(&bundle), "{why}");
+        encrypted.bucket_of(service, &format!("{bundle}={}", file.path().display())).list("d").await.unwrap();
+        server.bucket_of(service, &format!("HTTP_PROXY={}", proxy.url)).list("d").await.unwrap();
+        assert_eq!((server.heads().len(), proxy.heads().len()), (0, 1));
+    }
+}
+
+#[tokio::test]
 async fn a_web_identity_gets_credentials_from_a_throttled_sts_and_keeps_them_through_its_outage() {
     let (server, sts) = (Server::start(None).await, Server::start(None).await);
     let token = tempfile::NamedTempFile::new().unwrap();
@@ -91,7 +179,7 @@ async fn a_web_identity_gets_credentials_from_a_throttled_sts_and_keeps_them_thr
         server.url,
         sts.url
     );
-    let bucket = Bucket::new("b", "p", Purpose::Backups, environment(&variables)).unwrap();
+    let bucket = Bucket::new(Service::S3, "b", "p", Purpose::Backups, environment(&variables)).unwrap();
     let issued = format!(
         "HTTP/1.1 200 X\r\n\r\n<R><AssumeRoleWithWebIdentityResult><Credentials><SessionToken>t</SessionToken>\
          <SecretAccessKey>s</SecretAccessKey><AccessKeyId>issued</AccessKeyId><Expiration>{}</Expiration>\
@@ -117,7 +205,7 @@ async fn a_web_identity_gets_credentials_from_a_throttled_sts_and_keeps_them_thr
 
 #[tokio::test]
 async fn half_an_object_is_read_again_and_a_refusal_is_final() {
-    let (server, bucket) = impatient_bucket().await;
+    let (server, bucket) = impatient_bucket(Service::S3).await;
     let fail = |fault| server.fail(fault);
     for half in
         ["HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n...", "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\nend"]
@@ -190,8 +278,10 @@ async fn the_certificate_of_a_proxy_is_trusted_besides_the_others() {
         for (server, is_trusted) in [(&server, true), (&other, trusts_other)] {
             let mut variables = server.variables(&format!("AWS_MAX_ATTEMPTS=1 {more}"));
             variables.push(("AWS_PROXY_CA_CERTIFICATE".to_owned(), pem.clone()));
-            let listed =
-                Bucket::new("b", "p", Purpose::Backups, variables.into_iter()).unwrap().list("d").await;
+            let listed = Bucket::new(Service::S3, "b", "p", Purpose::Backups, variables.into_iter())
+                .unwrap()
+                .list("d")
+                .await;
             assert_eq!(listed.is_ok(), is_trusted, "{more}: {listed:?}");
         }
     }
@@ -202,7 +292,8 @@ async fn the_certificate_of_a_proxy_is_trusted_besides_the_others() {
 #[test]
 fn a_try_has_the_time_that_the_user_gives_it() {
     let bucket =
-        Bucket::new("b", "", Purpose::Backups, environment(&format!("{KEYS} AWS_TIMEOUT=20m"))).unwrap();
+        Bucket::new(Service::S3, "b", "", Purpose::Backups, environment(&format!("{KEYS} AWS_TIMEOUT=20m")))
+            .unwrap();
     assert_eq!(bucket.retries.silence_max.as_secs(), 1200);
 }
 
@@ -236,12 +327,15 @@ fn wrong_variables_are_named_and_secrets_are_not_repeated() {
         "AWS_PROXY_CA_CERTIFICATE=proxy.pem",
     ] {
         let why =
-            Bucket::new("b", "", Purpose::Backups, environment(&format!("{KEYS} {wrong}"))).err().unwrap();
+            Bucket::new(Service::S3, "b", "", Purpose::Backups, environment(&format!("{KEYS} {wrong}")))
+                .err()
+                .unwrap();
         assert!(why.contains(wrong.split('=').next().unwrap()) && !why.contains("hunter2"), "{why}");
     }
-    let bucket = Bucket::new("b", "a b/c//", Purpose::Backups, environment(KEYS)).unwrap();
+    let bucket = Bucket::new(Service::S3, "b", "a b/c//", Purpose::Backups, environment(KEYS)).unwrap();
     assert_eq!(bucket.path("d/1.json").as_ref(), "a b/c/d/1.json");
     let answer = "<Error><Code>InvalidToken</Code><Message>Bad.</Message><Token-0>hunter2</Token-0></Error>";
-    let error = BucketError::from(object_store::Error::Generic { store: "S3", source: answer.into() });
+    let error =
+        BucketError::of(Service::S3, &object_store::Error::Generic { store: "S3", source: answer.into() });
     assert_eq!(error.to_string(), "InvalidToken: Bad.");
 }

@@ -1,16 +1,21 @@
-//! Objects under a prefix of an S3 bucket. It knows nothing of what they are for.
+//! Objects under a prefix of a bucket. It knows nothing of what they are for.
 //!
-//! `variables` configure object_store, which spells and signs the requests. `http` sends them, `retries` repeats them, and
-//! `pace` spaces the writes of one key. `credentials` outlast a failed refresh.
+//! For each `service`, one of `amazon`, `google` and `azure` configures object_store from `variables`. That spells and signs the requests.
+//! `http` sends them, `retries` repeats them, and `pace` spaces the writes of one key. `credentials` outlast a failed refresh.
 
+mod amazon;
+mod azure;
 mod credentials;
 mod error;
+mod google;
+mod google_tokens;
 mod http;
 mod identity;
 mod pace;
 mod retries;
 #[cfg(test)]
 pub(crate) mod server;
+mod service;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -21,40 +26,58 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{
-    GetOptions, GetResult, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload,
+    GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload,
 };
 
 pub use self::error::BucketError;
-pub(crate) use self::error::ENDPOINT_HINT;
 pub use self::identity::AwsIdentity;
 use self::pace::PACE;
 use self::retries::{Limit, Retries};
+pub(crate) use self::service::Service;
 use self::variables::Variables;
 use crate::place::Purpose;
 
-/// Objects in one request. S3 takes 1,000, for which a small server needs longer than a request may be silent.
+/// Objects in one request. S3 takes 1,000, for which a small server needs longer than a request may be silent, and Azure 256.
 const DELETIONS_MAX: usize = 250;
 /// Requests at a time that each delete one object.
 const SINGLE_DELETIONS_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(crate) struct Bucket {
-    store: Arc<AmazonS3>,
-    /// The endpoint and the bucket's name.
+    pub service: Service,
+    client: Arc<Client>,
+    /// The server and the bucket's name.
     address: Arc<str>,
     prefix: Path,
     retries: Arc<Retries>,
-    singly: Arc<Singly>,
 }
 
-/// For servers that cannot delete in bulk, such as Google's. object_store has one way for each client.
-struct Singly {
-    builder: AmazonS3Builder,
-    /// Set once it has worked where the other way was refused.
-    store: OnceLock<AmazonS3>,
+/// What differs between the services.
+struct Client {
+    store: Arc<dyn Store>,
+    /// Tells buckets of the same name apart.
+    server: String,
+    deletion: Deletion,
+}
+
+trait Store: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Store for T {}
+
+enum Deletion {
+    /// S3's, which not every server has. object_store has one way for each client.
+    InBulk {
+        /// Of a client that deletes singly.
+        builder: Box<AmazonS3Builder>,
+        /// Set once that has worked where the other way was refused.
+        singly: OnceLock<AmazonS3>,
+    },
+    /// Azure's, whose response has a status for each object.
+    InBatches,
+    Singly,
 }
 
 /// What is directly in a directory.
@@ -67,35 +90,40 @@ pub(crate) struct Listing {
 impl Bucket {
     /// Sends no request. The error says what is wrong with the prefix or the variables, without a secret.
     pub(crate) fn new(
+        service: Service,
         name: &str,
         prefix: &str,
         purpose: Purpose,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, String> {
         let prefix = Path::parse(prefix.trim_matches('/')).map_err(|error| error.to_string())?;
-        let variables = Variables::new(environment);
-        let builder = variables.builder(name)?;
-        let address = format!("{}/{name}", variables.endpoint().unwrap_or_default()).into();
-        let store = builder.clone().build().map_err(|error| error.to_string())?;
-        let mut retries = Retries::new(variables.tries_max()?);
+        let variables = Variables::new(service, environment);
+        let client = Arc::new(match service {
+            Service::S3 => amazon::client(name, &variables)?,
+            Service::Google => google::client(name, &variables)?,
+            Service::Azure => azure::client(name, &variables)?,
+        });
+        for name in variables.ignored() {
+            tracing::warn!("{name} is set, and has no effect");
+        }
+        let address = format!("{}{}/{name}", service.scheme(), client.server).into();
+        let mut retries = Retries::new(service, variables.tries_max()?);
         retries.silence_max = variables.timeout()?.unwrap_or(retries.silence_max);
         retries.purpose = purpose;
-        let builder = builder.with_credentials(store.credentials().clone()).with_disable_bulk_delete(true);
-        let singly = Arc::new(Singly { builder, store: OnceLock::new() });
-        Ok(Self { store: Arc::new(store), address, prefix, retries: Arc::new(retries), singly })
+        Ok(Self { service, client, address, prefix, retries: Arc::new(retries) })
     }
 
     pub(crate) async fn list(&self, directory: &str) -> Result<Listing, BucketError> {
         let path = self.path(directory);
-        let prefix = &if path.as_ref().is_empty() { String::new() } else { format!("{path}/") };
+        let prefix = &(!path.as_ref().is_empty()).then(|| format!("{path}/"));
         let mut options =
             PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() };
         let mut listing = Listing::default();
         loop {
             let asked = &options;
-            let page = self
-                .retries
-                .run(|limit| limit.wait(0, self.store.list_paginated(Some(prefix), asked.clone())));
+            let page = self.retries.run(|limit| {
+                limit.wait(0, self.client.store.list_paginated(prefix.as_deref(), asked.clone()))
+            });
             let page = page.await?;
             // Consoles make an empty object that stands for the directory.
             listing.objects.extend(page.result.objects.into_iter().filter(|object| object.location != path));
@@ -110,7 +138,7 @@ impl Bucket {
     pub(crate) async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes, BucketError> {
         let path = &self.path(name);
         let read = self.retries.run(|limit| async move {
-            let object = self.ask_for(path, limit, self.store.get(path)).await?;
+            let object = self.ask_for(path, limit, self.client.store.get(path)).await?;
             if object.meta.size > bytes_max {
                 return Err(BucketError::TooLarge(object.meta.size));
             }
@@ -126,7 +154,7 @@ impl Bucket {
         }
         let (path, options) = (&self.path(name), &GetOptions::new().with_range(Some(range)));
         let read = self.retries.run(|limit| async move {
-            match self.ask_for(path, limit, self.store.get_opts(path, options.clone())).await {
+            match self.ask_for(path, limit, self.client.store.get_opts(path, options.clone())).await {
                 Err(BucketError::Refused(why)) if why.starts_with("InvalidRange") => Ok(Bytes::new()),
                 object => body(object?, limit).await,
             }
@@ -139,7 +167,7 @@ impl Bucket {
         let put = |limit: Limit| {
             PACE.run(
                 self.key(path),
-                limit.wait(contents.len(), self.store.put(path, contents.clone().into())),
+                limit.wait(contents.len(), self.client.store.put(path, contents.clone().into())),
             )
         };
         self.retries.run_upload(contents.len(), put).await.map(drop)
@@ -150,11 +178,11 @@ impl Bucket {
     pub(crate) async fn create(&self, name: &str) -> Result<bool, BucketError> {
         let path = &self.path(name);
         let create = move || async move {
-            match self.store.put_opts(path, PutPayload::new(), PutMode::Create.into()).await {
+            match self.client.store.put_opts(path, PutPayload::new(), PutMode::Create.into()).await {
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 // The user has set AWS_CONDITIONAL_PUT=disabled.
                 Err(object_store::Error::NotImplemented { .. }) => {
-                    self.store.put(path, PutPayload::new()).await.map(|_| true)
+                    self.client.store.put(path, PutPayload::new()).await.map(|_| true)
                 }
                 put => put.map(|_| true),
             }
@@ -166,28 +194,42 @@ impl Bucket {
     pub(crate) async fn delete(&self, names: &[String]) -> Result<(), BucketError> {
         for names in names.chunks(DELETIONS_MAX) {
             let paths = Vec::from_iter(names.iter().map(|name| self.path(name)));
-            if let Some(store) = self.singly.store.get() {
-                self.delete_singly(store, paths).await?;
-                continue;
-            }
-            match self.delete_in_bulk(&paths).await {
-                // Servers say in many ways that they do not know the request. If it is something else, the other way tells that, too.
-                Err(BucketError::Refused(_) | BucketError::Failed(_) | BucketError::NotFound) => {
-                    let store = self.singly.builder.clone().build()?;
-                    self.delete_singly(&store, paths).await?;
-                    self.singly.store.get_or_init(|| store);
+            match &self.client.deletion {
+                Deletion::InBulk { builder, singly } => {
+                    self.delete_either_way(builder, singly, paths).await?
                 }
-                // That may be such a way, too, but is more likely an outage, which must not decide for good.
-                Err(BucketError::Unrouted) => {
-                    self.delete_singly(&self.singly.builder.clone().build()?, paths).await?
-                }
-                deleted => deleted?,
+                Deletion::InBatches => self.delete_at_once(&paths).await?,
+                Deletion::Singly => self.delete_singly(&*self.client.store, paths).await?,
             }
         }
         Ok(())
     }
 
-    async fn delete_singly(&self, store: &AmazonS3, paths: Vec<Path>) -> Result<(), BucketError> {
+    async fn delete_either_way(
+        &self,
+        builder: &AmazonS3Builder,
+        singly: &OnceLock<AmazonS3>,
+        paths: Vec<Path>,
+    ) -> Result<(), BucketError> {
+        if let Some(store) = singly.get() {
+            return self.delete_singly(store, paths).await;
+        }
+        let build = || builder.clone().build().map_err(|error| BucketError::of(self.service, &error));
+        match self.delete_at_once(&paths).await {
+            // Servers say in many ways that they do not know the request. If it is something else, the other way tells that, too.
+            Err(BucketError::Refused(_) | BucketError::Failed(_) | BucketError::NotFound) => {
+                let store = build()?;
+                self.delete_singly(&store, paths).await?;
+                singly.get_or_init(|| store);
+                Ok(())
+            }
+            // That may be such a way, too, but is more likely an outage, which must not decide for good.
+            Err(BucketError::Unrouted) => self.delete_singly(&build()?, paths).await,
+            deleted => deleted,
+        }
+    }
+
+    async fn delete_singly(&self, store: &dyn Store, paths: Vec<Path>) -> Result<(), BucketError> {
         let delete = |path: Path| async move {
             match self.retries.run(|limit| self.ask_for(&path, limit, store.delete(&path))).await {
                 Err(BucketError::NotFound) => Ok(()),
@@ -197,12 +239,20 @@ impl Bucket {
         stream::iter(paths).map(delete).buffer_unordered(SINGLE_DELETIONS_MAX).try_collect().await
     }
 
-    async fn delete_in_bulk(&self, paths: &[Path]) -> Result<(), BucketError> {
+    async fn delete_at_once(&self, paths: &[Path]) -> Result<(), BucketError> {
+        let tells_absence = matches!(self.client.deletion, Deletion::InBatches);
         let delete = |limit: Limit| {
             let paths = Vec::from_iter(paths.iter().cloned().map(Ok));
-            limit.wait(0, self.store.delete_stream(stream::iter(paths).boxed()).try_collect::<Vec<_>>())
+            let outcomes =
+                self.client.store.delete_stream(stream::iter(paths).boxed()).map(
+                    move |outcome| match outcome {
+                        Err(object_store::Error::NotFound { .. }) if tells_absence => Ok(()),
+                        outcome => outcome.map(drop),
+                    },
+                );
+            limit.wait(0, outcomes.try_collect::<()>())
         };
-        self.retries.run(delete).await.map(drop)
+        self.retries.run(delete).await
     }
 
     /// One try of a request for an object. After a 404 without `NoSuchKey`, only a listing can show that the object is absent.
@@ -213,10 +263,11 @@ impl Bucket {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, BucketError> {
         match limit.wait(0, request).await {
-            Err(BucketError::Unrouted) => {}
+            // Azure always sends its code, and the library would leave the object out of this listing.
+            Err(BucketError::Unrouted) if self.service != Service::Azure => {}
             outcome => return outcome,
         }
-        let listing = self.store.list_paginated(Some(path.as_ref()), PaginatedListOptions::default());
+        let listing = self.client.store.list_paginated(Some(path.as_ref()), PaginatedListOptions::default());
         let is_absent = limit.wait(0, listing).await.is_ok_and(|page| {
             page.page_token.is_none_or(|token| token.is_empty())
                 && page.result.objects.iter().all(|object| object.location != *path)

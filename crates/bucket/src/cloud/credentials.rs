@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use object_store::CredentialProvider;
-use object_store::aws::{AwsCredential, AwsCredentialProvider};
+use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
+use super::Service;
 use super::error::{BucketError, element};
 
 /// Between refreshes, while the credentials are valid.
@@ -26,44 +27,56 @@ const MARGIN: Duration = Duration::from_secs(1);
 pub(super) struct Expiry(Mutex<Option<Timestamp>>);
 
 impl Expiry {
-    /// STS answers in XML, the services of containers and instances in JSON.
+    /// Amazon's STS answers in XML, all others in JSON: with a time, with seconds since 1970, or with a lifetime.
     pub(super) fn note(&self, response: &str) {
-        let in_json = || response.split_once("\"Expiration\"")?.1.split('"').nth(1);
-        let text = element(response, "Expiration").or_else(in_json);
-        *lock(&self.0) = text.and_then(|text| text.trim().parse().ok());
+        let json: Value = serde_json::from_str(response).unwrap_or_default();
+        let seconds = |field: &str| json[field].as_i64().or_else(|| json[field].as_str()?.parse().ok());
+        let time =
+            element(response, "Expiration").or(json["Expiration"].as_str()).or(json["expireTime"].as_str());
+        *lock(&self.0) = match time {
+            Some(time) => time.trim().parse().ok(),
+            None => seconds("expires_on")
+                .or_else(|| seconds("expires_in")?.checked_add(Timestamp::now().as_second()))
+                .and_then(|second| Timestamp::from_second(second).ok()),
+        };
+    }
+
+    pub(super) fn get(&self) -> Option<Timestamp> {
+        *lock(&self.0)
     }
 }
 
-pub(super) struct Credentials {
-    issuer: AwsCredentialProvider,
+pub(super) struct Credentials<C> {
+    service: Service,
+    issuer: Arc<dyn CredentialProvider<Credential = C>>,
     expiry: Arc<Expiry>,
-    kept: Mutex<Option<Kept>>,
+    kept: Mutex<Option<Kept<C>>>,
 }
 
-#[derive(Clone)]
-struct Kept {
-    credential: Arc<AwsCredential>,
+struct Kept<C> {
+    credential: Arc<C>,
     /// By the wall clock, which also runs while the machine sleeps.
     expires: Timestamp,
     asked: Instant,
 }
 
-impl Kept {
-    fn is_valid(&self) -> bool {
-        Timestamp::now() + MARGIN < self.expires
-    }
+fn is_valid(expires: Timestamp) -> bool {
+    Timestamp::now() + MARGIN < expires
 }
 
-impl Credentials {
-    pub(super) fn new(issuer: AwsCredentialProvider, expiry: Arc<Expiry>) -> Self {
-        Self { issuer, expiry, kept: Mutex::default() }
+impl<C> Credentials<C> {
+    pub(super) fn new(
+        service: Service,
+        issuer: Arc<dyn CredentialProvider<Credential = C>>,
+        expiry: Arc<Expiry>,
+    ) -> Self {
+        Self { service, issuer, expiry, kept: Mutex::default() }
     }
 
     /// Sends a request only if the expiry is near.
-    async fn refresh(&self) -> object_store::Result<Arc<AwsCredential>> {
+    async fn refresh(&self) -> object_store::Result<Arc<C>> {
         let credential = self.issuer.get_credential().await?;
-        let expires = *lock(&self.expiry.0);
-        if let Some(expires) = expires {
+        if let Some(expires) = self.expiry.get() {
             *lock(&self.kept) = Some(Kept { credential: credential.clone(), expires, asked: Instant::now() });
         }
         Ok(credential)
@@ -71,38 +84,38 @@ impl Credentials {
 }
 
 #[async_trait::async_trait]
-impl CredentialProvider for Credentials {
-    type Credential = AwsCredential;
+impl<C: Send + Sync> CredentialProvider for Credentials<C> {
+    type Credential = C;
 
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let kept = match lock(&self.kept).as_mut().filter(|kept| kept.is_valid()) {
+    async fn get_credential(&self) -> object_store::Result<Arc<C>> {
+        let kept = match lock(&self.kept).as_mut().filter(|kept| is_valid(kept.expires)) {
             Some(kept) if kept.asked.elapsed() < PAUSE => return Ok(kept.credential.clone()),
             Some(kept) => {
                 kept.asked = Instant::now();
-                Some(kept.clone())
+                Some((kept.credential.clone(), kept.expires))
             }
             None => None,
         };
-        let Some(kept) = kept else { return self.refresh().await };
+        let Some((credential, expires)) = kept else { return self.refresh().await };
         let error = match timeout(REFRESH_MAX, self.refresh()).await {
             Ok(Ok(credential)) => return Ok(credential),
-            Ok(Err(error)) => BucketError::from(error).to_string(),
+            Ok(Err(error)) => BucketError::of(self.service, &error).to_string(),
             Err(_) => format!("no answer within {} s", REFRESH_MAX.as_secs()),
         };
-        if !kept.is_valid() {
+        if !is_valid(expires) {
             return self.refresh().await;
         }
         tracing::warn!(
             error,
-            expires = %kept.expires,
+            %expires,
             "cannot refresh the credentials for the bucket; the present ones are used until they expire"
         );
-        Ok(kept.credential)
+        Ok(credential)
     }
 }
 
 /// Leaves out the secrets.
-impl fmt::Debug for Credentials {
+impl<C> fmt::Debug for Credentials<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").finish_non_exhaustive()
     }
@@ -114,6 +127,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use object_store::aws::AwsCredential;
+
     use super::*;
 
     /// Its answers, from the last to the first: the id of a key, `fail` or `hang`.
@@ -134,10 +149,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_expiry_is_found_in_the_answer_of_each_issuer() {
+        let (expiry, soon) = (Expiry::default(), Timestamp::now() + Duration::from_secs(3600));
+        for answer in [
+            format!(r#"{{"expireTime": "{soon}"}}"#),
+            format!(r#"{{"expires_on": "{}", "expires_in": "86400"}}"#, soon.as_second()),
+            r#"{"expires_in": 3600}"#.to_owned(),
+        ] {
+            expiry.note(&answer);
+            assert!(expiry.get().unwrap().duration_since(soon).as_secs().abs() < 600, "{answer}");
+        }
+        expiry.note(&format!(r#"{{"expires_in": {}}}"#, i64::MAX));
+        assert_eq!(expiry.get(), None);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_refresh_that_fails_or_hangs_keeps_credentials_until_they_expire() {
         let issuer = Issuer(vec!["fail", "expired", "second", "hang", "fail", "first"].into());
-        let credentials = Credentials::new(Arc::new(issuer), Arc::default());
+        let credentials = Credentials::new(Service::S3, Arc::new(issuer), Arc::default());
         credentials.expiry.note(r#"{"Code": "Success", "Expiration" : "2999-01-01T00:00:00Z"}"#);
         for expected in ["first", "first", "first", "second"] {
             for _ in 0..3 {
