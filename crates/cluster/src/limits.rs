@@ -46,6 +46,12 @@ pub const COPY_ORIGIN_BYTES_MAX: usize = 1024;
 pub const COPY_END_MAX: i64 = 1 << 62;
 /// Length of the note of a copy: 100 bytes for each of 10,000 partitions. Copies count towards [`SETTINGS_BYTES_MAX`].
 pub const COPY_NOTE_BYTES_MAX: usize = 1024 * 1024;
+/// Notes of the copying program that belong to no topic. It has a few for each source, as long as the note of a copy at most.
+pub const SHARED_NOTES_MAX: usize = 256;
+/// Bytes that all of these notes may take. One response may have them all.
+pub const SHARED_NOTES_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Length of the name of such a note.
+pub const SHARED_NOTE_NAME_BYTES_MAX: usize = 1024;
 /// Changes that one AlterTiers may have, and likewise tiers that it reports empty.
 pub const TIER_CHANGES_PER_REQUEST_MAX: usize = 10_000;
 /// While this many retired tiers are yet to be removed from the bucket, no further topic is tiered: every node remembers them.

@@ -289,11 +289,11 @@ impl ControllerRequest for AlterClientQuotasRequest {
 
 impl ControllerRequest for AlterCopiesRequest {
     type Response = AlterCopiesResponse;
-    // A second claim skips an epoch that nobody has received. The other actions change nothing the second time.
+    // A second claim or sealing skips an epoch that nobody has received. The other actions change nothing the second time.
     const RULES: Rules = Rules { may_repeat: true, ..Rules::NONE };
 
     fn decide(&self, scope: &mut DecisionScope<'_>, _: Origin) -> Outcome<AlterCopiesResponse> {
-        scope.controller.alter_copies(self)
+        scope.controller.alter_copies(self, &mut scope.context)
     }
 }
 

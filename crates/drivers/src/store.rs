@@ -92,6 +92,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> StoreError {
         | PartitionError::ReusedSequence(_)
         | PartitionError::Internal
         | PartitionError::Closed
+        | PartitionError::Sealed
         | PartitionError::CopyFenced(_)
         | PartitionError::InvalidCopy(_)
         | PartitionError::CompactedOnly => StoreError::Failed,

@@ -106,10 +106,15 @@ impl CopyStatus {
         self.state.is_closed()
     }
 
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.state.is_sealed()
+    }
+
     /// Fails unless clients may write in the leadership of `epoch`.
     pub(crate) fn check_open(&self, epoch: LeaderEpoch) -> Result<(), PartitionError> {
         match self.state {
             CopyState::Closed { .. } => Err(PartitionError::Closed),
+            CopyState::Sealed { .. } => Err(PartitionError::Sealed),
             CopyState::Opened { .. } if self.opened_in_epoch == Some(epoch) => Err(PartitionError::NotLeader),
             CopyState::None | CopyState::Opened { .. } => Ok(()),
         }
@@ -122,15 +127,19 @@ impl CopyStatus {
             return Ok(());
         }
         match self.state {
-            CopyState::Closed { epoch } if epoch == asked => Ok(()),
-            CopyState::Closed { epoch } if epoch > asked => Err(PartitionError::CopyFenced(format!(
-                "copy epoch {asked} is older than {epoch}: another run has taken the topic over"
-            ))),
+            CopyState::Closed { epoch } | CopyState::Sealed { epoch, .. } if epoch == asked => Ok(()),
+            CopyState::Closed { epoch } | CopyState::Sealed { epoch, .. } if epoch > asked => {
+                Err(PartitionError::CopyFenced(format!(
+                    "copy epoch {asked} is older than {epoch}: another run has taken the topic over"
+                )))
+            }
             CopyState::Opened { .. } => {
                 Err(PartitionError::CopyFenced("the copy has ended, and the topic is open".to_owned()))
             }
             // The claim is on its way here.
-            CopyState::None | CopyState::Closed { .. } => Err(PartitionError::NotLeader),
+            CopyState::None | CopyState::Closed { .. } | CopyState::Sealed { .. } => {
+                Err(PartitionError::NotLeader)
+            }
         }
     }
 }
@@ -180,7 +189,8 @@ impl Partition {
     ///
     /// # Errors
     /// Those of any append, after which some batches may be in the log. `CopyFenced`; `NotLeader` also if the copy's epoch is not
-    /// known here yet; `OutOfOrderSequence` if the log ends below `from`; `InvalidCopy` if it ends inside of a batch.
+    /// known here yet; `OutOfOrderSequence` if the log ends below `from`; `InvalidCopy` if it ends inside of a batch. `Sealed` for
+    /// any batch while the partition is sealed.
     pub fn append_copied(
         self: &Arc<Self>,
         copy_epoch: i32,
@@ -190,6 +200,9 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let inner = &mut self.lock_syncing();
         inner.copy.check_epoch(copy_epoch)?;
+        if inner.copy.is_sealed() && !batches.0.is_empty() {
+            return Err(PartitionError::Sealed);
+        }
         let epoch = Self::check_appending(inner, Acks::All)?;
         let log = self.log(inner, now_ms)?;
         let end = log.end_offset();
@@ -222,7 +235,7 @@ impl Partition {
     /// here: see [`Partition::copied_start_request`].
     ///
     /// # Errors
-    /// `NotLeader`, `CopyFenced`, `Storage`, a failed log.
+    /// `NotLeader`, `CopyFenced`, `Storage`, a failed log. `Sealed` for a new start while the partition is sealed.
     pub fn finish_copied(
         self: &Arc<Self>,
         copy_epoch: i32,
@@ -275,7 +288,11 @@ impl Partition {
         if !inner.replica.has_led_since(appended.epoch) {
             return Err(PartitionError::NotLeader);
         }
-        let (_, replica) = self.log_and_replica(inner, now_ms)?;
+        let is_sealed = inner.copy.is_sealed();
+        let (log, replica) = self.log_and_replica(inner, now_ms)?;
+        if is_sealed && log_start > log.log_start_offset() {
+            return Err(PartitionError::Sealed);
+        }
         Ok(log_start.min(appended.next_offset).min(replica.high_watermark()))
     }
 

@@ -110,9 +110,14 @@ pub enum PartitionError {
     CompactedOnly,
     /// A client's write to a topic into which another one is being copied.
     #[error(
-        "the topic is read-only while it is being copied: `ottla migrate --finish` opens it, as does the end of `ottla migrate` or `ottla restore`"
+        "the topic is read-only while it is being copied: `ottla migrate --finish` or `--promote` opens it, as does the end of `ottla migrate` or `ottla restore`"
     )]
     Closed,
+    /// A write to a topic that a failback has sealed.
+    #[error(
+        "the topic is read-only, since a failback has closed it: write to the other cluster, and repeat `ottla migrate --failback` if it has stopped"
+    )]
+    Sealed,
     /// Copied batches of a run that a later one has replaced, or for a topic that is open.
     #[error("{0}")]
     CopyFenced(String),
@@ -156,7 +161,7 @@ impl PartitionError {
             Self::TransactionDeferred(_) => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::Internal => ErrorCode::InvalidTopicException,
-            Self::CompactedOnly | Self::Closed => ErrorCode::PolicyViolation,
+            Self::CompactedOnly | Self::Closed | Self::Sealed => ErrorCode::PolicyViolation,
             Self::CopyFenced(_) => ErrorCode::ProducerFenced,
             Self::InvalidCopy(_) => ErrorCode::InvalidRecord,
             Self::TooLarge(_) => ErrorCode::RecordListTooLarge,

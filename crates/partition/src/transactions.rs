@@ -189,7 +189,8 @@ impl Partition {
     }
 
     /// Appends a marker, also if its transaction has no batches here or has ended already. It is tried even if the disk counts as
-    /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition writes nothing.
+    /// full, since readers wait for it. Wait for it with [`Partition::committed`]. A closed partition writes nothing,
+    /// and a sealed one only markers that end a transaction: its log stays as it is once none is open.
     ///
     /// # Errors
     /// Those of any append with acks=all; `InvalidProducerEpoch`, `CoordinatorFenced`. `Closed` if the marker would end a transaction
@@ -213,11 +214,14 @@ impl Partition {
         );
         let header = BatchHeader::parse(&batch).expect("it was just built");
         let mut inner = self.lock_syncing();
-        if inner.copy.is_closed() {
+        let is_sealed = inner.copy.is_sealed();
+        if inner.copy.is_closed() && !(is_sealed && self.has_own_open(&mut inner, producer.id, now_ms)?) {
             return self.skip_marker(&mut inner, producer.id, ends_epoch, now_ms);
         }
         let epoch = Self::check_appending(&inner, Acks::All)?;
-        self.begin_writing(&mut inner, epoch, now_ms)?;
+        if !is_sealed {
+            self.begin_writing(&mut inner, epoch, now_ms)?;
+        }
         if let Some(known) = self.log(&mut inner, now_ms)?.producers().get(producer.id) {
             check_epoch(&known, producer.epoch)?;
             if known.coordinator_epoch > coordinator_epoch {
@@ -237,6 +241,14 @@ impl Partition {
         Ok(appended)
     }
 
+    /// Whether a producer of this cluster has a transaction open here.
+    fn has_own_open(&self, inner: &mut Inner, id: ProducerId, now_ms: i64) -> Result<bool, PartitionError> {
+        Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let log = self.log(inner, now_ms)?;
+        let known = log.producers().get(id).filter(|_| !log.is_below_mark());
+        Ok(known.is_some_and(|known| known.transaction_first_offset.is_some()))
+    }
+
     fn skip_marker(
         &self,
         inner: &mut Inner,
@@ -245,21 +257,24 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
         let epoch = Self::check_serving(inner, LeaderEpoch::NONE)?;
+        let is_sealed = inner.copy.is_sealed();
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         // It may have begun here just before the closing. Then the claim is released, and without its marker it would hang for ever.
-        let known = log.producers().get(producer_id);
+        let known = log.producers().get(producer_id).filter(|_| !is_sealed);
         if known.is_some_and(|known| known.transaction_first_offset.is_some() && known.epoch <= ends_epoch) {
             return Err(PartitionError::Closed);
         }
-        let (log_start_offset, offset, at) =
+        let (log_start_offset, offset, high_watermark) =
             (log.log_start_offset(), log.end_offset(), replica.high_watermark());
+        // A sealed log may have this marker from an earlier attempt, not yet committed.
+        let at = if is_sealed { offset } else { high_watermark };
         // A guard from before the partition was closed must not hold when it is open again.
         inner.markers.note(RecentMarker { offset, at_ms: now_ms, producer_id, ends_epoch });
         Ok(Appended {
             base_offset: at,
             next_offset: at,
             epoch,
-            is_committed: true,
+            is_committed: at <= high_watermark,
             log_start_offset,
             duplicate_of: None,
         })

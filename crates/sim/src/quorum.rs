@@ -429,7 +429,7 @@ fn decide_one(
             (controller.assign_directories(id, epoch, &[assignment]).records, ControlAnswer::Done)
         }
         ControlRequest::Copies(request) => {
-            let outcome = controller.alter_copies(&request);
+            let outcome = controller.alter_copies(&request, context);
             (outcome.records, ControlAnswer::Copies(outcome.response))
         }
         ControlRequest::Tiers(request) => {

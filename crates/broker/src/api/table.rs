@@ -227,7 +227,8 @@ const TABLE: &[Api] = &[
     // As with Produce, its time is that of a checksum and a write, and it overlaps to share syncs. Each request names its own offset.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
     row(ApiKey::AppendBatches, &[(Cluster, Alter)], Never, records::append_batches::serve).overlaps(AnyApi),
-    row(ApiKey::AlterCopies, &[(Cluster, Alter)], LARGE, |raw| raw.later(topics::alter_copies::handle)),
+    row(ApiKey::AlterCopies, &[(Cluster, Alter), (Topic, Delete), (Cluster, Describe), (Cluster, DescribeConfigs)],
+        LARGE, |raw| raw.later(topics::alter_copies::handle)),
     // A copy commits for many groups at once, which overlap like OffsetCommit.
     row(ApiKey::CommitCopiedOffsets, &[(Group, Read), (Topic, Read)], LARGE, |raw| raw.via_group(groups::commit_copied_offsets::handle))
         .overlaps(SameApi),

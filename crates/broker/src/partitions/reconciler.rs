@@ -306,6 +306,9 @@ impl Reconciler {
 
 fn copy_state(topic: &TopicImage, index: i32) -> CopyState {
     match &topic.copy {
+        Some(copy) if copy.sealed => {
+            CopyState::Sealed { epoch: copy.epoch, mark: Offset(topic.copy_end(index)) }
+        }
         Some(copy) if copy.closed => CopyState::Closed { epoch: copy.epoch },
         Some(copy) if copy.is_opened() => CopyState::Opened { mark: Offset(topic.copy_end(index)) },
         Some(_) | None => CopyState::None,

@@ -128,7 +128,7 @@ impl SchemaRegistry {
         let image = self.partitions.image();
         if image.topic_by_name(TOPIC).is_some_and(|topic| topic.is_closed()) {
             return Ok(Some(format!(
-                "This registry only reads, since a migration or restore has closed the topic {TOPIC}. Finish that first."
+                "This registry only reads, since a mirror, failback, migration or restore has closed the topic {TOPIC}. Finish that first, or promote this cluster."
             )));
         }
         let Some(offsets) = image.topic_by_name(OFFSETS_TOPIC) else { return Ok(None) };

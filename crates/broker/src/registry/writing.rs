@@ -177,7 +177,7 @@ impl SchemaRegistry {
                 return Err(Unavailable::NoLeader);
             }
             // The next attempt says why.
-            Err(PartitionError::Closed) => return Err(Unavailable::NoLeader),
+            Err(PartitionError::Closed | PartitionError::Sealed) => return Err(Unavailable::NoLeader),
             Err(error) => return Err(error.code().into()),
         };
         self.partitions.metrics.appended(bytes.len(), batch.header().records_count, began.elapsed());

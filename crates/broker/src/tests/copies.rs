@@ -70,6 +70,7 @@ impl TestCopy {
             origin: "source".into(),
             copy_epoch: self.epoch,
             end_offsets: end_offsets.to_vec(),
+            partitions: 1,
             ..Default::default()
         };
         AlterCopiesRequest { action: action as i8, topics: vec![wanted], ..Default::default() }

@@ -1,18 +1,23 @@
 //! AlterCopies: closes topics while other logs are copied into them, and opens them afterwards.
 
+mod rounds;
+
 use bytes::Bytes;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{
     AlterCopiesRequest, AlterCopiesResponse, DescribedCopy, WantedCopy,
 };
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::generated::records::RemoveTopicRecord;
+use ottla_protocol::ids::Uuid;
 
 use super::quota::RequestBudget;
-use super::{Controller, INTERNAL_TOPICS, Outcome, Refusal, code_and_message, named_twice};
-use crate::features::check_copies_level;
-use crate::image::{MetadataRecord, TopicCopy, TopicImage, copy_bytes};
+use super::{Context, Controller, INTERNAL_TOPICS, Outcome, Refusal, code_and_message, named_twice};
+use crate::features::{OTTLA_FEATURE, STANDBY_LEVEL, check_copies_level};
+use crate::image::{CopyRound, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes};
 use crate::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,
-    REQUEST_RECORDS_BYTES_MAX,
+    PARTITIONS_PER_REQUEST_MAX, REQUEST_RECORDS_BYTES_MAX,
 };
 
 /// `Action` of AlterCopies.
@@ -26,24 +31,53 @@ pub enum CopyAction {
     Note = 2,
     /// Ends the copy.
     Open = 3,
-    /// Undoes the closing.
+    /// Undoes the closing or the sealing.
     Release = 4,
+    /// Stores a complete round, and shared notes.
+    Round = 5,
+    /// Closes a topic that has records of its own, or takes a sealed one over from an earlier run.
+    Seal = 6,
+    /// Makes a sealed topic a closed copy that keeps its records.
+    Reclaim = 7,
+    /// Replaces a sealed topic by an empty closed copy.
+    Replace = 8,
 }
 
 impl CopyAction {
     /// `None` for an unknown code.
     #[must_use]
     pub fn from_code(code: i8) -> Option<Self> {
-        let all = [Self::Describe, Self::Claim, Self::Note, Self::Open, Self::Release];
+        let all = [
+            Self::Describe,
+            Self::Claim,
+            Self::Note,
+            Self::Open,
+            Self::Release,
+            Self::Round,
+            Self::Seal,
+            Self::Reclaim,
+            Self::Replace,
+        ];
         all.into_iter().find(|action| *action as i8 == code)
     }
 }
 
+/// The changes of one request so far.
+struct Changes {
+    records: Vec<MetadataRecord>,
+    budget: RequestBudget,
+    partitions_left: usize,
+}
+
 impl Controller<'_> {
-    /// Changes the copies of all topics of the request, or of none. Only a claim changes anything when it is repeated.
-    pub fn alter_copies(&mut self, request: &AlterCopiesRequest) -> Outcome<AlterCopiesResponse> {
+    /// Changes the copies of all topics of the request, or of none. Only a claim and a sealing change anything when they are repeated.
+    pub fn alter_copies(
+        &mut self,
+        request: &AlterCopiesRequest,
+        context: &mut Context<'_>,
+    ) -> Outcome<AlterCopiesResponse> {
         let before = self.image.clone();
-        self.decide_copies(request).unwrap_or_else(|refusal| {
+        self.decide_copies(request, context).unwrap_or_else(|refusal| {
             self.image = before;
             let (error_code, error_message) = code_and_message(refusal);
             let response = AlterCopiesResponse { error_code, error_message, ..Default::default() };
@@ -54,51 +88,125 @@ impl Controller<'_> {
     fn decide_copies(
         &mut self,
         request: &AlterCopiesRequest,
+        context: &mut Context<'_>,
     ) -> Result<Outcome<AlterCopiesResponse>, Refusal> {
-        check_copies_level(&self.image)?;
         let action = CopyAction::from_code(request.action)
             .ok_or_else(|| invalid(format!("Unknown action {}.", request.action)))?;
+        if request.action >= CopyAction::Round as i8 && !self.has_standby_level() {
+            let text = format!(
+                "A standby needs {OTTLA_FEATURE} {STANDBY_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`."
+            );
+            return Err((ErrorCode::UnsupportedVersion, text));
+        }
+        check_copies_level(&self.image)?;
         if request.topics.len() > COPIES_PER_REQUEST_MAX {
             return Err(too_large());
         }
         if let Some(id) = named_twice(request.topics.iter().map(|wanted| wanted.topic_id)).first() {
             return Err(invalid(format!("The request names the topic {id} more than once.")));
         }
-        let (mut records, mut topics, mut budget) = (Vec::new(), Vec::new(), RequestBudget::default());
-        for wanted in &request.topics {
-            let topic_id = wanted.topic_id;
-            let topic = self.image.topic_by_id(&topic_id).ok_or_else(|| {
-                (ErrorCode::UnknownTopicId, format!("There is no topic with the id {topic_id}."))
-            })?;
-            let old = topic.copy.as_deref().cloned().unwrap_or_default();
-            let new = changed(topic, &old, action, wanted)?;
-            let mut changes = vec![new.record(topic_id)];
-            let (closes, opens) = (new.closed && !old.closed, new.is_opened() && old.closed);
-            if closes || opens {
-                changes.extend(self.new_leader_epochs(topic));
-            }
-            if new != old && !opens {
-                // Not for opening: a topic must not stay closed for lack of room, and the number of ends is that of partitions.
-                let more = copy_bytes(Some(&new)).saturating_sub(copy_bytes(topic.copy.as_deref()));
-                self.check_settings_quota(&topic.name, topic.owner.as_deref(), more)?;
-            }
-            // A copy that stays as it is counts, too, which bounds the response.
-            let changes = budget.charge(changes).map_err(|_| too_large())?;
-            if new != old {
-                self.apply_records(&changes);
-                records.extend(changes);
-            }
-            topics.push(DescribedCopy {
-                topic_id,
-                origin: new.origin.into(),
-                copy_epoch: new.epoch,
-                closed: new.closed,
-                note: new.note,
-                end_offsets: new.end_offsets,
-                ..DescribedCopy::default()
-            });
+        rounds::check_note_names(action, &request.shared_notes)?;
+        let mut response = AlterCopiesResponse::default();
+        if action == CopyAction::Round {
+            return Ok(Outcome { records: self.store_round(request)?, response });
         }
-        Ok(Outcome { records, response: AlterCopiesResponse { topics, ..Default::default() } })
+        let (records, budget) = (Vec::new(), RequestBudget::default());
+        let mut changes = Changes { records, budget, partitions_left: PARTITIONS_PER_REQUEST_MAX };
+        for wanted in &request.topics {
+            let topic = self.copied_topic(wanted.topic_id)?;
+            let old = topic.copy.as_deref().cloned().unwrap_or_default();
+            let mut new = changed(topic, &old, action, wanted)?;
+            if action == CopyAction::Open && !self.has_standby_level() {
+                new.note = Bytes::new();
+            }
+            let topic_id = match action {
+                CopyAction::Replace => self.replace_topic(wanted, &mut changes, context)?,
+                _ => wanted.topic_id,
+            };
+            self.change_copy(topic_id, &new, &mut changes)?;
+            response.topics.push(described(topic_id, new, &self.copied_topic(topic_id)?.round));
+        }
+        response.shared_notes = self.describe_notes(&request.shared_notes);
+        Ok(Outcome { records: changes.records, response })
+    }
+
+    fn has_standby_level(&self) -> bool {
+        self.image.feature(OTTLA_FEATURE) >= STANDBY_LEVEL
+    }
+
+    fn copied_topic(&self, id: Uuid) -> Result<&TopicImage, Refusal> {
+        let topic = self.image.topic_by_id(&id);
+        let topic = topic
+            .ok_or_else(|| (ErrorCode::UnknownTopicId, format!("There is no topic with the id {id}.")))?;
+        if INTERNAL_TOPICS.contains(&&*topic.name) {
+            return Err(invalid(format!("{} is internal: nothing can be copied into it.", topic.name)));
+        }
+        Ok(topic)
+    }
+
+    fn change_copy(&mut self, topic_id: Uuid, new: &TopicCopy, changes: &mut Changes) -> Result<(), Refusal> {
+        let topic = self.copied_topic(topic_id)?;
+        let old = topic.copy.as_deref().cloned().unwrap_or_default();
+        let mut records = vec![new.record(topic_id)];
+        let (closes, opens) = (new.closed && !old.closed, new.is_opened() && old.closed);
+        let reclaims = old.sealed && new.closed && !new.sealed;
+        if closes || opens || reclaims {
+            records.extend(self.new_leader_epochs(topic));
+        }
+        if reclaims || new.origin.is_empty() {
+            records.extend(CopyRound::default().record_after(&topic.round, topic_id));
+        }
+        // A topic must not stay closed for lack of room, and the number of ends is that of partitions.
+        let ends_bytes = if opens { size_of_val(new.end_offsets.as_slice()) } else { 0 };
+        if *new != old {
+            let more = copy_bytes(Some(new)).saturating_sub(copy_bytes(topic.copy.as_deref()) + ends_bytes);
+            self.check_settings_quota(&topic.name, topic.owner.as_deref(), more)?;
+        }
+        // A copy that stays as it is counts, too, which bounds the response.
+        let records = changes.budget.charge(records).map_err(|_| too_large())?;
+        if *new != old {
+            self.apply_records(&records);
+            changes.records.extend(records);
+        }
+        Ok(())
+    }
+
+    /// Deletes a topic, whatever protects it, and creates an empty one like it. Returns the new id.
+    fn replace_topic(
+        &mut self,
+        wanted: &WantedCopy,
+        changes: &mut Changes,
+        context: &mut Context<'_>,
+    ) -> Result<Uuid, Refusal> {
+        let old = self.copied_topic(wanted.topic_id)?;
+        if wanted.partitions < 1 {
+            let text = format!("The topic that replaces {} needs at least one partition.", old.name);
+            return Err((ErrorCode::InvalidPartitions, text));
+        }
+        let settings = self.image.config(&Resource::Topic(old.name.to_string()));
+        let configs = settings.iter().map(|(name, value)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..CreatableTopicConfig::default()
+        });
+        let replicas = old.partitions.first().map_or(1, |first| first.replication_factor());
+        let new = CreatableTopic {
+            name: (&*old.name).into(),
+            num_partitions: wanted.partitions,
+            replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
+            configs: configs.collect(),
+            ..CreatableTopic::default()
+        };
+        let owner = old.owner.clone();
+        let removal = RemoveTopicRecord { topic_id: old.id, ..RemoveTopicRecord::default() };
+        let removal = changes.budget.charge(vec![removal.into()])?;
+        self.apply_records(&removal);
+        let plan =
+            self.plan_topic(&new, owner.as_deref(), changes.partitions_left, &mut changes.budget, context)?;
+        self.apply_records(&plan.records);
+        changes.partitions_left -= plan.partitions;
+        changes.records.extend(removal.into_iter().chain(plan.records));
+        Ok(plan.result.topic_id)
     }
 
     /// A follower can fetch in the new epoch only when it has applied the closing or the opening. So it does not clean copied batches for
@@ -122,43 +230,108 @@ fn changed(
     wanted: &WantedCopy,
 ) -> Result<TopicCopy, Refusal> {
     let name = &*topic.name;
-    if INTERNAL_TOPICS.contains(&name) {
-        return Err(invalid(format!("{name} is internal: nothing can be copied into it.")));
-    }
     let is_same_run = topic.copy.is_some() && wanted.copy_epoch == old.epoch;
-    let is_holder = is_same_run && old.closed;
+    let is_sealer = is_same_run && old.sealed;
     match action {
         CopyAction::Describe => Ok(old.clone()),
         CopyAction::Claim => claimed(name, old, &wanted.origin),
-        CopyAction::Note if is_holder => noted(name, old, &wanted.note),
-        CopyAction::Open if is_holder => opened(topic, old, &wanted.end_offsets),
+        CopyAction::Note if is_holder(old, wanted) => noted(name, old, &wanted.note),
+        CopyAction::Open if is_holder(old, wanted) => {
+            opened(topic, &noted(name, old, &wanted.note)?, &wanted.end_offsets)
+        }
         CopyAction::Open if is_same_run && old.is_opened() => match old.end_offsets == wanted.end_offsets {
             true => Ok(old.clone()),
             false => Err(invalid(format!("The topic {name} has been opened with other end offsets."))),
         },
+        CopyAction::Release if is_sealer => Ok(TopicCopy { closed: false, sealed: false, ..old.clone() }),
+        // It would be open without a mark, with the producers of another cluster.
+        CopyAction::Release if is_holder(old, wanted) && old.is_failback => {
+            let text =
+                format!("A failback has made {name} a copy of {:?}: it can only be opened.", old.origin);
+            Err((ErrorCode::ProducerFenced, text))
+        }
         // The epoch stays, so that the next claim fences this run.
         CopyAction::Release if is_same_run && !old.is_opened() => {
             Ok(TopicCopy { epoch: old.epoch, ..TopicCopy::default() })
         }
-        CopyAction::Note | CopyAction::Open | CopyAction::Release => Err(fenced(name, old)),
+        CopyAction::Seal if old.closed && !old.sealed => {
+            let text =
+                format!("The topic {name} is a copy of {:?}: only an open topic can be sealed.", old.origin);
+            Err((ErrorCode::PolicyViolation, text))
+        }
+        CopyAction::Seal => {
+            Ok(TopicCopy { epoch: next_epoch(name, old)?, closed: true, sealed: true, ..old.clone() })
+        }
+        CopyAction::Reclaim | CopyAction::Replace if is_sealer => {
+            let origin = checked_origin(name, &wanted.origin)?;
+            Ok(TopicCopy {
+                origin,
+                epoch: old.epoch,
+                closed: true,
+                is_failback: true,
+                ..TopicCopy::default()
+            })
+        }
+        CopyAction::Reclaim if is_holder(old, wanted) && old.is_failback && old.origin == *wanted.origin => {
+            Ok(old.clone())
+        }
+        CopyAction::Reclaim | CopyAction::Replace if !old.sealed => {
+            Err((ErrorCode::ProducerFenced, format!("The topic {name} is not sealed.")))
+        }
+        CopyAction::Note
+        | CopyAction::Open
+        | CopyAction::Release
+        | CopyAction::Round
+        | CopyAction::Reclaim
+        | CopyAction::Replace => Err(fenced(name, old)),
+    }
+}
+
+/// Whether the request is from the run that copies into the topic.
+fn is_holder(copy: &TopicCopy, wanted: &WantedCopy) -> bool {
+    copy.closed && !copy.sealed && wanted.copy_epoch == copy.epoch
+}
+
+fn described(topic_id: Uuid, copy: TopicCopy, round: &CopyRound) -> DescribedCopy {
+    DescribedCopy {
+        topic_id,
+        origin: copy.origin.into(),
+        copy_epoch: copy.epoch,
+        closed: copy.closed,
+        note: copy.note,
+        end_offsets: copy.end_offsets,
+        sealed: copy.sealed,
+        is_failback: copy.is_failback,
+        round_time_ms: round.time_ms.unwrap_or(-1),
+        round_offsets: round.end_offsets.to_vec(),
+        may_lack_tombstones: round.may_lack_tombstones,
+        ..DescribedCopy::default()
     }
 }
 
 fn claimed(name: &str, old: &TopicCopy, origin: &str) -> Result<TopicCopy, Refusal> {
-    if !(1..=COPY_ORIGIN_BYTES_MAX).contains(&origin.len()) {
-        return Err(invalid(format!("The origin of {name} must have 1 to {COPY_ORIGIN_BYTES_MAX} bytes.")));
-    }
-    if old.is_opened() {
+    let origin = checked_origin(name, origin)?;
+    if old.is_opened() || old.sealed {
         return Err(fenced(name, old));
     }
     if old.closed && old.origin != origin {
         let text = format!("The topic {name} is a copy of {:?}, not of {origin:?}.", old.origin);
         return Err((ErrorCode::PolicyViolation, text));
     }
-    let epoch = old.epoch.checked_add(1).ok_or_else(|| {
+    Ok(TopicCopy { origin, epoch: next_epoch(name, old)?, closed: true, ..old.clone() })
+}
+
+fn checked_origin(name: &str, origin: &str) -> Result<String, Refusal> {
+    if !(1..=COPY_ORIGIN_BYTES_MAX).contains(&origin.len()) {
+        return Err(invalid(format!("The origin of {name} must have 1 to {COPY_ORIGIN_BYTES_MAX} bytes.")));
+    }
+    Ok(origin.to_owned())
+}
+
+fn next_epoch(name: &str, old: &TopicCopy) -> Result<i32, Refusal> {
+    old.epoch.checked_add(1).ok_or_else(|| {
         (ErrorCode::PolicyViolation, format!("The topic {name} has been claimed too often: delete it."))
-    })?;
-    Ok(TopicCopy { origin: origin.to_owned(), epoch, closed: true, ..old.clone() })
+    })
 }
 
 fn noted(name: &str, old: &TopicCopy, note: &Bytes) -> Result<TopicCopy, Refusal> {
@@ -169,8 +342,13 @@ fn noted(name: &str, old: &TopicCopy, note: &Bytes) -> Result<TopicCopy, Refusal
 }
 
 fn opened(topic: &TopicImage, old: &TopicCopy, end_offsets: &[i64]) -> Result<TopicCopy, Refusal> {
+    check_ends(topic, end_offsets, topic.partitions.len())?;
+    Ok(TopicCopy { closed: false, end_offsets: end_offsets.to_vec(), ..old.clone() })
+}
+
+fn check_ends(topic: &TopicImage, end_offsets: &[i64], count_min: usize) -> Result<(), Refusal> {
     let (name, count, given) = (&topic.name, topic.partitions.len(), end_offsets.len());
-    if given != count {
+    if !(count_min..=count).contains(&given) {
         return Err(invalid(format!(
             "The topic {name} has {count} partition(s), but {given} end offset(s)."
         )));
@@ -178,11 +356,13 @@ fn opened(topic: &TopicImage, old: &TopicCopy, end_offsets: &[i64]) -> Result<To
     if end_offsets.iter().any(|end| !(0..=COPY_END_MAX).contains(end)) {
         return Err(invalid(format!("The end offsets of {name} must be from 0 to {COPY_END_MAX}.")));
     }
-    Ok(TopicCopy { closed: false, note: Bytes::new(), end_offsets: end_offsets.to_vec(), ..old.clone() })
+    Ok(())
 }
 
 fn fenced(name: &str, copy: &TopicCopy) -> Refusal {
-    let text = if copy.closed {
+    let text = if copy.sealed {
+        format!("A failback has sealed the topic {name}: its epoch is {}.", copy.epoch)
+    } else if copy.closed {
         format!("Another run has taken over the copy into {name}: its epoch is {}.", copy.epoch)
     } else if copy.is_opened() {
         format!("The copy into {name} is finished, and the topic is open.")

@@ -23,10 +23,10 @@ use crate::image::{MetadataRecord, Resource};
 use crate::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
 
 /// A topic to be created.
-struct PlannedTopic {
-    records: Vec<MetadataRecord>,
-    result: CreatableTopicResult,
-    partitions: usize,
+pub(super) struct PlannedTopic {
+    pub records: Vec<MetadataRecord>,
+    pub result: CreatableTopicResult,
+    pub partitions: usize,
 }
 
 impl Controller<'_> {
@@ -85,7 +85,7 @@ impl Controller<'_> {
         Outcome { records, response: CreateTopicsResponse { topics, ..CreateTopicsResponse::default() } }
     }
 
-    fn plan_topic(
+    pub(super) fn plan_topic(
         &self,
         topic: &CreatableTopic,
         owner: Option<&str>,

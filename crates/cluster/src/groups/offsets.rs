@@ -17,7 +17,7 @@ use ottla_protocol::wire::Str;
 use super::classic::{ClassicGroup, State};
 use super::cleanup::is_deleted;
 use super::context::Context;
-use super::copied::{check_closed, unmarked};
+use super::copied::{closed_copy, unmarked};
 use super::group::{Core, Group};
 use super::kind::{Kind, match_kind};
 use super::limits::{ID_BYTES_MAX, OFFSET_BYTES, TOPIC_BYTES};
@@ -363,12 +363,17 @@ impl Group {
             let name = topic.name.detached();
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
                 let key = (name.clone(), partition.partition_index);
-                if is_copy && let Err(code) = check_closed(cx.image, &name) {
-                    answer.error_code = code.code();
-                    continue;
-                }
-                if is_copy && self.core.offsets.has_own(&key, topic.topic_id) {
-                    continue;
+                match is_copy.then(|| closed_copy(cx.image, &name, topic.topic_id)) {
+                    Some(Err(code)) => {
+                        answer.error_code = code.code();
+                        continue;
+                    }
+                    Some(Ok(copy))
+                        if !copy.is_failback && self.core.offsets.has_own(&key, topic.topic_id) =>
+                    {
+                        continue;
+                    }
+                    Some(Ok(_)) | None => {}
                 }
                 let metadata = partition.committed_metadata.clone().unwrap_or_default();
                 if is_too_large(&metadata, cx.config.offset_metadata_bytes_max) {

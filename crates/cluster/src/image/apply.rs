@@ -10,7 +10,7 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
 use super::usage::{copy_bytes, setting_bytes, settings_bytes};
 use super::{
-    BrokerImage, Endpoint, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
+    BrokerImage, CopyRound, Endpoint, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
     TopicImage, collision_key,
 };
 
@@ -64,6 +64,8 @@ impl MetadataImage {
                 delta.client_quotas_changed = true;
             }
             MetadataRecord::TopicCopy(record) => self.set_copy(record, delta)?,
+            MetadataRecord::CopyRound(record) => self.set_rounds(record)?,
+            MetadataRecord::SharedNote(record) => self.set_shared_note(record),
             MetadataRecord::TopicTier(record) => self.set_topic_tier(record, delta)?,
             MetadataRecord::PartitionTier(record) => self.set_partition_tier(record, delta)?,
             MetadataRecord::RetiredTier(record) => self.set_retired_tier(record),
@@ -154,6 +156,7 @@ impl MetadataImage {
             owner,
             hashed_as_kafka: record.hashed_as_kafka,
             copy: None,
+            round: CopyRound::default(),
             tier: None,
             partitions: Vec::new(),
         };

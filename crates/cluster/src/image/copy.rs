@@ -1,20 +1,24 @@
 //! The copy of another log into a topic. The topic is closed while batches are appended at their own offsets, and opened at their end.
+//!
+//! A failback makes an open topic a copy again. It seals the topic, and then reclaims it with its records or replaces it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::generated::records::TopicCopyRecord;
+use ottla_protocol::generated::records::metadata::TopicRound;
+use ottla_protocol::generated::records::{CopyRoundRecord, SharedNoteRecord, TopicCopyRecord};
 use ottla_protocol::ids::Uuid;
 
 use super::usage::copy_bytes;
 use super::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
 
-/// What is known of the copy into a topic. It is closed, opened, or released: then only its epoch is left.
+/// What is known of the copy into a topic. It is closed, sealed, opened, or released: then only its epoch is left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicCopy {
     /// Names the log that is copied; empty after a release.
     pub origin: String,
-    /// Rises with each claim, which fences earlier runs of the copying program.
+    /// Rises with each claim and sealing, which fences earlier runs of the copying program.
     pub epoch: i32,
     /// Whether clients may not write to the topic, and retention removes nothing.
     pub closed: bool,
@@ -22,6 +26,46 @@ pub struct TopicCopy {
     pub note: Bytes,
     /// The log end of each partition when the topic was opened; empty before that.
     pub end_offsets: Vec<i64>,
+    /// Whether the closed topic is no copy yet. But for the epoch, the other fields are those from before.
+    pub sealed: bool,
+    /// Whether it was reclaimed or replaced.
+    pub is_failback: bool,
+}
+
+/// The last round that a mirror has completed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyRound {
+    /// The copy has all that the other log had at this time.
+    pub time_ms: Option<i64>,
+    /// The ends of the other log's partitions at that time. Partitions that were added later have none.
+    pub end_offsets: Arc<[i64]>,
+    /// Whether the other log may have dropped tombstones before they were copied.
+    pub may_lack_tombstones: bool,
+}
+
+impl CopyRound {
+    /// The change from `old` to this round, but for its time; `None` if they are equal.
+    pub(crate) fn change_after(&self, old: &Self, topic_id: Uuid) -> Option<TopicRound> {
+        (self != old).then(|| TopicRound {
+            topic_id,
+            end_offsets: (self.end_offsets != old.end_offsets).then(|| self.end_offsets.to_vec()),
+            may_lack_tombstones: self.may_lack_tombstones,
+            ..TopicRound::default()
+        })
+    }
+
+    /// The record that changes `old` to this round; `None` if they are equal.
+    pub(crate) fn record_after(&self, old: &Self, topic_id: Uuid) -> Option<MetadataRecord> {
+        Some(Self::record(self.time_ms, vec![self.change_after(old, topic_id)?]))
+    }
+
+    pub(crate) fn record(time_ms: Option<i64>, topics: Vec<TopicRound>) -> MetadataRecord {
+        CopyRoundRecord { time_ms: time_ms.unwrap_or(-1), topics, ..CopyRoundRecord::default() }.into()
+    }
+}
+
+pub(crate) fn shared_note_record(name: &str, value: &Bytes) -> MetadataRecord {
+    SharedNoteRecord { name: name.into(), value: value.clone(), ..SharedNoteRecord::default() }.into()
 }
 
 impl TopicCopy {
@@ -39,6 +83,8 @@ impl TopicCopy {
             closed: self.closed,
             note: self.note.clone(),
             end_offsets: self.end_offsets.clone(),
+            sealed: self.sealed,
+            is_failback: self.is_failback,
             ..TopicCopyRecord::default()
         };
         record.into()
@@ -46,10 +92,22 @@ impl TopicCopy {
 }
 
 impl TopicImage {
-    /// Whether another log is being copied into it.
+    /// Whether another log is being copied into it, or it is sealed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.copy_epoch().is_some()
+    }
+
+    /// Whether a failback has closed it, and has not made it a copy yet.
+    #[must_use]
+    pub fn is_sealed(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.sealed)
+    }
+
+    /// The round of the copy that is under way. An open or sealed topic may have been written to since its last one.
+    #[must_use]
+    pub fn current_round(&self) -> Option<&CopyRound> {
+        (self.is_closed() && !self.is_sealed()).then_some(&self.round)
     }
 
     /// The epoch of the run that may append batches; `None` unless the topic is closed.
@@ -68,6 +126,33 @@ impl TopicImage {
 }
 
 impl MetadataImage {
+    /// The notes of the copying program that belong to no topic, by name.
+    #[must_use]
+    pub fn shared_notes(&self) -> &BTreeMap<String, Bytes> {
+        &self.shared_notes
+    }
+
+    pub(super) fn set_shared_note(&mut self, record: &SharedNoteRecord) {
+        let (notes, name) = (Arc::make_mut(&mut self.shared_notes), record.name.as_str());
+        if record.value.is_empty() {
+            notes.remove(name);
+        } else {
+            notes.insert(name.to_owned(), Bytes::copy_from_slice(&record.value));
+        }
+    }
+
+    pub(super) fn set_rounds(&mut self, record: &CopyRoundRecord) -> Result<(), ApplyError> {
+        for change in &record.topics {
+            let round = &mut self.topic_mut(change.topic_id)?.round;
+            round.time_ms = (record.time_ms >= 0).then_some(record.time_ms);
+            round.may_lack_tombstones = change.may_lack_tombstones;
+            if let Some(end_offsets) = &change.end_offsets {
+                round.end_offsets = end_offsets.as_slice().into();
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn set_copy(
         &mut self,
         record: &TopicCopyRecord,
@@ -80,6 +165,8 @@ impl MetadataImage {
             // A slice would keep the whole entry or snapshot in memory.
             note: Bytes::copy_from_slice(&record.note),
             end_offsets: record.end_offsets.clone(),
+            sealed: record.sealed,
+            is_failback: record.is_failback,
         });
         let topic = self.topic_mut(record.topic_id)?;
         let more = copy_bytes(Some(&copy)).cast_signed() - copy_bytes(topic.copy.as_deref()).cast_signed();

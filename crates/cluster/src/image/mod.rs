@@ -13,6 +13,7 @@ mod usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
@@ -26,7 +27,8 @@ use crate::quotas::ClientQuotas;
 pub use access::Users;
 pub(crate) use access::{HAD_USERS, acl_record, credential_record};
 pub use apply::ApplyError;
-pub use copy::TopicCopy;
+pub(crate) use copy::shared_note_record;
+pub use copy::{CopyRound, TopicCopy};
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
 pub use tier::{PartitionTier, Uploaded};
@@ -54,6 +56,7 @@ pub struct MetadataImage {
     tiered: RedBlackTreeSetSync<Uuid>,
     retired_tiers: RedBlackTreeSetSync<(Uuid, i32)>,
     bucket_owner: Arc<BucketOwnerRecord>,
+    shared_notes: Arc<BTreeMap<String, Bytes>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +132,8 @@ pub struct TopicImage {
     pub hashed_as_kafka: bool,
     /// `None` unless it has been closed for the copy of another log.
     pub copy: Option<Arc<TopicCopy>>,
+    /// How far that copy is complete. Apart from it, since it changes every second and concerns no partition.
+    pub round: CopyRound,
     /// `None` unless it is tiered, or has been.
     tier: Option<Arc<tier::TopicTier>>,
     /// Partition n is at index n.

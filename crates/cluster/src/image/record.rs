@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use ottla_protocol::generated::records::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, BucketOwnerRecord, ClientQuotaRecord,
-    ConfigRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord,
-    PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord, RemoveAccessControlEntryRecord,
-    RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord, TopicCopyRecord, TopicRecord,
-    TopicTierRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord,
+    ConfigRecord, CopyRoundRecord, FeatureLevelRecord, FenceBrokerRecord, NoOpRecord, PartitionChangeRecord,
+    PartitionRecord, PartitionTierRecord, ProducerIdsRecord, RegisterBrokerRecord,
+    RemoveAccessControlEntryRecord, RemoveTopicRecord, RemoveUserScramCredentialRecord, RetiredTierRecord,
+    SharedNoteRecord, TopicCopyRecord, TopicRecord, TopicTierRecord, UnfenceBrokerRecord,
+    UnregisterBrokerRecord, UserScramCredentialRecord,
 };
 use ottla_protocol::wire::{DecodeError, EncodeError, Message, Reader, Writer};
 
@@ -139,6 +140,10 @@ metadata_records! {
     RetiredTier(RetiredTierRecord) written 0,
     /// The owner mark in the bucket is about to be renewed.
     BucketOwner(BucketOwnerRecord) written 0,
+    /// A mirror has completed a round.
+    CopyRound(CopyRoundRecord) written 0,
+    /// A note of the copying program that belongs to no topic was stored or removed.
+    SharedNote(SharedNoteRecord) written 0,
     /// Nothing.
     NoOp(NoOpRecord) written 0,
 }

@@ -9,8 +9,8 @@ use ottla_protocol::generated::records::{
 use ottla_protocol::ids::{BrokerId, Uuid};
 
 use super::{
-    BrokerImage, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource, TopicImage,
-    retired_tier_record,
+    BrokerImage, CopyRound, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, Resource,
+    TopicImage, retired_tier_record, shared_note_record,
 };
 
 impl MetadataImage {
@@ -23,6 +23,7 @@ impl MetadataImage {
             let partitions =
                 topic.partitions().map(|(number, partition)| partition_record(topic.id, number, partition));
             let copy = topic.copy.as_ref().map(|copy| copy.record(topic.id));
+            let copy = copy.into_iter().chain(topic.round.record_after(&CopyRound::default(), topic.id));
             std::iter::once(topic_record(topic)).chain(partitions).chain(copy).chain(topic.tier_records())
         });
         let retired = self.retired_tiers().map(|(id, generation)| retired_tier_record(id, generation, false));
@@ -39,7 +40,8 @@ impl MetadataImage {
         });
         let owner = (self.bucket_owner().counter > 0).then(|| self.bucket_owner().clone().into());
         let all = features.chain(brokers).chain(topics).chain(retired).chain(owner).chain(configs);
-        let all = all.chain(given_out.map(MetadataRecord::from));
+        let notes = self.shared_notes().iter().map(|(name, value)| shared_note_record(name, value));
+        let all = all.chain(given_out.map(MetadataRecord::from)).chain(notes);
         all.chain(self.access_records()).chain(self.client_quotas.records())
     }
 }

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use ottla_cluster::image::{PartitionTier, Uploaded};
 use ottla_cluster::tiering::TierChange;
 use ottla_cluster::transactions::{Marker, Producer, TransactionVersion};
@@ -12,6 +14,7 @@ use crate::read::ReadFrom;
 
 const EPOCH: i32 = 3;
 const CLOSED: CopyState = CopyState::Closed { epoch: EPOCH };
+const SEALED: CopyState = CopyState::Sealed { epoch: EPOCH, mark: Offset(0) };
 const ID: ProducerId = ProducerId(1);
 
 /// The batch as another cluster has stored it.
@@ -291,4 +294,88 @@ fn a_copied_transaction_ends_with_the_log_start_and_not_with_the_local_start() {
     other.lead(1, 1, &[1], 1);
     other.partition.restart_behind_upload(LeaderEpoch(1), Offset(2), &ending, NOW).unwrap();
     assert_eq!(other.finish(&other.copy(2, &[]).unwrap(), 0), (0, 2, Some(0)));
+}
+
+#[test]
+fn a_sealed_partition_takes_only_the_markers_of_its_open_transactions_and_removes_nothing() {
+    let log = LogConfig { compact_enabled: true, max_compaction_lag_ms: 1, ..LogConfig::default() };
+    let node = Node::on(1, FaultyFiles::new(), log);
+    node.lead(0, 0, &[1], 1);
+    node.begin_own().unwrap();
+    node.partition.set_copy(SEALED);
+    let refused = Some(ErrorCode::PolicyViolation);
+    assert_eq!(code(node.try_append(1, ProducerId::NONE, -1, -1)), refused);
+    assert_eq!(code(node.begin_own()), refused);
+    assert_eq!(code(node.partition.delete_records(Offset(1), NOW)), refused);
+    assert_eq!(code(node.copy(1, &[plain(1, 1)])), refused);
+    node.partition.flush_now();
+    let asked = node.copy(0, &[]).unwrap();
+    assert_eq!(code(node.partition.finish_copied(EPOCH, &asked, Offset(1), NOW)), refused);
+    assert_eq!(node.finish(&asked, -1), (0, 1, Some(0)));
+    assert_eq!(node.partition.active_producers(NOW).unwrap().len(), 1);
+    for _ in 0..2 {
+        assert_eq!(node.commit_own().unwrap().next_offset, Offset(2));
+    }
+    node.partition.with_open_log(|log| log.roll().unwrap());
+    node.partition.flush_now();
+    node.partition.maintain(NOW).unwrap();
+    assert_eq!(node.finish(&node.copy(0, &[]).unwrap(), -1), (0, 2, None));
+    let is_due = || node.partition.log_to_clean(NOW).unwrap().unwrap().is_due();
+    assert!(!is_due());
+    node.partition.set_copy(CopyState::None);
+    assert!(is_due());
+    node.partition.maintain(NOW).unwrap();
+    assert_eq!(node.bounds(), (1, 2), "only the marker is young");
+}
+
+#[test]
+fn a_marker_that_is_repeated_in_a_sealed_partition_waits_for_the_first() {
+    let (leader, follower) = pair();
+    leader.begin_own().unwrap();
+    leader.partition.set_copy(SEALED);
+    leader.commit_own().unwrap();
+    let again = leader.commit_own().unwrap();
+    assert_eq!((again.next_offset, again.is_committed), (Offset(2), false));
+    replicate(&leader, &follower);
+    assert!(leader.commit_own().unwrap().is_committed);
+}
+
+#[test]
+fn one_producer_id_serves_both_clusters_in_turn_whatever_its_epochs() {
+    let mut node = closed(LogConfig::default());
+    node.copy(0, &[transactional(0, 9), abort(1, 9)]).unwrap();
+    node.open_at(2);
+    node.lead(1, 1, &[1], 1);
+    node.begin_own().unwrap();
+    let restarted = |node: Node, copy, epoch| {
+        node.partition.flush_now();
+        let node = node.crashed();
+        node.partition.set_copy(copy);
+        node.lead(epoch, epoch, &[1], 1);
+        node
+    };
+    // The mark stays in force, or the copied epoch would fence the marker.
+    node = restarted(node, CopyState::Sealed { epoch: EPOCH, mark: Offset(2) }, 2);
+    assert_eq!(node.commit_own().unwrap().base_offset, Offset(3));
+    node.partition.set_copy(CLOSED);
+    node.lead(3, 3, &[1], 1);
+    node.copy(4, &[transactional(4, 7), abort(5, 7), transactional(6, 2)]).unwrap();
+    node = restarted(node, CLOSED, 4);
+    assert_eq!(node.finish(&node.copy(7, &[]).unwrap(), -1), (0, 7, Some(6)));
+    node.copy(7, &[abort(7, 2)]).unwrap();
+    node.open_at(8);
+    node.lead(5, 5, &[1], 1);
+    node.begin_own().unwrap();
+    node.commit_own().unwrap();
+    node.partition.flush_now();
+    // A read ends with its segment.
+    let aborted = |node: &Node| {
+        let read =
+            |from| node.partition.read_committed(Offset(from), LIMITS, ReadFrom::AnyReplica, NOW).unwrap();
+        let aborted = (0..10).flat_map(|from| read(from).aborted);
+        aborted.map(|one| (one.first_offset.0, one.last_offset.0)).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(aborted(&node), [(0, 1), (4, 5), (6, 7)].into());
+    node = restarted(node, CopyState::Opened { mark: Offset(8) }, 6);
+    assert_eq!((aborted(&node), node.bounds()), ([(0, 1), (4, 5), (6, 7)].into(), (0, 10)));
 }

@@ -72,6 +72,13 @@ pub enum CopyState {
         /// Where it has ended. All producer state is dropped there, since the same ids may be in use in this cluster.
         mark: Offset,
     },
+    /// It takes only the markers of its own open transactions, and neither retention nor compaction removes anything.
+    Sealed {
+        /// Tells the run that has sealed it from earlier ones.
+        epoch: i32,
+        /// That of an earlier copy; 0 without one.
+        mark: Offset,
+    },
 }
 
 impl CopyState {
@@ -81,14 +88,20 @@ impl CopyState {
         match self {
             Self::None => Offset(0),
             Self::Closed { .. } => Offset(i64::MAX),
-            Self::Opened { mark } => mark.min(COPIED_OFFSET_MAX),
+            Self::Opened { mark } | Self::Sealed { mark, .. } => mark.min(COPIED_OFFSET_MAX),
         }
     }
 
-    /// Whether the copy is under way.
+    /// Whether the copy is under way, or the log is sealed.
     #[must_use]
     pub fn is_closed(self) -> bool {
-        matches!(self, Self::Closed { .. })
+        matches!(self, Self::Closed { .. } | Self::Sealed { .. })
+    }
+
+    /// Whether the log is sealed.
+    #[must_use]
+    pub fn is_sealed(self) -> bool {
+        matches!(self, Self::Sealed { .. })
     }
 }
 

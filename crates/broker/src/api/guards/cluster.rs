@@ -7,7 +7,6 @@ use ottla_cluster::changes::Changes;
 use ottla_coordinator::{ErrorResponse as _, LeaderRequest};
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_client_quotas::AlterClientQuotasRequest;
-use ottla_protocol::generated::alter_copies::AlterCopiesRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::generated::alter_replica_log_dirs::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
@@ -97,7 +96,6 @@ macro_rules! forwarded {
 forwarded! {
     AddRaftVoterRequest,
     AlterClientQuotasRequest: with changes,
-    AlterCopiesRequest,
     AlterPartitionReassignmentsRequest,
     AlterUserScramCredentialsRequest: with changes,
     CreateAclsRequest: with changes,

@@ -135,7 +135,17 @@ fn check_protection(
     request: &AppendBatchesRequest,
 ) -> Result<(), Refusal> {
     let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-    if image.is_protected(&topic.name) && partition.has_own_records(request.copy_epoch, now_ms())? {
+    if !image.is_protected(&topic.name) {
+        return Ok(());
+    }
+    // The partition hears of a change before the image does.
+    let copy = topic
+        .copy
+        .as_ref()
+        .filter(|copy| copy.epoch >= request.copy_epoch)
+        .ok_or(PartitionError::NotLeader)?;
+    // A failback keeps the topic's own records on purpose, and a sealed partition refuses by itself.
+    if !copy.is_failback && !copy.sealed && partition.has_own_records(request.copy_epoch, now_ms())? {
         return Err(Refusal(ErrorCode::PolicyViolation, Some(own_records_text(&topic.name))));
     }
     Ok(())

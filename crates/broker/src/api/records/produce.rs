@@ -395,7 +395,15 @@ impl ProduceProgress {
         let guard = if header.attributes.is_transactional() {
             let guard = self.verified.guard(partition, header, self.version, now_ms);
             guard.map_err(|(code, text)| match code {
-                ErrorCode::PolicyViolation => Box::new(refused(&PartitionError::Closed)),
+                ErrorCode::PolicyViolation => {
+                    let is_sealed =
+                        state.image().topic_by_id(&partition.key().topic_id).is_some_and(|it| it.is_sealed());
+                    Box::new(refused(if is_sealed {
+                        &PartitionError::Sealed
+                    } else {
+                        &PartitionError::Closed
+                    }))
+                }
                 _ => Box::new(failed(code, Some(text))),
             })?
         } else {

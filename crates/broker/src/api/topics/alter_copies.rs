@@ -1,22 +1,31 @@
 //! AlterCopies, an API of Ottla's own. The controller decides, but does not know which protected topics have records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use ottla_cluster::acl::Operation::{Describe, DescribeConfigs};
+use ottla_cluster::acl::ResourceType::Cluster;
 use ottla_cluster::controller::{CopyAction, protection_text};
 use ottla_coordinator::ErrorResponse as _;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::wire::Str;
 
+use crate::api::guard::{Guarded, Verdict, refusal, text};
 use crate::api::request::Context;
 use crate::api::state::State;
+use crate::clock::now_ms;
+use crate::security::authorization::Access;
 
-pub(crate) async fn handle(context: Context, request: AlterCopiesRequest) -> AlterCopiesResponse {
+pub(crate) async fn handle(context: Context, mut request: AlterCopiesRequest) -> AlterCopiesResponse {
     if request.action == CopyAction::Claim as i8
         && let Err((code, text)) = check_claims(&context.state, &request).await
     {
         return request.error_response(code, Some(text.into()));
     }
+    // A copy would seem to be up to date for as long as the mirror's clock is ahead.
+    let now_ms = now_ms();
+    request.topics.iter_mut().for_each(|wanted| wanted.round_time_ms = wanted.round_time_ms.min(now_ms));
     context.controller().decide(&request).await
 }
 
@@ -55,4 +64,25 @@ async fn check_claims(state: &State, request: &AlterCopiesRequest) -> Result<(),
         }
     }
     Ok(())
+}
+
+impl Guarded for AlterCopiesRequest {
+    type Response = AlterCopiesResponse;
+
+    fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<AlterCopiesResponse> {
+        // Shared notes have the source's quotas.
+        let may_read = self.action == CopyAction::Describe as i8
+            && access.sees_cluster(Describe)
+            && (self.shared_notes.is_empty() || access.sees_cluster(DescribeConfigs));
+        if !may_read && !access.may_cluster() {
+            return Verdict::Refused(self.error_response(refusal(Cluster).0, text(Cluster)));
+        }
+        if self.action == CopyAction::Replace as i8
+            && let Some(wanted) = self.topics.iter().find(|wanted| !access.may_by_id(&wanted.topic_id))
+        {
+            let (code, text) = access.topic_refusal(&wanted.topic_id);
+            return Verdict::Refused(self.error_response(code, Some(text.into())));
+        }
+        Verdict::Allowed
+    }
 }

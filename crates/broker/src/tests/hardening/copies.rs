@@ -1,7 +1,8 @@
 //! A topic into which another log is copied: what it takes and refuses while it is closed, and what is left of that when it is open.
 
+mod standby;
+
 use ottla_cluster::controller::CopyAction;
-use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode::{
     CorruptMessage, InvalidRecord, NotLeaderOrFollower, OutOfOrderSequenceNumber, PolicyViolation,
     ProducerFenced, UnknownTopicId, UnknownTopicOrPartition,
@@ -18,6 +19,7 @@ use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::{Offset, Uuid};
 use ottla_protocol::records::{BatchHeader, Batches, emptied};
 use ottla_protocol::wire::Records;
@@ -56,12 +58,12 @@ async fn started(files: &FaultyFiles) -> TestBroker {
 }
 
 impl TestBroker {
-    /// Returns the run with the epoch that the topic has afterwards.
+    /// Returns the run with the id and the epoch that the topic has afterwards.
     async fn alter_copy(&self, copy: TestCopy, action: CopyAction, end_offsets: &[i64]) -> TestCopy {
         let response: AlterCopiesResponse =
             self.client.call(&copy.alter_request(action, end_offsets), 0).await.unwrap();
         assert_eq!((response.error_code, response.error_message), (NONE, None));
-        TestCopy { epoch: response.topics[0].copy_epoch, ..copy }
+        TestCopy { topic_id: response.topics[0].topic_id, epoch: response.topics[0].copy_epoch }
     }
 
     pub(super) async fn claim(&self, topic: &str) -> TestCopy {
@@ -95,6 +97,15 @@ impl TestBroker {
         };
         started(&files.crash_image(at, survival, 0)).await
     }
+}
+
+/// For the first partition of the topic t.
+async fn commit_copied(broker: &TestBroker, group: &str, committed_offset: i64) -> ErrorCode {
+    let partitions = vec![CopiedOffset { committed_offset, ..Default::default() }];
+    let topics = vec![CopiedOffsetsTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = CommitCopiedOffsetsRequest { group_id: group.into(), topics, ..Default::default() };
+    let response: CommitCopiedOffsetsResponse = broker.client.call(&request, 0).await.unwrap();
+    known(response.topics[0].partitions[0].error_code)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,13 +311,6 @@ async fn the_sources_producers_are_forgotten_and_its_aborts_are_not() {
 async fn a_copied_position_never_replaces_that_of_a_client() {
     let broker = started(&FaultyFiles::new()).await;
     let copy = broker.create_closed("t", &[]).await;
-    let commit_copied = async |broker: &TestBroker, group: &str, committed_offset| {
-        let partitions = vec![CopiedOffset { committed_offset, ..Default::default() }];
-        let topics = vec![CopiedOffsetsTopic { name: "t".into(), partitions, ..Default::default() }];
-        let request = CommitCopiedOffsetsRequest { group_id: group.into(), topics, ..Default::default() };
-        let response: CommitCopiedOffsetsResponse = broker.client.call(&request, 0).await.unwrap();
-        known(response.topics[0].partitions[0].error_code)
-    };
     for group in ["idle", "switched"] {
         retried(|| commit_copied(&broker, group, 5)).await;
     }

@@ -52,6 +52,8 @@ const SPARE: &[(ApiKey, Right)] = &[
     (ApiKey::WriteTxnMarkers, (Cluster, ClusterAction)),
     (ApiKey::WriteTxnMarkers, (Cluster, Alter)),
     // It is for what is not asked here, such as followers and topics that are made, or for more in an answer.
+    (ApiKey::AlterCopies, (Cluster, Describe)),
+    (ApiKey::AlterCopies, (Cluster, DescribeConfigs)),
     (ApiKey::ConsumerGroupDescribe, (Topic, Describe)),
     (ApiKey::CreateTopics, (Topic, DescribeConfigs)),
     (ApiKey::DescribeTransactions, (Topic, Describe)),

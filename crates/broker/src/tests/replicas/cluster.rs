@@ -218,7 +218,7 @@ impl Metadata {
     }
 
     pub fn alter_copies(&self, request: &AlterCopiesRequest) -> AlterCopiesResponse {
-        self.decide(|controller, _, _, _| controller.alter_copies(request))
+        self.decide(|controller, _, _, context| controller.alter_copies(request, context))
     }
 
     /// For all partitions without a leader.

@@ -1,5 +1,7 @@
 //! Closing topics for a copy, and opening them.
 
+mod standby;
+
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedCopy};
 
 use super::*;
@@ -18,27 +20,40 @@ fn at_level(feature_level: i16) -> Script {
 }
 
 impl Script {
-    /// Also checks that a snapshot has the result, and that both kinds of delta show the same change.
     fn alter_copies(&mut self, action: i8, topics: Vec<WantedCopy>) -> AlterCopiesResponse {
-        let request = AlterCopiesRequest { action, topics, ..Default::default() };
+        self.decide_on_copies(&AlterCopiesRequest { action, topics, ..Default::default() }).0
+    }
+
+    /// Also checks that a snapshot has the result, and that both kinds of delta show the same change.
+    fn decide_on_copies(
+        &mut self,
+        request: &AlterCopiesRequest,
+    ) -> (AlterCopiesResponse, Vec<MetadataRecord>) {
         let (before, mut records) = (self.image.clone(), Vec::new());
-        let response = self.decide(|controller, _| {
-            let outcome = controller.alter_copies(&request);
+        let response = self.decide(|controller, context| {
+            let outcome = controller.alter_copies(request, context);
             records.clone_from(&outcome.records);
             outcome
         });
         assert!(response.error_code == 0 || (records.is_empty() && response.topics.is_empty()));
         let (mut image, mut delta) = (before.clone(), MetadataDelta::default());
         records.iter().for_each(|record| image.apply(record, &mut delta).unwrap());
+        // A topic that replaces another one gets the same settings again.
+        delta.configs_changed.retain(|resource| before.config(resource) != image.config(resource));
         assert_eq!(delta, MetadataDelta::between(&before, &image));
-        assert_eq!(delta.partitions_changed.is_empty(), records.is_empty());
+        if request.action == CopyAction::Round as i8 {
+            assert!(delta.is_empty());
+        } else {
+            assert_eq!(delta.partitions_changed.is_empty(), records.is_empty());
+        }
         self.assert_snapshot_is_equal();
-        response
+        (response, records)
     }
 
     fn assert_snapshot_is_equal(&self) {
         let mut loaded = MetadataImage::default();
         for record in self.image.to_records() {
+            let record = MetadataRecord::decode(record.encode().unwrap()).unwrap();
             loaded.apply(&record, &mut MetadataDelta::default()).unwrap();
         }
         loaded.set_index(self.image.index());
@@ -54,6 +69,10 @@ impl Script {
             "note" => CopyAction::Note,
             "open" => CopyAction::Open,
             "release" => CopyAction::Release,
+            "round" => CopyAction::Round,
+            "seal" => CopyAction::Seal,
+            "reclaim" => CopyAction::Reclaim,
+            "replace" => CopyAction::Replace,
             "show" => {
                 let topic = self.image.topic_by_name(words.subject).unwrap();
                 let partitions =
@@ -68,6 +87,9 @@ impl Script {
             copy_epoch: words.number("epoch", 1),
             note: words.text("note").unwrap_or_default().to_owned().into(),
             end_offsets: words.list("ends", ',').map(|end| end.parse().unwrap()).collect(),
+            round_time_ms: words.number("time", -1),
+            may_lack_tombstones: words.text("lacks").is_some(),
+            partitions: words.number("partitions", 0),
             ..WantedCopy::default()
         });
         let response = self.alter_copies(action as i8, wanted.collect());
@@ -76,7 +98,21 @@ impl Script {
         }
         let copies = response.topics.iter().map(|copy| {
             let (state, note) = (if copy.closed { "closed" } else { "open" }, &copy.note);
-            format!("{state} {:?} {} {note:?} {:?}", copy.origin.as_str(), copy.copy_epoch, copy.end_offsets)
+            let round = format!(" round {} {:?}", copy.round_time_ms, copy.round_offsets);
+            let has_round = copy.round_time_ms >= 0 || !copy.round_offsets.is_empty();
+            let more = [
+                (copy.sealed, " sealed"),
+                (copy.is_failback, " failback"),
+                (has_round, &round),
+                (copy.may_lack_tombstones, " lacks"),
+            ];
+            let more: String = more.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect();
+            format!(
+                "{state} {:?} {} {note:?} {:?}{more}",
+                copy.origin.as_str(),
+                copy.copy_epoch,
+                copy.end_offsets
+            )
         });
         copies.collect()
     }
@@ -177,7 +213,7 @@ fn one_wrong_topic_keeps_all_as_they_are() {
     for origin in [String::new(), "x".repeat(COPY_ORIGIN_BYTES_MAX + 1)] {
         s.assert_copies_begin(&format!("claim a origin={origin}"), "INVALID_REQUEST: The origin of a");
     }
-    assert_eq!(s.alter_copies(5, Vec::new()).error_message, Some("Unknown action 5.".into()));
+    assert_eq!(s.alter_copies(9, Vec::new()).error_message, Some("Unknown action 9.".into()));
     s.assert_copies_begin("claim a,b", "closed \"there\" 1");
     s.assert_copies_begin("open a,b ends=1,2", "INVALID_REQUEST: The topic b has 1 partition(s), but 2 end");
     for end in [-1, COPY_END_MAX + 1] {

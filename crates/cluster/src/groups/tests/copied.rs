@@ -110,15 +110,18 @@ fn an_offset_of_an_open_transaction_keeps_a_copied_position_out() {
 }
 
 #[test]
-fn an_offset_of_an_earlier_topic_of_the_name_is_replaced() {
+fn an_offset_of_an_earlier_topic_of_the_name_is_replaced_and_none_is_stored() {
+    // The id of t is its letter, 116.
     check(
         "
         > commit g of=t-0:9 topic=1
         store g t-0:9
         #1 commit t-0:NONE
-        > commit-copied g of=t-0:2 topic=2
+        > commit-copied g of=t-0:2 topic=116
         store g t-0:2@-2
         #2 commit t-0:NONE
+        > commit-copied g of=t-0:3 topic=1
+        #3 commit t-0:UNKNOWN_TOPIC_OR_PARTITION
         ",
     );
 }
@@ -222,6 +225,27 @@ fn an_offset_commit_with_the_mark_stores_copied_positions() {
         > fetch g
         t-0:3
         t-1:2
+        ",
+    );
+}
+
+#[test]
+fn after_a_failback_a_copied_position_replaces_that_of_a_client() {
+    check(
+        "
+        > commit g of=t-0:9
+        store g t-0:9
+        #1 commit t-0:NONE
+        > copy t state=sealed
+        > commit-copied g of=t-0:5
+        #2 commit t-0:UNKNOWN_TOPIC_OR_PARTITION
+        > copy t state=reclaimed
+        > commit-copied g of=t-0:5
+        store g t-0:5@-2
+        #3 commit t-0:NONE
+        > restart
+        > fetch g
+        t-0:5
         ",
     );
 }

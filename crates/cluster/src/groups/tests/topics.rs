@@ -37,10 +37,15 @@ pub(in crate::groups) fn set_topic(image: &mut Arc<MetadataImage>, name: &str, c
     }
 }
 
-/// `state` is closed, opened or released.
+/// `state` is closed, sealed, reclaimed, opened or released.
 pub(super) fn set_copy(image: &mut Arc<MetadataImage>, name: &str, state: &str) {
-    let (origin, closed) = (if state == "released" { "" } else { "there" }.into(), state == "closed");
-    apply(image, TopicCopyRecord { topic_id: id_of(name), origin, closed, ..Default::default() });
+    let (origin, closed) =
+        (if state == "released" { "" } else { "there" }.into(), !["opened", "released"].contains(&state));
+    let (sealed, is_failback) = (state == "sealed", state == "reclaimed");
+    apply(
+        image,
+        TopicCopyRecord { topic_id: id_of(name), origin, closed, sealed, is_failback, ..Default::default() },
+    );
 }
 
 pub(in crate::groups) fn set_group_setting(

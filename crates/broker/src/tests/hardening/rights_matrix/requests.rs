@@ -517,6 +517,7 @@ async fn cluster(matrix: &mut Matrix<'_>) {
     matrix.each(never, |_, _| update_features::UpdateFeaturesRequest::default()).await;
     matrix
         .each(never, |_, target| alter_copies::AlterCopiesRequest {
+            action: ottla_cluster::controller::CopyAction::Replace as i8,
             topics: vec![alter_copies::WantedCopy { topic_id: target.id, ..Default::default() }],
             ..Default::default()
         })
