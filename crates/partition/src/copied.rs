@@ -247,6 +247,12 @@ impl Partition {
         let start = self.copied_start(inner, copy_epoch, appended, log_start, now_ms)?;
         let (log, replica) = self.log_and_replica(inner, now_ms)?;
         let (log_end_offset, high_watermark) = (appended.next_offset, replica.high_watermark());
+        // A follower that has yet to fetch from this leader may have more, from an earlier one, and would bring that back if it led. Whoever
+        // only asks for the end takes it as final. Committed new batches show that all have fetched.
+        let is_asked = [appended.base_offset, log.end_offset(), high_watermark] == [log_end_offset; 3];
+        if is_asked && !replica.is_shared() {
+            return Err(PartitionError::NotLeader);
+        }
         if start > log.start_offset() && inner.tier().is_none() {
             self.waiting_for_disk(|| self.delete_copied(inner, start, now_ms))?;
         }

@@ -246,6 +246,22 @@ fn a_producer_with_a_copied_id_is_new_on_every_replica() {
 }
 
 #[test]
+fn the_end_is_not_told_while_a_follower_may_have_more() {
+    let (former, leader) = closed_pair();
+    former.copy(0, &[plain(0, 2)]).unwrap();
+    replicate(&former, &leader);
+    former.copy(2, &[plain(2, 1)]).unwrap();
+    leader.lead(1, 1, &[1, 2], 2);
+    let asked = leader.copy(0, &[]).unwrap();
+    assert!(asked.is_committed);
+    let early = leader.partition.finish_copied(EPOCH, &asked, Offset(0), NOW);
+    assert_eq!((code(early), former.bounds()), (Some(ErrorCode::NotLeaderOrFollower), (0, 3)));
+    former.follow(2, 1);
+    replicate(&leader, &former);
+    assert_eq!((leader.finish(&asked, 0), former.bounds()), ((0, 2, None), (0, 2)));
+}
+
+#[test]
 fn a_leader_that_has_lost_the_end_of_the_copy_continues_at_the_mark() {
     let (leader, follower) = closed_pair();
     leader.copy(0, &[transactional(0, 9)]).unwrap();
