@@ -96,6 +96,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 11),
         ],
     ),
+    (|it| it.copy && it.promotion, &[(Cluster(cluster::Bug::FencedCopyAppends), 9)]),
     (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 9)]),
     (
         |it| it.tiering,

@@ -78,7 +78,7 @@ pub(crate) const CLIENTS_FROM: Address = 1001;
 /// Time limit for answers.
 pub(crate) const ANSWER_TIMEOUT_US: u64 = 1_500_000;
 /// Maximum delay of a duplicated message.
-const LATE_US: u64 = 8_000_000;
+pub(crate) const LATE_US: u64 = 8_000_000;
 /// One in this many messages about transactions, share state or tiers arrives again later, and one in as many of those only then.
 const STRAGGLER_ODDS: u64 = 8;
 

@@ -11,6 +11,7 @@ use ottla_cluster::replica::DurableReport;
 use ottla_cluster::share::partition::Acknowledgement;
 use ottla_cluster::share::{SharePartitionKey, state};
 use ottla_cluster::transactions::{self, Marker, Producer, TransactionVersion};
+use ottla_partition::copied::CopiedBounds;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse};
 use ottla_protocol::generated::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
@@ -208,8 +209,8 @@ pub(crate) enum ClientAnswer {
     Shared(Result<Vec<Range<i64>>, Failure>),
     ShareState(Box<state::Reply>),
     Copies(Box<AlterCopiesResponse>),
-    /// The offset up to which a copy is committed.
-    Copied(Result<Offset, Failure>),
+    /// What is committed of a copy.
+    Copied(Result<CopiedBounds, Failure>),
     /// The broker does not have the shard, or has not loaded it.
     NotCoordinator,
 }

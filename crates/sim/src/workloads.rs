@@ -13,6 +13,10 @@ pub(crate) struct Workloads {
     pub deletion: bool,
     /// Another log is copied into a topic.
     pub copy: bool,
+    /// The source of the copy is lost, if there is one, and the copy is promoted.
+    pub promotion: bool,
+    /// Once it is open, the copy is sealed, reclaimed, filled from a further log, and opened again.
+    pub failback: bool,
     /// Replicas move between log directories.
     pub moves: bool,
     /// Whether each partition has several producers. Otherwise it has a slow one.
@@ -37,6 +41,8 @@ impl Workloads {
             deletion: random.below(5) < 2,
             tiering: random.one_in(4),
             accident: random.one_in(2),
+            promotion: !random.one_in(3),
+            failback: random.one_in(2),
         }
     }
 

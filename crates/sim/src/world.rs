@@ -12,7 +12,7 @@ use ottla_protocol::ids::{BrokerId, ProducerId};
 
 use crate::broker::{Broker, Cleanup, JournalConfig, RunConfig, TierConfig};
 use crate::client::{
-    Client, Committer, Consumer, ConsumerMember, Copier, Deleter, Member, Places, Producer, Reader,
+    Client, Committer, Consumer, ConsumerMember, Copier, Deleter, Member, Places, Producer, Promoter, Reader,
     SHARE_MEMBERS, ShareMember, TRANSACTIONAL_IDS, Transactor, Workload,
 };
 use crate::env::{CLIENTS_FROM, Env, Event, EventKind};
@@ -259,7 +259,10 @@ impl World {
             workloads.extend(SHARE_MEMBERS.map(member));
         }
         if wanted.copy {
-            workloads.push(Box::new(Copier::new(&mut self.env, only(crate::COPY))));
+            let tp = only(crate::COPY);
+            workloads.push(Box::new(Copier::new(&mut self.env, tp, wanted)));
+            workloads.push(Box::new(Reader::new(tp)));
+            workloads.extend(wanted.promotion.then(|| Box::new(Promoter::new(tp)) as _));
         }
         if wanted.transactions {
             let (offsets, coordinator) = (only(crate::OFFSETS), only(crate::TRANSACTIONS));

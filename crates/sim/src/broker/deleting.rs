@@ -10,6 +10,7 @@ use ottla_storage::compaction::CleaningOptions;
 
 use super::Process;
 use crate::env::Env;
+use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Failure, Message, Tp};
 
 /// How long a request waits for the followers.
@@ -75,7 +76,7 @@ impl Process {
     }
 
     /// Applies retention, and removes files whose delay is over.
-    pub(super) fn maintain(&mut self, env: &mut Env) {
+    pub(super) fn maintain(&mut self, env: &mut Env, history: &mut History) {
         let now_ms = self.wall_ms(env);
         for (tp, partition) in self.partitions.iter().filter(|(_, p)| self.directory_of(p).fenced().is_none())
         {
@@ -86,11 +87,11 @@ impl Process {
                     env.trace.tell(|| format!("broker {} cannot maintain {}: {error}", self.id, tp.1));
                 }
             }
-            self.compact(env, partition);
+            self.compact(env, history, *tp, partition);
         }
     }
 
-    fn compact(&self, env: &mut Env, partition: &Arc<Partition>) {
+    fn compact(&self, env: &mut Env, history: &mut History, tp: Tp, partition: &Arc<Partition>) {
         let options = CleaningOptions {
             dedupe_buffer_bytes: 1 << 20,
             load_factor: 0.9,
@@ -98,14 +99,18 @@ impl Process {
             hash: self.hash.clone(),
             now_ms: self.wall_ms(env),
         };
-        if !matches!(partition.log_to_clean(options.now_ms), Ok(Some(dirty)) if dirty.cleanable.dirty_bytes > 0)
-        {
-            return;
-        }
+        let dirty = partition.log_to_clean(options.now_ms).ok().flatten();
+        let Some(dirty) = dirty.filter(|dirty| dirty.cleanable.dirty_bytes > 0) else { return };
+        let is_closed = partition.with_open_log(|log| log.config().copy.is_closed()) == Some(true);
         match partition.clean(&options, &mut |_| true) {
+            Ok(Some(cleaned)) if is_closed && cleaned.stats.kept_bytes < cleaned.stats.replaced_bytes => {
+                env.trace.count("closed logs that compaction has shrunk");
+            }
             Ok(Some(_)) => env.trace.count("compactions"),
             Ok(None) => {}
             Err(error) => {
+                // Its first segments may be cleaned.
+                history.note_cleaned(tp, dirty.cleanable.end);
                 env.trace.tell(|| format!("broker {} cannot clean {}: {error}", self.id, partition.key()));
             }
         }

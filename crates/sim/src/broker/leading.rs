@@ -218,7 +218,7 @@ impl Process {
             let answer = match parked.kind {
                 Written::Copy(copy_epoch) => ClientAnswer::Copied(answer.and_then(|_| {
                     let finished = partition.finish_copied(copy_epoch, &parked.appended, Offset(0), now_ms);
-                    finished.map(|bounds| bounds.log_end_offset).map_err(|error| failure(&error))
+                    finished.map_err(|error| failure(&error))
                 })),
                 Written::Batch(crc) => ClientAnswer::Produced(crc, answer),
                 Written::InTransaction => {

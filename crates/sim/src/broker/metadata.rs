@@ -273,9 +273,12 @@ impl Process {
             }
         };
         partition.set_tier(topic.tier(tp.1), now_ms);
-        partition.set_copy(match topic.copy_epoch() {
+        let (is_sealed, mark) =
+            (topic.copy.as_ref().is_some_and(|copy| copy.sealed), Offset(topic.copy_end(tp.1)));
+        partition.set_copy(match topic.copy.as_ref().filter(|copy| copy.closed).map(|copy| copy.epoch) {
+            Some(epoch) if is_sealed => CopyState::Sealed { epoch, mark },
             Some(epoch) => CopyState::Closed { epoch },
-            None if topic.copy.is_some() => CopyState::Opened { mark: Offset(topic.copy_end(tp.1)) },
+            None if topic.copy.is_some() => CopyState::Opened { mark },
             None => CopyState::None,
         });
         partition.set_lacks_replicas(image.isr.len() < image.replicas.len());

@@ -108,7 +108,7 @@ pub(crate) struct RunConfig {
     /// Number of log directories, each on its own device.
     pub directories: usize,
     pub cleanup: Cleanup,
-    /// Whether the internal topics are compacted, as in production.
+    /// Whether the internal topics are compacted, as in production, and the copy.
     pub compacts: bool,
     /// Whether replicas that are not in sync may be elected if no other can.
     pub allows_unclean: bool,
@@ -495,7 +495,7 @@ impl Process {
                 self.wait(env, UPKEEP_US, Timer::Upkeep);
             }
             Timer::Checkpoint => {
-                self.maintain(env);
+                self.maintain(env, history);
                 self.checkpoint(env);
                 self.tick_syncs(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
@@ -602,14 +602,20 @@ impl Process {
             Cleanup::Keep | Cleanup::Retention(_) | Cleanup::DeleteRecords => -1,
         };
         let is_internal = &**name != crate::TOPIC;
-        let is_compacted = self.config.compacts && is_internal && &**name != crate::COPY;
+        let is_compacted = self.config.compacts && is_internal;
+        // A compacted copy has small segments, to be cleaned often. Its tombstones outlast a broker's ignorance of the ISR.
+        let (segment_bytes, delete_retention_ms) = match is_compacted && &**name == crate::COPY {
+            true => (2048, 5000),
+            false => (self.config.segment_bytes, 1000),
+        };
         let tier = self.config.tier.filter(|_| !is_internal);
         let settings = TopicSettings {
             log: LogConfig {
                 compact_enabled: is_compacted,
                 delete_enabled: !is_compacted,
-                delete_retention_ms: 1000,
-                segment_bytes: tier.map_or(self.config.segment_bytes, |tier| tier.segment_bytes),
+                compacts_while_closed: true,
+                delete_retention_ms,
+                segment_bytes: tier.map_or(segment_bytes, |tier| tier.segment_bytes),
                 index_interval_bytes: 512,
                 retention_bytes,
                 retention_ms: -1,

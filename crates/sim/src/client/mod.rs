@@ -7,8 +7,10 @@ mod copier;
 mod deleter;
 mod member;
 mod producer;
+mod promoter;
 mod reader;
 mod share_member;
+mod source;
 mod transactor;
 
 use std::collections::BTreeMap;
@@ -26,6 +28,7 @@ pub(crate) use copier::Copier;
 pub(crate) use deleter::Deleter;
 pub(crate) use member::Member;
 pub(crate) use producer::{IN_FLIGHT_MAX, Producer};
+pub(crate) use promoter::Promoter;
 pub(crate) use reader::Reader;
 pub(crate) use share_member::{SHARE_MEMBERS, ShareMember, share_key};
 pub(crate) use transactor::{Places, TRANSACTIONAL_IDS, Transactor};

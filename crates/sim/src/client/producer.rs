@@ -33,6 +33,7 @@ pub(crate) struct Producer {
     last_acknowledged_in: Option<LeaderEpoch>,
     served_us: u64,
     pace_us: u64,
+    has_keys: bool,
 }
 
 struct Sent {
@@ -56,7 +57,13 @@ impl Producer {
             last_acknowledged_in: None,
             served_us: 0,
             pace_us,
+            has_keys: false,
         }
+    }
+
+    /// Gives each record a key of its own, so that compaction keeps it.
+    pub(crate) fn with_keys(self) -> Self {
+        Self { has_keys: true, ..self }
     }
 
     fn make(&mut self, env: &mut Env) {
@@ -66,7 +73,9 @@ impl Producer {
         }
         for _ in 0..env.random.between(1, 4) {
             let value = env.random.next().to_be_bytes();
-            builder.append(env.now_ms(), None, Some(&value), &[]).expect("it is small");
+            builder
+                .append(env.now_ms(), self.has_keys.then_some(&value[..]), Some(&value), &[])
+                .expect("it is small");
         }
         self.sequence += builder.records_count();
         let batch = Bytes::from(builder.finish().expect("it is small"));

@@ -81,11 +81,7 @@ impl History {
         let is_compacted = self.is_compacted(tp);
         let is_cleaned = self.cleaned.get(&tp).is_some_and(|cleaned| upto <= *cleaned);
         let (end, last) = (self.end_of(tp), batches.last());
-        let batches = if !self.source.is_empty() && self.is_copy(tp) {
-            self.commit_copied(env, tp, batches)
-        } else {
-            batches
-        };
+        let batches = if self.is_copy(tp) { self.commit_copied(env, tp, batches) } else { batches };
         let mut wrong = None;
         let is_gap = |pair: &&[BatchSummary]| pair[0].next != pair[1].base;
         if let Some(gap) = batches.windows(2).find(is_gap).filter(|_| !is_compacted) {
@@ -122,7 +118,8 @@ impl History {
         let committed = self.committed.get_or_default(tp);
         let now = committed.end();
         // After a start, a high watermark from a checkpoint may follow a batch that compaction has removed since.
-        let follows_removed = is_cleaned && committed.at(upto).is_some();
+        let follows_removed =
+            is_cleaned && committed.from(upto.plus(-1)).first().is_some_and(|it| it.next == upto);
         let is_inside = last.is_some_and(|last| last.next != upto) && !follows_removed;
         if is_inside || (last.is_none() && upto > now) {
             wrong = Some(format!("a high watermark of {upto} where no batch ends"));
@@ -138,6 +135,7 @@ impl History {
         let mut writers =
             self.committed.get(&tp).into_iter().flat_map(|committed| committed.sequences.keys());
         (self.had_unclean_election(tp) && writers.all(|(producer, _)| *producer != batch.producer))
+            || self.is_from_before_failback(tp, batch)
             || self.may_have_forgotten(tp, batch.epoch, batch.producer)
     }
 }

@@ -51,6 +51,8 @@ use crate::message::{Address, Tp};
 use crate::small_map::SmallMap;
 
 pub(crate) use committed::Committed;
+use copied::Copying;
+pub(crate) use copied::promotion_marker;
 use leaders::ProducerBatches;
 use shared::SharedRecord;
 use tiers::Tiers;
@@ -154,8 +156,7 @@ pub(crate) struct History {
     owners: BTreeMap<Tp, (Str, u64)>,
     /// The records of the share group's partition, by offset.
     shared: BTreeMap<i64, SharedRecord>,
-    /// The batches of the log that is copied.
-    pub(crate) source: Vec<BatchSummary>,
+    copying: Copying,
     /// Replicas that have begun to move between log directories.
     moving: BTreeSet<(Address, Tp)>,
     /// The batches in which a bit has flipped, until their replica has cut them off.
@@ -191,7 +192,7 @@ impl History {
             assigned: BTreeMap::new(),
             owners: BTreeMap::new(),
             shared: BTreeMap::new(),
-            source: Vec::new(),
+            copying: Copying::default(),
             moving: BTreeSet::new(),
             rotten: Vec::new(),
             transactions: BTreeMap::new(),
@@ -213,6 +214,7 @@ impl History {
         self.check_moved(env, image);
         let before = std::mem::replace(&mut self.image, image.clone());
         self.follow_tiers(env, &before);
+        self.follow_copy(env);
         for tp in self.committed.keys().copied().collect::<Vec<_>>() {
             self.check_isr(env, tp);
         }
@@ -246,7 +248,13 @@ impl History {
     }
 
     fn is_compacted(&self, tp: Tp) -> bool {
-        self.compacts && self.is_internal(tp) && !self.is_copy(tp)
+        self.compacts && self.is_internal(tp)
+    }
+
+    /// Called when a replica may have been compacted up to an offset.
+    pub(crate) fn note_cleaned(&mut self, tp: Tp, cleaned_to: Offset) {
+        let cleaned = self.cleaned.get_or_default(tp);
+        *cleaned = cleaned_to.max(*cleaned);
     }
 
     /// Internal topics are always durable, whatever applies to other topics.
@@ -281,8 +289,7 @@ impl History {
         });
         let Some((start, end, durable, cleaned_to, high_watermark)) = seen else { return };
         if cleaned_to > Offset(0) && self.is_compacted(tp) {
-            let cleaned = self.cleaned.get_or_default(tp);
-            *cleaned = cleaned_to.max(*cleaned);
+            self.note_cleaned(tp, cleaned_to);
         }
         let now = ReplicaView { life, broker_epoch, end, durable, high_watermark, start };
         let before = self.views.get(&(broker, tp)).copied().filter(|before| before.life == life);
@@ -324,9 +331,9 @@ impl History {
             self.violate(env, format!("broker {broker} commits {high_watermark} of {end} in {}", tp.1));
         }
         if high_watermark > from && is_heard {
-            let (committed, mut entries) = (self.end_of(tp), Vec::new());
+            let (committed, is_copy, mut entries) = (self.end_of(tp), self.is_copy(tp), Vec::new());
             let batches = batches_seen(partition, from, high_watermark, |batch| {
-                if batch.header().base_offset >= committed {
+                if batch.header().base_offset >= committed && !is_copy {
                     entries.extend(Entry::of(batch));
                 }
             });

@@ -34,6 +34,8 @@ impl History {
             let is_sound = Batches::new(&bytes).verifying().all(|batch| batch.is_ok());
             if !is_sound {
                 self.violate(env, format!("replicas: broker {broker} has damaged batches in {}", tp.1));
+            } else if self.is_copy(tp) {
+                self.check_copied_values(env, *broker, &bytes);
             }
             self.check_producers(env, *broker, tp, partition, &batches);
             self.check_stable(env, *broker, tp, partition);

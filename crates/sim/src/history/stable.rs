@@ -33,7 +33,7 @@ impl History {
                 break;
             }
             // What is left of a compacted log is compared by loading it.
-            if at == end || self.is_internal(tp) {
+            if at == end || (self.is_internal(tp) && !self.is_copy(tp)) {
                 return;
             }
             at = self.check_isolation(env, tp, &read).unwrap_or(at);
