@@ -419,3 +419,32 @@ tests:
           - exp_labels: {severity: warning, instance: b2, budget: quotas, when_full: refuses}
             exp_annotations: {summary: "the budget quotas of b2 is 80% full: at 100% a client gets no more"}
       - {eval_time: 35m, alertname: OttlaBudgetNearlyFull}
+
+  - name: a mirror pauses for so long that it misses tombstones, and another one never completes a topic
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_standby_age_seconds{instance="b1", namespace="dr"}', values: "1x9 60+60x19 1x10"}
+      - {series: 'ottla_cluster_standby_age_seconds{instance="b2", namespace="dr"}', values: "1x9 59+60x19 1x10"}
+      - {series: 'ottla_cluster_standby_age_seconds{instance="b3", namespace="primary"}', values: "0x40"}
+      - {series: 'ottla_cluster_standby_topics_lacking_tombstones{instance="b1", namespace="dr"}', values: "0x29 2x5 0x5"}
+      - {series: 'ottla_cluster_standby_topics_incomplete{instance="b4", namespace="new"}', values: "9x60 1x340"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: OttlaStandbyStale}
+      - eval_time: 19m
+        alertname: OttlaStandbyStale
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: dr}
+            exp_annotations: {summary: "the standby's copy is 10m 0s old: a promotion would lose what was written since"}
+      - {eval_time: 31m, alertname: OttlaStandbyStale}
+      - eval_time: 31m
+        alertname: OttlaStandbyMayLackTombstones
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: dr}
+            exp_annotations: {summary: "in 2 topics of the standby, keys may live on that the source has deleted"}
+      - {eval_time: 38m, alertname: OttlaStandbyMayLackTombstones}
+      - {eval_time: 5h, alertname: OttlaStandbyIncomplete}
+      - eval_time: 6h1m
+        alertname: OttlaStandbyIncomplete
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: new}
+            exp_annotations: {summary: "1 read-only topics have no complete copy yet"}

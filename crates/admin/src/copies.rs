@@ -1,19 +1,188 @@
-//! The topics that a migration or a restore has closed.
+//! The topics that a migration, a mirror, a restore or a failback has closed, and how old a standby's copy is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client_sdk::Admin;
+use ottla_client_sdk::{Admin, ClosedTopic};
+use serde::Serialize;
 
 use crate::lookups::{PATIENCE, briefly};
+use crate::units::duration_text;
 
-/// What it means that a topic is closed.
-pub const CLOSED_MEANING: &str =
-    "A migration or a restore is copying into it: clients can read it, but their writes are refused.";
-/// What opens it.
-pub const CLOSED_REMEDY: &str = "It opens when the copy ends: run `ottla migrate` with `--finish`, or repeat an interrupted `ottla restore`.";
+/// From this age on, a copy is worth a warning. The alert `OttlaStandbyStale` has the same.
+const STALE_MS: i64 = 300_000;
+/// The most topics that one sentence names.
+const NAMES_MAX: usize = 5;
 
-/// The names of the closed topics that the user may describe. None if the cluster does not tell in time; Kafka has none.
-pub async fn closed(admin: &Admin) -> BTreeSet<String> {
-    let topics = briefly(PATIENCE, admin.list_closed_topics()).await.unwrap_or_default();
-    topics.into_iter().map(|topic| topic.name).collect()
+/// Why a topic is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Closure {
+    Copy,
+    Sealed,
+}
+
+impl Closure {
+    pub fn of(topic: &ClosedTopic) -> Closure {
+        if topic.is_sealed { Closure::Sealed } else { Closure::Copy }
+    }
+
+    /// Follows the word "closed".
+    pub fn cause(self) -> &'static str {
+        match self {
+            Closure::Copy => "by a copy",
+            Closure::Sealed => "by a failback",
+        }
+    }
+
+    pub fn meaning(self) -> &'static str {
+        match self {
+            Closure::Copy => {
+                "A migration, a mirror or a restore is copying into it: clients can read it, but their writes are refused."
+            }
+            Closure::Sealed => {
+                "A failback has closed it, and has not made it a copy yet: clients can read it, but their writes are refused."
+            }
+        }
+    }
+
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Closure::Copy => {
+                "It opens when the copy ends: run `ottla migrate` with `--finish`, or with `--promote` if the source is lost, or repeat an interrupted `ottla restore`."
+            }
+            Closure::Sealed => "If the failback has stopped, repeat `ottla migrate` with `--failback`.",
+        }
+    }
+}
+
+/// The closed topics that the user may describe. None if the cluster does not tell in time; Kafka has none.
+pub async fn list(admin: &Admin) -> Vec<ClosedTopic> {
+    briefly(PATIENCE, admin.list_closed_topics()).await.unwrap_or_default()
+}
+
+/// [`list`], by name.
+pub async fn closed(admin: &Admin) -> BTreeMap<String, Closure> {
+    list(admin).await.iter().map(|topic| (topic.name.clone(), Closure::of(topic))).collect()
+}
+
+/// The ids of the clusters that are copied into these topics, if the user may describe the cluster.
+pub fn sources(topics: &[ClosedTopic]) -> BTreeSet<&str> {
+    let origins = topics.iter().filter(|topic| !topic.is_sealed).filter_map(|topic| topic.origin.as_deref());
+    origins.filter_map(|origin| Some(origin.rsplit_once('/')?.0)).collect()
+}
+
+/// The closed topics of a cluster, in sum. The names of its fields are those of `ottla health` in JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Standby {
+    pub topics: usize,
+    /// How many of them have no complete round.
+    pub incomplete: usize,
+    /// Of the oldest complete round.
+    pub age_ms: Option<i64>,
+    pub oldest_topic: Option<String>,
+    pub is_stale: bool,
+    pub may_lack_tombstones: Vec<String>,
+    pub sealed: Vec<String>,
+}
+
+impl Standby {
+    /// `None` without closed topics.
+    pub fn of(topics: &[ClosedTopic], now_ms: i64) -> Option<Standby> {
+        let names = |is_so: fn(&&ClosedTopic) -> bool| {
+            topics.iter().filter(is_so).map(|topic| topic.name.clone()).collect()
+        };
+        let oldest = topics.iter().filter_map(|topic| Some((topic.round_time_ms?, &topic.name))).min();
+        let age_ms = oldest.map(|(time_ms, _)| now_ms.saturating_sub(time_ms).max(0));
+        (!topics.is_empty()).then(|| Standby {
+            topics: topics.len(),
+            incomplete: topics.iter().filter(|topic| topic.round_time_ms.is_none()).count(),
+            age_ms,
+            oldest_topic: oldest.map(|(_, name)| name.clone()),
+            is_stale: age_ms > Some(STALE_MS),
+            may_lack_tombstones: names(|topic| topic.may_lack_tombstones),
+            sealed: names(|topic| topic.is_sealed),
+        })
+    }
+
+    /// `3 topics, copy 2s old (oldest: orders), 1 without a complete copy`
+    pub fn summary(&self) -> String {
+        let mut text = format!("{} topic{}", self.topics, if self.topics == 1 { "" } else { "s" });
+        if let (Some(age_ms), Some(topic)) = (self.age_ms, &self.oldest_topic) {
+            text += &format!(", copy {} old (oldest: {topic})", duration_text(age_ms));
+        }
+        if self.incomplete > 0 {
+            text += &format!(", {} without a complete copy", self.incomplete);
+        }
+        text
+    }
+
+    /// What needs an operator, each with its remedy.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let (true, Some(age_ms), Some(topic)) = (self.is_stale, self.age_ms, &self.oldest_topic) {
+            warnings.push(format!(
+                "the copy of topic {topic} is {} old: check that the mirror (`ottla migrate --follow`) runs and reaches its source",
+                duration_text(age_ms)
+            ));
+        }
+        if !self.may_lack_tombstones.is_empty() {
+            warnings.push(format!(
+                "keys that the source has deleted may live on in {}: delete such a topic on the standby, and the mirror copies it anew",
+                some_names(&self.may_lack_tombstones)
+            ));
+        }
+        if !self.sealed.is_empty() {
+            warnings.push(format!(
+                "a failback has closed {}: if it has stopped, repeat `ottla migrate` with `--failback`",
+                some_names(&self.sealed)
+            ));
+        }
+        warnings
+    }
+}
+
+fn some_names(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(name: &str, round_time_ms: Option<i64>) -> ClosedTopic {
+        let mut topic = ClosedTopic::default();
+        (topic.name, topic.round_time_ms) = (name.to_owned(), round_time_ms);
+        topic
+    }
+
+    #[test]
+    fn a_copy_is_as_old_as_its_oldest_topic_and_stale_after_five_minutes() {
+        assert_eq!(Standby::of(&[], 0), None);
+        let topics = [topic("a", Some(9000)), topic("b", Some(8000)), topic("c", None)];
+        let at = |now_ms| Standby::of(&topics, now_ms).unwrap();
+        assert_eq!(at(10_000).summary(), "3 topics, copy 2s old (oldest: b), 1 without a complete copy");
+        assert_eq!(at(0).age_ms, Some(0), "this machine's clock may be behind");
+        assert_eq!(at(308_000).warnings(), [""; 0]);
+        assert!(at(308_001).warnings()[0].starts_with("the copy of topic b is 5m old"));
+        let restored = Standby::of(&topics[2..], i64::MAX).unwrap();
+        assert_eq!(
+            (restored.summary().as_str(), restored.warnings().len()),
+            ("1 topic, 1 without a complete copy", 0)
+        );
+    }
+
+    #[test]
+    fn warnings_name_some_topics_and_a_sealed_one_has_no_source() {
+        let mut topics = ["a", "b", "c", "d", "e", "f", "g"].map(|name| topic(name, None));
+        for topic in &mut topics {
+            (topic.is_sealed, topic.may_lack_tombstones) = (topic.name == "g", topic.name != "g");
+            topic.origin = Some(if topic.is_sealed { "former/id" } else { "one/two/id" }.to_owned());
+        }
+        let warnings = Standby::of(&topics, 0).unwrap().warnings();
+        assert!(warnings[0].contains("in a, b, c, d, e and 1 more: delete"), "{warnings:?}");
+        assert!(warnings[1].starts_with("a failback has closed g: "), "{warnings:?}");
+        assert_eq!(sources(&topics), ["one/two"].into());
+    }
 }

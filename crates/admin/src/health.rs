@@ -9,7 +9,9 @@ use ottla_client_sdk::{
 };
 
 use crate::brokers;
+use crate::copies::{self, Standby};
 use crate::lookups::{PATIENCE, briefly};
+use crate::times::now_ms;
 use crate::units::count_text;
 
 /// The most topics whose `min.insync.replicas` is looked up: those with the fewest replicas in sync.
@@ -172,6 +174,7 @@ pub struct Health<'a> {
     pub troubled: Vec<Troubled<'a>>,
     pub nearly_full_budgets: Vec<BudgetUsage>,
     pub storage_problems: Vec<StorageProblem>,
+    pub standby: Option<Standby>,
 }
 
 impl<'a> Health<'a> {
@@ -182,12 +185,13 @@ impl<'a> Health<'a> {
         topics: &'a [Topic],
         patience: Duration,
     ) -> Health<'a> {
-        let (controller, offline_brokers, troubled, nearly_full_budgets, storage_problems) = tokio::join!(
+        let (controller, offline_brokers, troubled, nearly_full_budgets, storage_problems, closed) = tokio::join!(
             brokers::controller(admin, cluster, patience),
             briefly(patience, brokers::offline(admin, cluster)),
             troubled(admin, topics, patience),
             nearly_full_budgets(admin),
             storage_problems(admin),
+            copies::list(admin),
         );
         Health {
             controller,
@@ -195,6 +199,7 @@ impl<'a> Health<'a> {
             troubled,
             nearly_full_budgets,
             storage_problems,
+            standby: Standby::of(&closed, now_ms()),
         }
     }
 
@@ -204,7 +209,7 @@ impl<'a> Health<'a> {
     }
 
     /// Whether there is a controller, every partition has a leader and its replicas in sync, and no broker has a problem with its storage.
-    /// A broker that is offline and has no replicas is only a complaint, and so is a budget that is nearly full.
+    /// A broker that is offline and has no replicas is only a complaint, and so are a budget that is nearly full and a stale copy.
     pub fn is_healthy(&self) -> bool {
         self.controller.is_some()
             && self.storage_problems.is_empty()
@@ -241,6 +246,7 @@ impl<'a> Health<'a> {
             complaints.push((false, format!("the log directory {path} of broker {broker} is offline")));
         }
         complaints.extend(budget_warnings(&self.nearly_full_budgets).into_iter().map(|text| (false, text)));
+        complaints.extend(self.standby.iter().flat_map(Standby::warnings).map(|text| (false, text)));
         complaints
     }
 }
@@ -265,6 +271,7 @@ mod tests {
         troubled.iter_mut().for_each(|one| one.set_min_isr(min_isr));
         let health = Health {
             storage_problems: Vec::new(),
+            standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
             troubled,
@@ -293,6 +300,7 @@ mod tests {
         let nearly_full_budgets = nearly_full(all.map(budget).into());
         let health = Health {
             storage_problems: Vec::new(),
+            standby: None,
             controller: Some(1),
             offline_brokers: Vec::new(),
             troubled: Vec::new(),

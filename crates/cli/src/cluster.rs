@@ -454,6 +454,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "offline_brokers": health.offline_brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(),
         "nearly_full_budgets": budgets.collect::<Vec<_>>(),
         "storage_problems": problems.collect::<Vec<_>>(),
+        "standby": health.standby,
     });
     let names: BTreeSet<&str> =
         health.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();
@@ -463,6 +464,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         .map(|one| format!(", broker {} unreachable at {}", one.broker, one.address))
         .chain(names.iter().map(|name| format!(", budget {name} nearly full")))
         .chain(kinds.iter().map(|kind| format!(", storage problem {kind}")))
+        .chain(health.standby.iter().map(|standby| format!(", standby of {}", standby.summary())))
         .collect();
     session.out.done(
         &row,
@@ -477,6 +479,9 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     remark_on_unreachable(&unreachable);
     warn_of_budgets(&health.nearly_full_budgets);
     health::problem_texts(&health.storage_problems).iter().for_each(|text| remark(text));
+    for warning in health.standby.iter().flat_map(|standby| standby.warnings()) {
+        remark(&format!("warning: {warning}"));
+    }
     Ok(code(is_healthy))
 }
 

@@ -71,7 +71,7 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
         if let Some(topic) = &args.topic {
             checks.push(rights::of_topic(&options, first, topic, args.group.is_some()).await);
         }
-        checks.extend(closed::check(first, args.topic.as_deref()).await);
+        checks.extend(closed::check(first, args.topic.as_deref(), limit).await);
         if let Some(group) = &args.group {
             let is_routed = !report.has(Step::Advertised, Status::Failed);
             checks.push(rights::of_group(&options, first, group, is_routed).await);

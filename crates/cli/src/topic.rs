@@ -4,12 +4,12 @@ mod relocate;
 mod replicas;
 mod why;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use ottla_admin::copies::{self, CLOSED_MEANING};
+use ottla_admin::copies::{self, Closure};
 use ottla_admin::health::Trouble;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::placement::place_new_partitions;
@@ -281,7 +281,7 @@ async fn list(names: &[String], is_regex: bool, internal: bool, session: &mut Se
                 under_replicated,
                 offline,
                 is_internal: topic.is_internal,
-                is_closed: closed.contains(topic.name.as_str()),
+                is_closed: closed.contains_key(topic.name.as_str()),
             }
         })
         .collect();
@@ -425,7 +425,7 @@ async fn describe(
     topic: &Topic,
     sizes: &BTreeMap<TopicPartition, i64>,
     remote: &RemoteSizes,
-    closed: &BTreeSet<String>,
+    closed: &BTreeMap<String, Closure>,
     session: &mut Session,
 ) -> Result<()> {
     let (admin, name) = (session.admin(), topic.name.as_str());
@@ -452,12 +452,12 @@ async fn describe(
             local_start: tiers.get(&partition.index).and_then(|one| one.local_start),
             uploaded_end: tiers.get(&partition.index).and_then(|one| one.uploaded_end),
             remote_bytes: tiers.get(&partition.index).and_then(|one| one.remote_bytes),
-            is_closed: closed.contains(name),
+            is_closed: closed.contains_key(name),
         })
         .collect();
     session.out.line(&format!("topic {name}, id {}, partitions {}", topic.id, rows.len()))?;
-    if closed.contains(name) {
-        session.out.paragraph("closed by a copy: ", CLOSED_MEANING)?;
+    if let Some(closure) = closed.get(name) {
+        session.out.paragraph(&format!("closed {}: ", closure.cause()), closure.meaning())?;
     }
     if !session.out.is_json() {
         let set = settings(&admin, name).await?;

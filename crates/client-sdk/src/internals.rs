@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::findings::evidence::commit_patience_ms;
@@ -12,7 +13,7 @@ pub use crate::admin::findings::wording::{command, option};
 use crate::connection::{Connection, api_key};
 use crate::retry::{Retries, TIMEOUT_MAX};
 use crate::{
-    Client, CommittedOffset, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition,
+    Admin, Client, CommittedOffset, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition,
 };
 use crate::{committed, coordinator, error, offsets};
 
@@ -60,6 +61,22 @@ pub async fn find_offsets_once(
     isolation: Isolation,
 ) -> Vec<(TopicPartition, Result<FoundOffset, Error>)> {
     offsets::find_once(client, wanted, isolation, TIMEOUT_MAX).await
+}
+
+/// A note that a mirror has stored in the cluster; empty if there is none.
+pub async fn shared_note(admin: &Admin, name: &str) -> Result<Bytes, Error> {
+    let shared_notes = vec![WantedNote { name: name.into(), ..Default::default() }];
+    let request = AlterCopiesRequest { shared_notes, ..Default::default() };
+    let judge = |response: &AlterCopiesResponse| {
+        let message = response.error_message.as_ref().map(ToString::to_string);
+        error::check(response.error_code, |code| Error::Refused {
+            what: "the mirror's notes".to_owned(),
+            code,
+            message,
+        })
+    };
+    let mut response = admin.ask_controller(&request, (0, 0), judge).await?;
+    Ok(response.shared_notes.pop().map(|note| note.value).unwrap_or_default())
 }
 
 /// Sends a request to the controller until `judge` accepts the answer, or returns an error that is not retriable.

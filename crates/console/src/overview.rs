@@ -24,6 +24,7 @@ use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::sessions::lock;
 use crate::visit::Visit;
+use crate::why::with_code;
 use throughput::{Counters, Rate};
 
 const REFRESH_SECONDS: u32 = 3;
@@ -102,9 +103,12 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         (page::notice(tone, html! {
             strong { (word) } ": "
             @if complaints.is_empty() { "all brokers answer, and all partitions are in sync" }
-            @for (index, (_, text)) in complaints.iter().enumerate() { @if index > 0 { "; " } (text) }
+            @for (index, (_, text)) in complaints.iter().enumerate() { @if index > 0 { "; " } (with_code(text)) }
             "."
         }))
+        @if let Some(standby) = &health.standby {
+            (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
+        }
         div.stats {
             (page::stat("Brokers online", &brokers.online.len().to_string()))
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))

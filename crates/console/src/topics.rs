@@ -25,7 +25,6 @@ use crate::schemas;
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
 
-const CLOSED: &str = "Closed by a copy";
 /// How many of its subjects a topic's pages name.
 const SUBJECTS_MAX: usize = 4;
 
@@ -76,7 +75,7 @@ pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Mark
     subjects.retain(|subject| schemas::topic_of(subject) == Some(name));
     let badges = safeguards.badges(visit, name);
     let body = html! {
-        @if closed.contains(name) { (page::notice(Tone::Warn, html! { strong { (CLOSED) ". " } (copies::CLOSED_MEANING) " " (with_code(copies::CLOSED_REMEDY)) })) }
+        @if let Some(closure) = closed.get(name) { (page::notice(Tone::Warn, html! { strong { "Closed " (closure.cause()) ". " } (closure.meaning()) " " (with_code(closure.remedy())) })) }
         (page::tabs(&tabs))
         (body)
     };

@@ -173,6 +173,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found missing or damaged files of {{ $value }} partitions in the bucket"
+      - alert: OttlaStandbyStale
+        # `ottla health` warns from the same age on.
+        expr: max by (namespace) (ottla_cluster_standby_age_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the standby's copy is {{ $value | humanizeDuration }} old: a promotion would lose what was written since"
+      - alert: OttlaStandbyIncomplete
+        # A first copy takes its time, and so do a migration and a restore, which complete no rounds.
+        expr: max by (namespace) (ottla_cluster_standby_topics_incomplete) > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} read-only topics have no complete copy yet"
+      - alert: OttlaStandbyMayLackTombstones
+        expr: max by (namespace) (ottla_cluster_standby_topics_lacking_tombstones) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "in {{ $value }} topics of the standby, keys may live on that the source has deleted"
       - alert: OttlaRestarts
         expr: changes(process_start_time_seconds{job=~"ottla.*"}[15m]) > 2
         labels: {severity: warning}

@@ -8,6 +8,7 @@ mod journal;
 mod quotas;
 mod restore;
 mod schemas;
+mod standby;
 mod tiers;
 mod transactions;
 

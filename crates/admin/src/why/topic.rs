@@ -83,7 +83,7 @@ pub(super) struct Evidence {
     logs: BTreeMap<TopicPartition, Log>,
     writers: Option<Vec<TopicWriter>>,
     written_ms: Option<i64>,
-    is_closed: bool,
+    closure: Option<copies::Closure>,
     /// Partitions that take no records, each with a line of evidence.
     troubled: Vec<(Trouble, String)>,
     /// Each with its coordinator's view, if one tells it.
@@ -142,7 +142,7 @@ impl Evidence {
             health::troubled(&admin, &topics, PATIENCE),
         );
         self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
-        (self.logs, self.writers, self.is_closed) = (logs, writers, closed.contains(&self.name));
+        (self.logs, self.writers, self.closure) = (logs, writers, closed.get(&self.name).copied());
         self.partitions_count = topics[0].partitions.len();
         for one in troubled {
             let (index, in_sync) = (one.partition.index, &one.partition.in_sync_replicas);

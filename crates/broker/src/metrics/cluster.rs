@@ -34,17 +34,33 @@ pub(crate) struct ClusterView {
     pub not_preferred: u64,
     /// Led partitions whose replicas are being changed.
     pub reassigning: u64,
+    /// Topics that are being copied into, or are sealed.
+    pub closed: u64,
+    /// Closed topics for which no mirror has completed a round.
+    pub closed_without_round: u64,
+    /// Closed topics that may lack tombstones.
+    pub lacking_tombstones: u64,
+    /// The age of the oldest round of a closed topic.
+    pub round_age_seconds: u64,
 }
 
 impl ClusterView {
     /// The view of broker `me`. `min_isr` gives a topic's `min.insync.replicas`.
-    pub(crate) fn of(image: &MetadataImage, me: BrokerId, min_isr: impl Fn(&TopicImage) -> usize) -> Self {
+    pub(crate) fn of(
+        image: &MetadataImage,
+        me: BrokerId,
+        now_ms: i64,
+        min_isr: impl Fn(&TopicImage) -> usize,
+    ) -> Self {
         let mut view = Self { metadata_index: u64::try_from(image.index()).unwrap_or(0), ..Self::default() };
         for broker in image.brokers() {
             view.brokers += 1;
             view.brokers_fenced += u64::from(broker.fenced);
         }
         for topic in image.topics() {
+            if topic.is_closed() {
+                view.count_closed(topic, now_ms);
+            }
             let mut min = None;
             for (_, partition) in topic.partitions() {
                 view.partitions += 1;
@@ -65,6 +81,19 @@ impl ClusterView {
             }
         }
         view
+    }
+
+    fn count_closed(&mut self, topic: &TopicImage, now_ms: i64) {
+        let round = topic.current_round();
+        self.closed += 1;
+        self.lacking_tombstones += u64::from(round.is_some_and(|round| round.may_lack_tombstones));
+        match round.and_then(|round| round.time_ms) {
+            Some(time_ms) => {
+                let age_seconds = u64::try_from((now_ms - time_ms) / 1000).unwrap_or(0);
+                self.round_age_seconds = self.round_age_seconds.max(age_seconds);
+            }
+            None => self.closed_without_round += 1,
+        }
     }
 }
 
@@ -154,6 +183,26 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
         ),
         ("cluster_partitions", "Partitions of all topics", now.partitions),
         ("cluster_partitions_leaderless", "Partitions of all topics without a leader", now.leaderless),
+        (
+            "cluster_standby_topics",
+            "Topics that a mirror, migration, restore or failback has made read-only",
+            now.closed,
+        ),
+        (
+            "cluster_standby_topics_incomplete",
+            "Read-only topics for which no mirror has completed a round",
+            now.closed_without_round,
+        ),
+        (
+            "cluster_standby_topics_lacking_tombstones",
+            "Mirrored topics in which keys may live on that the source has deleted",
+            now.lacking_tombstones,
+        ),
+        (
+            "cluster_standby_age_seconds",
+            "Age of the oldest complete round among the mirrored topics; 0 if there is none",
+            now.round_age_seconds,
+        ),
         ("partitions_led", "Partitions that this broker leads", now.led),
         ("partitions_under_replicated", "Led partitions with a replica out of sync", now.under_replicated),
         (
@@ -181,7 +230,10 @@ fn encode_view(e: &mut DescriptorEncoder, now: &ClusterView) -> Result<(), Error
 #[cfg(test)]
 mod tests {
     use ottla_cluster::image::MetadataRecord;
-    use ottla_protocol::generated::records::{PartitionChangeRecord, PartitionRecord, TopicRecord};
+    use ottla_protocol::generated::records::metadata::TopicRound;
+    use ottla_protocol::generated::records::{
+        CopyRoundRecord, PartitionChangeRecord, PartitionRecord, TopicCopyRecord, TopicRecord,
+    };
     use ottla_protocol::ids::Uuid;
 
     use super::*;
@@ -231,10 +283,39 @@ mod tests {
         change(&[3], Some(3));
         let counted = [&metrics.leaderships, &metrics.isr_shrinks, &metrics.isr_expands].map(Counter::get);
         assert_eq!(counted, [1, 2, 1], "partitions of other leaders are not counted");
-        let view = ClusterView::of(&made(), two, |_| 2);
+        let view = ClusterView::of(&made(), two, 0, |_| 2);
         assert_eq!((view.partitions, view.led), (1, 0));
-        let view = ClusterView::of(&made(), one, |_| 2);
+        let view = ClusterView::of(&made(), one, 0, |_| 2);
         assert_eq!((view.led, view.under_replicated, view.leaderless), (1, 0, 0));
+    }
+
+    #[test]
+    fn only_topics_that_are_being_copied_have_an_age() {
+        let mut image = MetadataImage::default();
+        // Whether it is closed and sealed, the time of its round, and whether it may lack tombstones.
+        let topics = [
+            (true, false, 97_000, true),
+            (true, false, 200_000, false),
+            (true, false, -1, false),
+            (true, true, 0, true),
+            (false, false, 0, true),
+        ];
+        for (number, (closed, sealed, time_ms, may_lack_tombstones)) in (1..).zip(topics) {
+            let topic_id = Uuid([number; 16]);
+            let topics = vec![TopicRound { topic_id, may_lack_tombstones, ..Default::default() }];
+            let records: [MetadataRecord; 3] = [
+                TopicRecord { name: number.to_string().into(), topic_id, ..Default::default() }.into(),
+                TopicCopyRecord { topic_id, origin: "c/t".into(), closed, sealed, ..Default::default() }
+                    .into(),
+                CopyRoundRecord { time_ms, topics, ..Default::default() }.into(),
+            ];
+            records.iter().for_each(|record| image.apply(record, &mut MetadataDelta::default()).unwrap());
+        }
+        let view = ClusterView::of(&image, BrokerId(1), 100_500, |_| 1);
+        assert_eq!(
+            [view.closed, view.closed_without_round, view.lacking_tombstones, view.round_age_seconds],
+            [4, 2, 1, 3]
+        );
     }
 
     #[test]

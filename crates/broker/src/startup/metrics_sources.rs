@@ -45,7 +45,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
             let config = effective::topic(&config, &image, &topic.name);
             usize::try_from(config.min_insync_replicas).unwrap_or(1)
         };
-        ClusterView::of(&image, BrokerId(config.node_id), min_isr)
+        ClusterView::of(&image, BrokerId(config.node_id), crate::clock::now_ms(), min_isr)
     });
     let (images, me) = (state.partitions.images.clone(), BrokerId(state.config.node_id));
     shell.metrics.tiering.set_sizes(move || {

@@ -136,7 +136,8 @@ pub struct BudgetUsage {
     pub refuses: bool,
 }
 
-/// A topic that takes no records from clients, since a migration or a restore is copying another log into it.
+/// A topic that takes no records from clients, since a migration, a mirror or a restore is copying another log into it, or a failback has
+/// closed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClosedTopic {
@@ -144,6 +145,12 @@ pub struct ClosedTopic {
     pub name: String,
     /// Names the log that is copied; `None` unless the caller may describe the cluster.
     pub origin: Option<String>,
+    /// The copy has all that its source had at this time, in milliseconds since 1970; `None` until a mirror has completed a round.
+    pub round_time_ms: Option<i64>,
+    /// Whether keys that were deleted on the source may live on in the copy.
+    pub may_lack_tombstones: bool,
+    /// Whether a failback has closed it, and has not yet made it a copy.
+    pub is_sealed: bool,
 }
 
 /// The bucket in which a broker keeps tiered topics.
@@ -271,7 +278,13 @@ impl Admin {
         let response = self.ask_controller(&request, EXPLAIN_BROKER_VERSIONS, judge).await?;
         let topics = response.closed_topics.iter();
         Ok(topics
-            .map(|said| ClosedTopic { name: said.name.to_string(), origin: not_empty(&said.origin) })
+            .map(|said| ClosedTopic {
+                name: said.name.to_string(),
+                origin: not_empty(&said.origin),
+                round_time_ms: (said.round_time_ms >= 0).then_some(said.round_time_ms),
+                may_lack_tombstones: said.may_lack_tombstones,
+                is_sealed: said.sealed,
+            })
             .collect())
     }
 

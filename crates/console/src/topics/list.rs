@@ -6,7 +6,7 @@ use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
 use super::figures::Figures;
-use super::{CLOSED, health, health_rank, replication_factor};
+use super::{health, health_rank, replication_factor};
 use crate::icons::Icon;
 use crate::listing::{self, Listing};
 use crate::page::{self, Failure, Page, Section, Tone};
@@ -32,7 +32,9 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     listing.sort(|topic| {
         [
             topic.name.as_str().into(),
-            health_rank(&topic.partitions).saturating_sub(closed.contains(topic.name.as_str()).into()).into(),
+            health_rank(&topic.partitions)
+                .saturating_sub(closed.contains_key(topic.name.as_str()).into())
+                .into(),
             topic.partitions_count().into(),
             replication_factor(topic).into(),
             of_all.as_ref().and_then(|figures| figures.records(topic, &topic.partitions)).into(),
@@ -52,8 +54,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
                     @if topic.is_internal { " " (page::badge(Tone::Neutral, "Internal")) }
                 }
                 td {
-                    @if closed.contains(topic.name.as_str()) {
-                        span title=(copies::CLOSED_MEANING) { (page::badge(Tone::Warn, CLOSED)) } " "
+                    @if let Some(closure) = closed.get(topic.name.as_str()) {
+                        span title=(closure.meaning()) { (page::badge(Tone::Warn, &format!("Closed {}", closure.cause()))) } " "
                     }
                     (health(&topic.partitions))
                 }

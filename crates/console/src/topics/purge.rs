@@ -7,7 +7,7 @@ use ottla_admin::purge::{self, Compaction};
 use ottla_client_sdk::{Topic, TopicPartition};
 
 use super::figures::Figures;
-use super::{CLOSED, confirmation, confirmed_name, form_card, question};
+use super::{confirmation, confirmed_name, form_card, question};
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
 use crate::records::{chosen_partition, partition_input};
@@ -45,8 +45,8 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
 async fn obstacle(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) -> Option<String> {
     if topic.is_internal {
         Some("The cluster keeps its own state in this topic, which cannot be purged.".to_owned())
-    } else if copies::closed(&visit.admin()).await.contains(topic.name.as_str()) {
-        Some(format!("{CLOSED}, so it cannot be purged. {}", copies::CLOSED_MEANING))
+    } else if let Some(closure) = copies::closed(&visit.admin()).await.get(topic.name.as_str()) {
+        Some(format!("Closed {}, so it cannot be purged. {}", closure.cause(), closure.meaning()))
     } else if purge::is_protected(&visit.admin(), &topic.name).await {
         Some(format!(
             "This topic is protected, and cannot be purged. To lift that, set {} to false.",

@@ -4,7 +4,6 @@ use ottla_client_sdk::internals::{command, option};
 use ottla_client_sdk::{ErrorCode, OpenTransaction};
 
 use super::{Evidence, Near};
-use crate::copies::{CLOSED_MEANING, CLOSED_REMEDY};
 use crate::health::Trouble;
 use crate::refusals::{self, Related, Tie};
 use crate::why::{Finding, ago, differ_by_affix};
@@ -82,8 +81,9 @@ impl Evidence {
     }
 
     fn closed_by_copy(&self) -> Option<Finding> {
-        let text = format!("Topic {} is closed. {CLOSED_MEANING}", self.name);
-        self.is_closed.then(|| self.finding("closed-by-copy", text, Vec::new(), CLOSED_REMEDY.to_owned()))
+        let closure = self.closure?;
+        let text = format!("Topic {} is closed. {}", self.name, closure.meaning());
+        Some(self.finding("closed-by-copy", text, Vec::new(), closure.remedy().to_owned()))
     }
 
     /// The evidence of the partitions with this trouble, and how many of all they are.
@@ -329,9 +329,9 @@ mod tests {
         check(&topic(Log { start: 0, stable: 5, end: 5 }, Some(60_000)), "nobody-writes?", "");
         let mut empty = topic(Log::default(), None);
         check(&empty, "nobody-writes?", "");
-        empty.is_closed = true;
+        empty.closure = Some(crate::copies::Closure::Copy);
         check(&empty, "closed-by-copy", "closed-by-copy?");
-        (empty.is_closed, empty.partitions_count) = (false, 2);
+        (empty.closure, empty.partitions_count) = (None, 2);
         check(&empty, "", "");
         check(&topic(Log { start: 5, stable: 5, end: 5 }, None), "records-deleted?", "records-deleted?");
     }

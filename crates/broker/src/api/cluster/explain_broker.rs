@@ -153,6 +153,9 @@ fn handle(
                 .filter(|_| !own_only)
                 .map(|copy| Str::from(&copy.origin))
                 .unwrap_or_default(),
+            round_time_ms: topic.current_round().and_then(|round| round.time_ms).unwrap_or(-1),
+            may_lack_tombstones: topic.current_round().is_some_and(|round| round.may_lack_tombstones),
+            sealed: topic.is_sealed(),
             ..Default::default()
         });
         response.closed_topics = closed.collect();
