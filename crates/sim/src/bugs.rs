@@ -49,8 +49,8 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::ReportBeforeMatch), 0),
             (Cluster(cluster::Bug::CommittedIsrOnly), 97),
             (Cluster(cluster::Bug::StaleIsrEpoch), 7),
-            (Cluster(cluster::Bug::WipedReplicaElected), 11),
-            (Cluster(cluster::Bug::ForgetfulReplicaEligible), 11),
+            (Cluster(cluster::Bug::WipedReplicaElected), 3),
+            (Cluster(cluster::Bug::ForgetfulReplicaEligible), 3),
             (Cluster(cluster::Bug::UncleanElection), 0),
             (Cluster(cluster::Bug::AcknowledgedEarly), 0),
             (Cluster(cluster::Bug::AnsweredUncommitted), 0),
@@ -61,7 +61,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     ),
     (
         |it| it.deletion,
-        &[(Storage(storage::Bug::DeletedProducersUnknown), 27), (Cluster(cluster::Bug::DeletedHereOnly), 26)],
+        &[(Storage(storage::Bug::DeletedProducersUnknown), 27), (Cluster(cluster::Bug::DeletedHereOnly), 32)],
     ),
     (|it| it.classic_group, &[(Storage(storage::Bug::CleanerForgets), 6)]),
     (
@@ -93,10 +93,10 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
         |it| it.copy,
         &[
             (Storage(storage::Bug::CopiedProducersKept), 18),
-            (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 11),
+            (Cluster(cluster::Bug::RepeatedCopyAnsweredEarly), 7),
         ],
     ),
-    (|it| it.copy && it.promotion, &[(Cluster(cluster::Bug::FencedCopyAppends), 9)]),
+    (|it| it.copy && it.promotion, &[(Cluster(cluster::Bug::FencedCopyAppends), 18)]),
     (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 9)]),
     (
         |it| it.tiering,
@@ -105,11 +105,11 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::RemovedUnconfirmed), 0),
             (Cluster(cluster::Bug::FailedUploadCommitted), 0),
             (Cluster(cluster::Bug::UploadNotFenced), 0),
-            (Cluster(cluster::Bug::SweepTakesPending), 44),
+            (Cluster(cluster::Bug::SweepTakesPending), 54),
         ],
     ),
     (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 459)]),
-    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 66)]),
+    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 67)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
     (
         |it| it.tiering && it.accident,

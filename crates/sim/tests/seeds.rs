@@ -18,8 +18,8 @@ fn equal_seeds_make_equal_traces() {
 #[test]
 fn nothing_is_lost_whatever_goes_wrong() {
     // Together with seed 7, these seeds have every workload.
-    let traces = std::collections::BTreeSet::from([0, 4, 6, 9].map(|seed| passed(seed).trace));
-    assert_eq!(traces.len(), 4, "other seeds make other traces");
+    let traces = std::collections::BTreeSet::from([0, 4, 6, 9, 18].map(|seed| passed(seed).trace));
+    assert_eq!(traces.len(), 5, "other seeds make other traces");
 }
 
 #[test]
