@@ -69,6 +69,33 @@ pub struct JsonRecord<'a> {
 }
 
 impl<'a> JsonRecord<'a> {
+    pub fn new(
+        (topic, partition, offset): (&'a str, i32, i64),
+        timestamp_ms: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> JsonRecord<'a> {
+        let headers =
+            headers.map(|(key, value)| JsonHeader { key: JsonBytes(key), value: value.map(JsonBytes) });
+        JsonRecord {
+            topic,
+            partition,
+            offset,
+            timestamp_ms,
+            key: key.map(JsonBytes).map(JsonPart::Bytes),
+            value: value.map(JsonBytes).map(JsonPart::Bytes),
+            headers: headers.collect(),
+            transaction: None,
+            key_schema_id: None,
+            value_schema_id: None,
+            key_error: None,
+            value_error: None,
+            key_decoded: None,
+            value_decoded: None,
+        }
+    }
+
     /// Adds a word for a record whose transaction is not known to be committed.
     pub fn with_transaction(self, transaction: Option<&'a str>) -> JsonRecord<'a> {
         JsonRecord { transaction, ..self }
@@ -114,25 +141,8 @@ pub fn bytes_text(bytes: &[u8]) -> String {
 
 impl<'a> From<&'a ConsumerRecord> for JsonRecord<'a> {
     fn from(record: &'a ConsumerRecord) -> JsonRecord<'a> {
-        let headers = record
-            .headers()
-            .map(|(key, value)| JsonHeader { key: JsonBytes(key), value: value.map(JsonBytes) });
-        JsonRecord {
-            topic: record.topic(),
-            partition: record.partition(),
-            offset: record.offset(),
-            timestamp_ms: record.timestamp_ms(),
-            key: record.key().map(JsonBytes).map(JsonPart::Bytes),
-            value: record.value().map(JsonBytes).map(JsonPart::Bytes),
-            headers: headers.collect(),
-            transaction: None,
-            key_schema_id: None,
-            value_schema_id: None,
-            key_error: None,
-            value_error: None,
-            key_decoded: None,
-            value_decoded: None,
-        }
+        let place = (record.topic(), record.partition(), record.offset());
+        JsonRecord::new(place, record.timestamp_ms(), record.key(), record.value(), record.headers())
     }
 }
 

@@ -1,8 +1,11 @@
 //! What `migrate`, `backup` and `restore` share: the selection, the connections, and how a run ends. `ottla_copy` does the work.
 
+mod archive;
 pub mod backup;
+mod failback;
 mod matching;
 pub mod migrate;
+mod promote;
 mod reporter;
 pub mod restore;
 
@@ -70,6 +73,7 @@ impl CopyArgs {
             topics: (!wants_all || !self.exclude_topic.is_empty()).then_some(topics),
             groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
             skips_acls: self.no_acls,
+            syncs_acls: false,
             skips_quotas: self.no_quotas,
             skips_damage: false,
         };
@@ -97,7 +101,7 @@ fn rate(text: &str) -> Result<Throttle, String> {
 /// How long a copy of a running cluster waits for transactions.
 #[derive(Debug, Args)]
 pub struct WaitArgs {
-    /// How long to wait for the outcome of a transaction that is open at the end [default: 2m]
+    /// How long to wait for the outcome of a transaction that is open at the end [default: 2m; 3s before a failback aborts it]
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     wait: Option<Duration>,
 }

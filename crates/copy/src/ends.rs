@@ -1,17 +1,23 @@
 //! The two ends of a copy. Each is a cluster or a backup, and retries what may pass by itself.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use tokio::sync::mpsc;
 
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Topic};
 use crate::report::Note;
 
 /// What is read, and never changed.
 pub(crate) trait Source {
     /// The selected topics, and the rights and quotas that go with them.
     async fn catalog(&self) -> Result<Catalog, Error>;
+
+    /// Whether it has got topics or partitions since the last `catalog`. This is cheaper than that.
+    async fn has_grown(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
 
     /// The positions of the selected groups in these topics, and notes on those that cannot be read.
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error>;
@@ -46,6 +52,15 @@ pub(crate) enum Held {
     Opened { ends: Vec<i64>, is_written: bool },
 }
 
+/// Says that copies of a source were promoted, so that clients use the sink in its place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Promoted {
+    /// One of them.
+    pub topic: String,
+    /// The copies of that source that are still closed, and not being promoted.
+    pub closed: BTreeSet<String>,
+}
+
 /// What is written.
 pub(crate) trait Sink {
     /// Whether a later copy continues this one. Then it takes all batches up to the end of a cut's tail, not only those of the cut.
@@ -61,6 +76,26 @@ pub(crate) trait Sink {
     /// The topics that a later run has taken over or opened since `prepare`.
     async fn taken(&self) -> Result<Vec<String>, Error> {
         Ok(Vec::new())
+    }
+
+    /// Whether copies of this cluster's topics were promoted, or are being promoted.
+    async fn promoted(&self, _cluster_id: &str) -> Result<Option<Promoted>, Error> {
+        Ok(None)
+    }
+
+    /// The time of a topic's last complete round, as of the last `inspect` or `prepare`.
+    fn round_ms(&self, _: &Topic) -> Option<i64> {
+        None
+    }
+
+    /// Remembers a round whose positions it has.
+    async fn keep_round(&self, _: &Round) -> Result<Vec<Note>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Remembers that the topic may lack tombstones.
+    async fn keep_missed_tombstones(&self, _: &Topic) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Stores the runs that continue the partition at `from`, until the channel is closed, and returns when they are durable. Afterwards
@@ -81,8 +116,8 @@ pub(crate) trait Sink {
     /// Reads what it holds, like [`Source::read`]. `inspect` comes before, `prepare` need not.
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error>;
 
-    /// Stores positions, which point to records that it has. Positions that clients have committed there stay. Share groups, and the
-    /// quotas of the catalog, are only stored if it `is_last`.
+    /// Stores positions, which point to records that it has. Positions that clients have committed there stay, except in a failback. The
+    /// quotas of the catalog only take effect if it `is_last`.
     async fn commit(&self, positions: &[Position], is_last: bool) -> Result<Vec<Note>, Error>;
 
     /// Remembers the cuts before a tail is written: a tail has gaps, after which a copy cannot go on to a later cut.

@@ -53,6 +53,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// For what was asked of the source in the ways of a target.
+    pub(crate) fn of_source(self) -> Self {
+        if let Error::Target(error) = self { Error::Source(error) } else { self }
+    }
+
     /// Whether the cluster that is read answers, but cannot give some records.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {

@@ -5,7 +5,7 @@
 //! # A copy of a topic
 //!
 //! 1. `copy::engine` asks a `Source` for its catalog, and a `Sink` for what it holds. `ClusterSink` creates the topics and claims them with
-//!    AlterCopies: the metadata then closes them to writes and cleaning, and fences earlier runs. What the sink holds is the only record of progress.
+//!    AlterCopies: the metadata then closes them to writes and retention, and fences earlier runs. What the sink holds is the only record of progress.
 //! 2. Each round reads positions, then bounds, and transfers what is missing. AppendBatches leads to `Partition::append_copied`, which stamps the
 //!    leader epoch and appends as a follower does, gaps included; replication is the usual one. Positions are stored with
 //!    CommitCopiedOffsets, and give way to those of clients.
@@ -13,6 +13,11 @@
 //!    gaps, so the sink stores the cut before it is written.
 //! 4. Opening puts the ends into the metadata as marks, and raises the leader epochs, so that every follower knows a mark before it passes it.
 //!    `ProducerStates` drops all producers at the mark, in appends and in every replay.
+//!
+//! # A standby
+//!
+//! A mirror is a copy that stays at step 2, and stores each complete round in the target's metadata (`engine::rounds`).
+//! `cluster::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::failback` that of step 1 on an old primary.
 
 mod backup;
 mod cluster;
@@ -22,6 +27,7 @@ mod engine;
 mod error;
 mod model;
 mod options;
+mod outcomes;
 mod report;
 mod restoring;
 mod salvage;
@@ -36,6 +42,8 @@ pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
+pub use crate::cluster::failback::{Archive, Failback, Replacement, ReturnedTopic, SavedRecord, fail_back};
+pub use crate::cluster::promotion::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote};
 use crate::cluster::schemas::{Handling, StoredSchemas};
 pub use crate::cluster::unserved::unserved;
 use crate::cluster::{ClusterSink, ClusterSource};
@@ -57,13 +65,20 @@ pub async fn migrate(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
+    cluster::failback::refuse_old_primary(source, target, &options.selection).await?;
     let mut notes =
         if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
     notes.extend(cluster::unserved::notes(source, &options.selection).await);
     notes.iter().for_each(|note| observer.note(note));
     let source = ClusterSource::new(source, &options.selection);
-    let mut summary =
-        engine::run(&source, &ClusterSink::for_migration(target), mode, options, observer).await?;
+    let mut summary = engine::run(
+        &source,
+        &ClusterSink::for_migration(target, &options.selection),
+        mode,
+        options,
+        observer,
+    )
+    .await?;
     summary.notes.extend(notes);
     Ok(summary)
 }

@@ -1,6 +1,6 @@
 //! What a copy carries from a source to a sink.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_client_sdk::{Acl, Quota};
@@ -20,6 +20,7 @@ pub(crate) struct Catalog {
     pub topics: Vec<Topic>,
     pub acls: Vec<Acl>,
     pub quotas: Vec<Quota>,
+    pub standing: Standing,
     /// What could not be read.
     pub notes: Vec<Note>,
     /// As in the summary.
@@ -27,6 +28,17 @@ pub(crate) struct Catalog {
     pub has_damage: bool,
     /// Partitions, by topic and index, that only seem empty since they are offline.
     pub offline: Vec<(String, i32)>,
+}
+
+/// What a standby remembers of a running source, whatever is selected. What was not read is `None`, and not taken for empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    /// The fingerprints of all its ACLs.
+    pub acls: Option<BTreeSet<u64>>,
+    /// Its SCRAM users.
+    pub users: Option<Vec<String>>,
+    /// Whether the catalog's quotas were read.
+    pub has_quotas: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +103,18 @@ pub(crate) type ByPartition<T> = BTreeMap<String, Vec<T>>;
 
 pub(crate) fn by_partition<T>(topics: &[Topic], value: impl Fn(Partition<'_>) -> T) -> ByPartition<T> {
     topics.iter().map(|topic| (topic.name.clone(), topic.each_partition().map(&value).collect())).collect()
+}
+
+pub(crate) fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+/// A round of a mirror that is complete: the sink has all records and positions that the source had at its time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Round {
+    pub time_ms: i64,
+    /// A transaction with a marker below these ends is whole in the sink.
+    pub ends: ByPartition<i64>,
 }
 
 /// Where a log begins and ends.

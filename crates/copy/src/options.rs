@@ -14,6 +14,8 @@ pub struct Selection {
     /// `None` for all.
     pub groups: Option<Pattern>,
     pub skips_acls: bool,
+    /// Whether ACLs that were copied, and that the source no longer has, are removed on the target.
+    pub syncs_acls: bool,
     pub skips_quotas: bool,
     /// Whether a backup or a restore leaves out what cannot be read, instead of failing.
     pub skips_damage: bool,

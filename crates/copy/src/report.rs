@@ -60,6 +60,8 @@ pub struct Progress {
     pub offsets_left: u64,
     /// `None` until it can be estimated.
     pub time_left: Option<Duration>,
+    /// While following: for how long a lag of 0 has not been confirmed, if that is long. One of the clusters does not answer then.
+    pub unconfirmed: Option<Duration>,
 }
 
 /// Hears of a copy while it runs.

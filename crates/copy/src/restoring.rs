@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use ottla_protocol::records::{BatchHeader, Batches};
 use ottla_tier::Aborted;
 
-use crate::backup::{now_ms, setting_ms, time};
+use crate::backup::{setting_ms, time};
 use crate::cut::Planner;
 use crate::error::Error;
-use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic};
+use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic, now_ms};
 use crate::options::Restore;
 use crate::report::{Missing, Note, Observer, Progress, Stage};
 use crate::salvage::Salvage;
@@ -183,7 +183,8 @@ impl<'a> Verifying<'a> {
         let (bytes_total, offsets_left) = files.fold((0, 0), |sum: (u64, u64), file| {
             (sum.0.saturating_add(file.0), sum.1.saturating_add(file.1))
         });
-        let progress = Progress { stage: Stage::Verifying, bytes: 0, offsets_left, time_left: None };
+        let progress =
+            Progress { stage: Stage::Verifying, bytes: 0, offsets_left, time_left: None, unconfirmed: None };
         observer.progress(&progress);
         Self { observer, progress, bytes_total, began: Instant::now(), told: Instant::now() }
     }

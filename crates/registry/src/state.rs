@@ -83,6 +83,13 @@ impl Registry {
         (id > self.highest_id(context.context())).then(|| Change::HighestId(context, id).encode())
     }
 
+    /// The records after which each context, the default one included, leaves out its next `count` ids.
+    pub fn skip_ids(&self, count: i32) -> Vec<Record> {
+        let others = self.highest_ids().filter(|(context, _)| *context != DEFAULT_CONTEXT);
+        let all = others.chain([(DEFAULT_CONTEXT, self.highest_id(DEFAULT_CONTEXT))]);
+        all.filter_map(|(context, id)| self.reserve_ids(context, id.checked_add(count)?)).collect()
+    }
+
     pub(crate) fn change(&mut self, change: Change) -> Result<(), Unreadable> {
         match change {
             Change::Schema(version) => self.put_version(version)?,

@@ -10,22 +10,26 @@ use ottla_copy::{Error, Mode};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
-use super::{CopyArgs, WaitArgs, connect, failed, until_stopped};
+use super::{CopyArgs, WaitArgs, connect, failback, failed, promote, until_stopped};
 use crate::failure::OfSource;
 use crate::login::{self, Login};
 use crate::options::GlobalArgs;
-use crate::output::OutputWriter;
+use crate::output::{OutputWriter, remark};
 use crate::session::interrupted;
 use crate::settings::{Environment, Settings};
 
 /// Arguments of `migrate`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).multiple(true))]
+#[command(group = clap::ArgGroup::new("ending"))]
 #[command(after_help = "Examples:
   ottla migrate --from kafka:9092 -b ottla:9092 --dry-run    what would be copied, and what not
   ottla migrate --from kafka:9092 -b ottla:9092              copy once, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep up while clients are switched
   ottla migrate --from kafka:9092 -b ottla:9092 --finish     compare both sides, and open the topics
+  ottla migrate --promote -b standby:9092                    open the topics although the source is lost
+  ottla migrate --from standby:9092 -b old:9092 --failback saved --follow
+                                                             make the old primary the standby
 
 The source is only read. Options and variables for a login or TLS are the target's alone.
 Until a topic is opened, clients can read it on the target, but not write to it.")]
@@ -40,11 +44,26 @@ pub struct MigrateArgs {
     #[arg(long, value_name = "FILE", group = "source")]
     from_command_config: Option<PathBuf>,
     /// Keeps up with the source and shows the lag; the topics stay closed to clients' writes
-    #[arg(short, long, conflicts_with_all = ["finish", "quick", "wait"])]
+    #[arg(short, long, group = "ending", conflicts_with = "quick")]
     follow: bool,
     /// Copies the rest and opens the topics, but refuses if the source is still written
-    #[arg(long)]
+    #[arg(long, group = "ending")]
     finish: bool,
+    /// Opens the topics of a standby without their source, and aborts the transactions that are open in them
+    #[arg(long, group = "source", conflicts_with_all = [
+        "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "quick", "group", "no_groups", "no_acls", "rate", "wait",
+    ])]
+    promote: bool,
+    /// With --follow or --finish: makes the old primary's topics copies of the source's, and first saves in this directory the records
+    /// that the source lacks
+    #[arg(long, value_name = "DIR", requires = "ending")]
+    failback: Option<PathBuf>,
+    /// Also removes the copied ACLs that the source has changed or removed
+    #[arg(long, conflicts_with = "no_acls")]
+    sync_acls: bool,
+    /// Does not ask before a promotion or a failback
+    #[arg(short, long)]
+    yes: bool,
     /// Compares only the ends of the logs, not all that earlier runs have copied
     #[arg(long)]
     quick: bool,
@@ -65,7 +84,14 @@ pub async fn run(
     settings: &Settings,
     out: &mut OutputWriter,
 ) -> Result<ExitCode> {
-    let options = args.copy.options(args.wait.wait, args.quick)?;
+    if args.promote {
+        return promote::run(&connect(settings).await?, &args.copy, args.yes, out).await;
+    }
+    if args.follow && args.wait.wait.is_some() && args.failback.is_none() {
+        bail!("--wait cannot be used with --follow, except for a --failback");
+    }
+    let mut options = args.copy.options(args.wait.wait, args.quick)?;
+    options.selection.syncs_acls = args.sync_acls;
     let (mode, outcome) = match (args.follow, args.finish) {
         (true, _) => (Mode::Follow, "another run has taken over"),
         (false, true) => (Mode::Finish, "the topics are open to clients"),
@@ -82,18 +108,55 @@ pub async fn run(
     refuse_one_cluster(&source, &target).await?;
     let names = Names::of_cluster(&source, &args.copy).await.context(OfSource)?;
     let ending = if mode == Mode::Follow { Ending::Never } else { Ending::Opening };
-    let reporter = Reporter::with_notes(out, &matching::check(&args.copy, &names, ending)?);
+    let notes = matching::check(&args.copy, &names, ending)?;
+    if let Some(directory) = &args.failback {
+        let arguments = failback::Arguments { directory, wait: args.wait.wait, is_agreed: args.yes };
+        let Some(done) = until_stopped(failback::run([&source, &target], arguments, &options, out)).await
+        else {
+            return Ok(interrupted(
+                "topics of the old primary may be read-only: the same command goes on where this one was",
+            ));
+        };
+        let left_out = match done? {
+            Ok(left_out) => left_out,
+            Err(error) => return ended_by(error),
+        };
+        if options.is_dry_run {
+            out.line("nothing was changed; leave --dry-run out to do it")?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if !left_out.is_empty() {
+            let selected = options.selection.topics.take();
+            let is_selected =
+                move |name: &str| !left_out.contains(name) && selected.as_ref().is_none_or(|it| it(name));
+            options.selection.topics = Some(Box::new(is_selected));
+        }
+    }
+    let reporter = Reporter::with_notes(out, &notes);
     let done = until_stopped(ottla_copy::migrate(&source, &target, mode, &options, &reporter)).await;
     reporter.clear();
     match done {
         Some(Ok(summary)) => reporter.summarize(&summary, options.is_dry_run, outcome),
-        Some(Err(Error::Source(error))) => Err(error).context(OfSource),
-        Some(Err(error)) => failed(error),
+        Some(Err(error)) => {
+            if args.failback.is_some() {
+                remark(
+                    "ottla: the old primary's topics are read-only copies by now, and the same command goes on with them",
+                );
+            }
+            ended_by(error)
+        }
         None if options.is_dry_run => Ok(interrupted("nothing was changed")),
         None => Ok(interrupted(
             "the same command goes on where this one was. Until --finish or a plain run has ended, clients cannot write \
              to the topics on the target",
         )),
+    }
+}
+
+fn ended_by(error: Error) -> Result<ExitCode> {
+    match error {
+        Error::Source(error) => Err(error).context(OfSource),
+        error => failed(error),
     }
 }
 

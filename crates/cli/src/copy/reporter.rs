@@ -148,6 +148,7 @@ impl Observer for Reporter<'_> {
         self.json(&json!({
             "kind": "progress", "stage": name(progress.stage), "bytes": progress.bytes, "offsets_left": progress.offsets_left,
             "seconds_left": progress.time_left.map(|left| left.as_secs()),
+            "seconds_unconfirmed": progress.unconfirmed.map(|time| time.as_secs()),
         }));
     }
 
@@ -193,6 +194,10 @@ fn name(stage: Stage) -> &'static str {
 
 fn text(progress: &Progress) -> String {
     let (bytes, left) = (bytes_text(progress.bytes), progress.offsets_left);
+    if let Some(time) = progress.unconfirmed {
+        let time = duration_text(time.as_secs().saturating_mul(1000));
+        return format!("following: the lag is unknown, since source or target has not answered for {time}");
+    }
     let state = match progress.stage {
         Stage::Waiting => return "waiting for open transactions to end".to_owned(),
         Stage::Following => format!("lag {left} offsets, {bytes} copied"),
@@ -208,13 +213,21 @@ mod tests {
     use super::*;
 
     fn at(stage: Stage, offsets_left: u64) -> Progress {
-        Progress { stage, bytes: 3 << 20, offsets_left, time_left: Some(Duration::from_secs(200)) }
+        Progress {
+            stage,
+            bytes: 3 << 20,
+            offsets_left,
+            time_left: Some(Duration::from_secs(200)),
+            unconfirmed: None,
+        }
     }
 
     #[test]
     fn progress_shows_the_time_left_and_following_the_lag() {
         assert_eq!(text(&at(Stage::Copying, 7)), "copying: 3 MiB done, 7 offsets left, about 3m20s left");
         assert_eq!(text(&at(Stage::Following, 0)), "following: lag 0 offsets, 3 MiB copied");
+        let unconfirmed = Progress { unconfirmed: Some(Duration::from_secs(25)), ..at(Stage::Following, 0) };
+        assert!(text(&unconfirmed).ends_with("has not answered for 25s"));
     }
 
     #[test]

@@ -168,7 +168,7 @@ impl StoredAcl {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StoredQuota {
+pub(crate) struct StoredQuota {
     /// Types, each with a name or `None` for the default.
     entity: Vec<(String, Option<String>)>,
     key: String,
@@ -177,7 +177,7 @@ pub(super) struct StoredQuota {
 }
 
 impl StoredQuota {
-    pub(super) fn new(quota: &Quota) -> Self {
+    pub(crate) fn new(quota: &Quota) -> Self {
         let parts =
             [("user", &quota.entity.user), ("client-id", &quota.entity.client_id), ("ip", &quota.entity.ip)];
         let entity = parts
@@ -186,7 +186,7 @@ impl StoredQuota {
         Self { entity: entity.collect(), key: quota.key.name().to_owned(), value: quota.value.to_string() }
     }
 
-    pub(super) fn read(&self) -> Option<Quota> {
+    pub(crate) fn read(&self) -> Option<Quota> {
         let entity = self.entity.iter().try_fold(QuotaEntity::default(), |entity, (kind, name)| {
             let name = name.as_deref().map_or(QuotaName::Default, QuotaName::from);
             match kind.as_str() {

@@ -19,6 +19,7 @@ mod tests;
 mod verify;
 
 pub(crate) use history::{has_backups, time};
+pub(crate) use manifest::StoredQuota;
 pub use place::Place;
 pub(crate) use sink::BackupSink;
 pub(crate) use source::BackupSource;
@@ -26,10 +27,6 @@ pub use verify::{Condition, Listed, list, verify};
 
 /// Partitions or files that are looked at at a time.
 const PARALLEL_MAX: usize = 8;
-
-pub(crate) fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
-}
 
 /// A setting of a topic that is a time, unless it is unlimited.
 pub(crate) fn setting_ms(topic: &crate::model::Topic, name: &str) -> Option<i64> {

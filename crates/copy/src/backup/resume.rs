@@ -8,10 +8,10 @@ use ottla_protocol::records::Batches;
 use super::chunk::{self, Chunk};
 use super::history::History;
 use super::manifest::Manifest;
-use super::{now_ms, setting_ms};
+use super::setting_ms;
 use crate::ends::Source;
 use crate::error::Error;
-use crate::model::{Bounds, Catalog, Partition};
+use crate::model::{Bounds, Catalog, Partition, now_ms};
 use crate::report::Note;
 
 /// Kafka's default.

@@ -8,15 +8,15 @@ use futures_util::{StreamExt as _, stream};
 use ottla_protocol::records::Batches;
 use tokio::sync::mpsc;
 
+use super::PARALLEL_MAX;
 use super::chunk::{self, CHUNK_BYTES, Chunk};
 use super::history::History;
 use super::manifest::{Manifest, StoredAcl, StoredLog, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::resume::Past;
-use super::{PARALLEL_MAX, now_ms};
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, now_ms};
 use crate::report::{Missing, Note};
 
 /// One run of a backup. It looks at the source only to decide which of the chunks at the place still belong to it.

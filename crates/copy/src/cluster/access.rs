@@ -1,7 +1,8 @@
-//! Adds access control entries and quotas to a target. Nothing that it has is removed or changed.
+//! Adds access control entries and quotas to a target. On request it removes the entries that the source had, and has removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crc_fast::CrcAlgorithm;
 use ottla_client_sdk::{
     self as sdk, Acl, AclFilter, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
 };
@@ -33,6 +34,30 @@ pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note
         }
     }
     Ok(notes)
+}
+
+/// Stands for an entry in the list of those that a source has had. It is stored, and must not change.
+pub(super) fn fingerprint(acl: &Acl) -> u64 {
+    let Acl { resource_type, pattern_type, resource, principal, host, operation, permission, .. } = acl;
+    let text = format!(
+        "{resource_type}\0{pattern_type}\0{resource}\0{principal}\0{host}\0{operation}\0{permission}"
+    );
+    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, text.as_bytes())
+}
+
+/// Removes the entries with these fingerprints. Denials come last, so that nobody may do more than before for a moment.
+pub(super) async fn remove_acls(client: &Client, removed: &BTreeSet<u64>) -> Result<(), Error> {
+    let admin = client.admin();
+    let mut acls = match admin.list_acls(&AclFilter::all()).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+        present => present.map_err(Error::Target)?,
+    };
+    acls.retain(|acl| removed.contains(&fingerprint(acl)));
+    acls.sort_by_key(|acl| acl.permission == sdk::Permission::Deny);
+    for acl in &acls {
+        admin.delete_acls(&AclFilter::exactly(acl)).await.map_err(Error::Target)?;
+    }
+    Ok(())
 }
 
 pub(super) async fn add_quotas(client: &Client, wanted: &[Quota]) -> Result<Vec<Note>, Error> {
@@ -203,6 +228,11 @@ mod tests {
         missing.find_acls(&wanted, Some(&[there]));
         assert_eq!(missing.acls, [denial, new]);
         assert!(matches!(&missing.notes[..], [note] if note.subject.contains("db.example")));
+    }
+
+    #[test]
+    fn a_fingerprint_stays_what_standbys_have_stored() {
+        assert_eq!(fingerprint(&allow(ResourceType::Topic, "a")), 16_378_888_874_930_974_088);
     }
 
     #[test]

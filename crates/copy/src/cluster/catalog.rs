@@ -13,7 +13,7 @@ use crate::options::Selection;
 use crate::report::Note;
 
 /// Brokers do not mark all of these as internal. Other names that begin with `__` are those of applications.
-const BROKERS_TOPICS: [&str; 5] = [
+pub(super) const BROKERS_TOPICS: [&str; 5] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
@@ -38,11 +38,10 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
     let users = match &acls {
         // Users need the same right to be listed, and without it Kafka 4.4 does not answer at all.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Err(error.clone()),
-        _ => users(&admin).await,
+        _ => admin.list_users().await.map(|users| Vec::from_iter(users.into_iter().map(|user| user.name))),
     };
 
-    let mut visible = admin.list_topics().await.map_err(Error::Source)?;
-    visible.retain(|topic| !topic.is_internal && is_selected(&topic.name, selection));
+    let visible = selected(&admin, selection).await?;
     let cluster_id = cluster.id.clone().unwrap_or_default();
     let topics = topics(client, &cluster_id, &visible).await?;
     let mut catalog = Catalog { cluster_id, topics, ..Catalog::default() };
@@ -54,6 +53,7 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
     }
     if has_authorizer && !selection.skips_acls {
         let advice = "the user needs Describe on the cluster; or say --no-acls, and use `ottla acl add`";
+        catalog.standing.acls = acls.as_ref().ok().map(|acls| acls.iter().map(access::fingerprint).collect());
         catalog.acls = or_note(acls, "access control entries", advice, &mut catalog.notes)?;
         let groups = match selection.groups {
             Some(_) => admin.list_groups().await.map_err(Error::Source)?,
@@ -67,11 +67,13 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
         let advice =
             "the user needs DescribeConfigs on the cluster; or say --no-quotas, and use `ottla quota set`";
         let quotas = admin.list_quotas(&QuotaEntity::default()).await;
+        catalog.standing.has_quotas = quotas.is_ok();
         catalog.quotas = or_note(quotas, "quotas", advice, &mut catalog.notes)?;
     }
 
+    catalog.standing.users = users.as_ref().ok().cloned();
     let left_behind = [
-        ("SCRAM users", "Describe", users),
+        ("SCRAM users", "Describe", users.map(|names| names.iter().map(|name| note_of_user(name)).collect())),
         ("settings of groups", "DescribeConfigs", group_settings(&admin, selection).await),
         ("settings of brokers", "DescribeConfigs", broker_settings(&admin, &cluster).await),
     ];
@@ -82,6 +84,13 @@ pub(super) async fn read(client: &Client, selection: &Selection) -> Result<Catal
         catalog.notes.extend(notes);
     }
     Ok(catalog)
+}
+
+/// The selected topics that the user may describe.
+pub(super) async fn selected(admin: &Admin, selection: &Selection) -> Result<Vec<sdk::Topic>, Error> {
+    let mut visible = admin.list_topics().await.map_err(Error::Source)?;
+    visible.retain(|topic| !topic.is_internal && is_selected(&topic.name, selection));
+    Ok(visible)
 }
 
 /// Brokers create that topic for the first transactional id. To list the ids needs a right on each, and there may be millions.
@@ -221,15 +230,12 @@ fn or_note<T>(
     Ok(Vec::new())
 }
 
-async fn users(admin: &Admin) -> Result<Vec<Note>, sdk::Error> {
-    let note = |user: sdk::User| {
-        Note::new(
-            format!("user {}", user.name),
-            "the SCRAM password is not copied, since no broker reveals it",
-            "create the user on the target with `ottla user create NAME`, unless it is there",
-        )
-    };
-    Ok(admin.list_users().await?.into_iter().map(note).collect())
+fn note_of_user(name: &str) -> Note {
+    Note::new(
+        format!("user {name}"),
+        "the SCRAM password is not copied, since no broker reveals it",
+        "create the user on the target with `ottla user create NAME`, unless it is there",
+    )
 }
 
 async fn group_settings(admin: &Admin, selection: &Selection) -> Result<Vec<Note>, sdk::Error> {

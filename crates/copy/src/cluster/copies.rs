@@ -1,4 +1,4 @@
-//! Asks the target's controller to describe, claim and open copies.
+//! Asks the target's controller to describe and change copies.
 
 use bytes::Bytes;
 use ottla_client_sdk::internals::{ask_controller, check};
@@ -21,15 +21,20 @@ pub(super) enum Action {
     Note = 2,
     Open = 3,
     Release = 4,
+    Round = 5,
+    Seal = 6,
+    Reclaim = 7,
+    Replace = 8,
 }
 
-/// Returns the copies in the order of `topics`. They are changed all at once, unless they are too many for one request.
-pub(super) async fn alter(
+fn refused(code: ErrorCode, message: Option<String>) -> ClientError {
+    ClientError::Refused { what: "AlterCopies".to_owned(), code, message }
+}
+
+pub(super) async fn ask(
     client: &Client,
-    action: Action,
-    mut topics: &[WantedCopy],
-) -> Result<Vec<DescribedCopy>, ClientError> {
-    let refused = |code, message| ClientError::Refused { what: "AlterCopies".to_owned(), code, message };
+    request: &AlterCopiesRequest,
+) -> Result<AlterCopiesResponse, ClientError> {
     let checked = |response: &AlterCopiesResponse| {
         let message = response.error_message.as_ref();
         check(response.error_code, |code| refused(code, message.map(ToString::to_string)))
@@ -39,21 +44,30 @@ pub(super) async fn alter(
         Err(error) if error.code() != Some(ErrorCode::UnknownTopicId) => Err(error),
         _ => Ok(()),
     };
+    let response = ask_controller(client, request, VERSIONS, judge).await?;
+    checked(&response).map(|()| response)
+}
+
+/// Returns the copies in the order of `topics`, except for a round. They are changed all at once, unless they are too many for one request.
+pub(super) async fn alter(
+    client: &Client,
+    action: Action,
+    mut topics: &[WantedCopy],
+) -> Result<Vec<DescribedCopy>, ClientError> {
     let (mut described, mut count_max) = (Vec::with_capacity(topics.len()), TOPICS_MAX);
     // Even without topics, since the answer tells whether the cluster takes copies.
     loop {
         let (some, rest) = topics.split_at(count_max.min(topics.len()));
         let request =
             AlterCopiesRequest { action: action as i8, topics: some.to_vec(), ..Default::default() };
-        match ask_controller(client, &request, VERSIONS, judge).await {
+        match ask(client, &request).await {
             Err(error) if error.code() == Some(ErrorCode::MessageTooLarge) && some.len() > 1 => {
                 count_max = some.len() / 2;
                 continue;
             }
             Err(error) => return Err(error),
             Ok(response) => {
-                checked(&response)?;
-                if response.topics.len() != some.len() {
+                if response.topics.len() != some.len() && action != Action::Round {
                     return Err(refused(ErrorCode::UnknownServerError, None));
                 }
                 described.extend(response.topics);

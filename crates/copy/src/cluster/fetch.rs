@@ -3,13 +3,15 @@
 //! An answer without batches below the high watermark is a gap that compaction has left at the end of the log. But brokers give the same
 //! answer when they throttle, redirect, or wait for tiered storage, and taking one of those for a gap would lose records.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ottla_client_sdk::internals::{Attempts, check};
 use ottla_client_sdk::{Error as ClientError, ErrorCode, Isolation, Position};
 use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
-use ottla_protocol::records::{BatchError, Batches};
+use ottla_protocol::records::{Batch, BatchError, Batches};
 
 use super::brokers::{Brokers, Log};
 use crate::error::{Error, is_storage_error};
@@ -89,6 +91,21 @@ pub(super) async fn read(
             brokers.pause(&mut attempts, error, &[log.topic]).await?;
         }
     }
+}
+
+/// Hands on the batches that overlap these offsets, in their order.
+pub(super) async fn each_batch(
+    brokers: &Brokers,
+    log: Log<'_>,
+    Range { start: mut at, end }: Range<i64>,
+    mut take: impl FnMut(&Batch<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    while at < end {
+        let run = read(brokers, log, at, end, false).await?;
+        Batches::new(&run.batches).flatten().try_for_each(|batch| take(&batch))?;
+        at = run.next;
+    }
+    Ok(())
 }
 
 /// Whether `read` gets anywhere from this offset. It does not wait for damage to pass.

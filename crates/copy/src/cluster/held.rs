@@ -3,6 +3,7 @@
 use ottla_protocol::generated::alter_copies::DescribedCopy;
 
 use super::copies::{cuts_of, is_opened};
+use super::opening::Opening;
 use crate::ends::Held;
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
@@ -13,6 +14,11 @@ const NAMED_MAX: usize = 20;
 /// `bounds` are those of the target's partitions. The error says why the topic cannot be copied.
 pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>) -> Result<Held, String> {
     let (name, count) = (&topic.name, topic.each_partition().count());
+    if copy.sealed {
+        return Err(format!(
+            "a failback has begun with topic {name}, and has to be repeated with --failback DIR"
+        ));
+    }
     if !copy.origin.is_empty() && copy.origin != topic.origin {
         return Err(format!("topic {name} is the copy of another topic ({})", copy.origin));
     }
@@ -32,6 +38,11 @@ pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>)
     if copy.note.is_empty() {
         return Ok(Held::Part(bounds));
     }
+    if Opening::of(copy).is_some() {
+        return Err(format!(
+            "a promotion has begun with topic {name}, and has to be repeated with --promote"
+        ));
+    }
     let mut cuts = cuts_of(&copy.note)
         .ok_or_else(|| format!("topic {name} was partly copied by another version of this program"))?;
     cuts.resize_with(count, Default::default);
@@ -49,7 +60,7 @@ pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
         reasons.push(format!("and {more} more"));
     }
     Error::Refused(format!(
-        "on the target, {}: leave such a topic out, delete it there, or restore it under another name",
+        "on the target, {}: leave such a topic out, delete it there, or restore it under another name; if the target is an old primary, say --failback DIR",
         reasons.join("; ")
     ))
 }

@@ -1,20 +1,25 @@
-//! A cluster as either end of a copy.
+//! A cluster as either end of a copy, and as a standby that is promoted or an old primary that fails back.
 
 mod access;
 mod append;
 mod brokers;
 mod catalog;
 mod copies;
+pub(crate) mod failback;
 mod fetch;
 #[cfg(test)]
 mod fixtures;
 mod held;
+mod opening;
 mod positions;
+pub(crate) mod promotion;
 pub(crate) mod schemas;
 mod settings;
 mod sink;
 mod skipping;
 mod source;
+mod standing;
+mod target;
 pub(crate) mod unserved;
 
 pub(crate) use catalog::may_have_transactions;

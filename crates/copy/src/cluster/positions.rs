@@ -182,25 +182,78 @@ async fn share_positions(
     Ok(positions.collect())
 }
 
-/// See [`Sink::commit`](crate::ends::Sink::commit).
-pub(super) async fn store(
-    client: &Client,
-    positions: impl Iterator<Item = &Position>,
-    is_last: bool,
-) -> Result<Vec<Note>, Error> {
-    let mut groups: BTreeMap<(&str, bool), Vec<&Position>> = BTreeMap::new();
-    for position in positions.filter(|position| is_last || !position.is_share) {
-        groups.entry((&position.group, position.is_share)).or_default().push(position);
+#[derive(Default)]
+pub(super) struct PositionWriter {
+    /// The start offsets of share groups that this run has stored or found equal, by group.
+    share_offsets: RefCell<BTreeMap<String, BTreeMap<TopicPartition, i64>>>,
+}
+
+impl PositionWriter {
+    /// See [`Sink::commit`](crate::ends::Sink::commit). Each position comes with whether it replaces one of the target's clients.
+    pub(super) async fn store(
+        &self,
+        client: &Client,
+        positions: impl Iterator<Item = (&Position, bool)>,
+        is_last: bool,
+    ) -> Result<Vec<Note>, Error> {
+        let mut groups: BTreeMap<(&str, bool), Vec<(&Position, bool)>> = BTreeMap::new();
+        for (position, replaces) in positions {
+            groups.entry((&position.group, position.is_share)).or_default().push((position, replaces));
+        }
+        let stored = stream::iter(groups).map(async |((group, is_share), positions)| {
+            let stored = match is_share {
+                true => self.store_share(client, group, &positions).await,
+                false => store_committed(client, group, &Vec::from_iter(positions.iter().map(|it| it.0))).await,
+            };
+            let is_needed = is_last && positions.iter().any(|(_, replaces)| *replaces);
+            match stored {
+                // In a replaced topic it would have no start offset, and skip all records.
+                Err(error) if is_needed && error.code() == Some(ErrorCode::NonEmptyGroup) => Err(Error::Refused(format!(
+                    "share group {group} has members on the target, so its start offsets cannot be replaced: stop them, wait until \
+                     `ottla group describe` shows none, and run the command again"
+                ))),
+                stored => stored.or_else(|error| not_stored(group, error, is_last).map(Some)),
+            }
+        });
+        let notes: Vec<Option<Note>> = stored.buffer_unordered(GROUPS_MAX).try_collect().await?;
+        Ok(notes.into_iter().flatten().collect())
     }
-    let stored = stream::iter(groups).map(async |((group, is_share), positions)| {
-        let stored = match is_share {
-            true => store_share(client, group, &positions).await,
-            false => store_committed(client, group, &positions).await,
+
+    /// A start offset does not tell whether it was copied or reached by members. So it only goes back if this run has stored it.
+    async fn store_share(
+        &self,
+        client: &Client,
+        group: &str,
+        positions: &[(&Position, bool)],
+    ) -> Result<Option<Note>, ClientError> {
+        let held = match client.admin().share_offsets(group).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+            held => held?,
         };
-        stored.or_else(|error| not_stored(group, error, is_last).map(Some))
-    });
-    let notes: Vec<Option<Note>> = stored.buffer_unordered(GROUPS_MAX).try_collect().await?;
-    Ok(notes.into_iter().flatten().collect())
+        let mut ours = self.share_offsets.borrow().get(group).cloned().unwrap_or_default();
+        let (mut changed, mut is_ahead) = (Vec::new(), false);
+        for &(position, replaces) in positions {
+            let place = place_of(position);
+            let start = held.get(&place).and_then(|progress| progress.start_offset);
+            if start > Some(position.offset) && !replaces && start != ours.get(&place).copied() {
+                is_ahead = true;
+                continue;
+            }
+            changed.extend((start != Some(position.offset)).then(|| (place.clone(), position.offset)));
+            ours.insert(place, position.offset);
+        }
+        if !changed.is_empty() {
+            client.admin().set_share_offsets(group, &changed).await?;
+        }
+        self.share_offsets.borrow_mut().insert(group.to_owned(), ours);
+        Ok(is_ahead.then(|| {
+            Note::new(
+                format!("group {group}"),
+                "it has start offsets on the target already, which were kept although the source's are lower",
+                "unless its members have read those records on the target, move it back with `ottla group reset`",
+            )
+        }))
+    }
 }
 
 fn not_stored(group: &str, error: ClientError, is_last: bool) -> Result<Note, Error> {
@@ -263,34 +316,4 @@ async fn store_committed(
         }
     }
     Ok(note)
-}
-
-/// A start offset does not tell whether it was copied or reached by members, so none is replaced.
-async fn store_share(
-    client: &Client,
-    group: &str,
-    positions: &[&Position],
-) -> Result<Option<Note>, ClientError> {
-    let held = match client.admin().share_offsets(group).await {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        held => held?,
-    };
-    let (mut missing, mut is_behind) = (Vec::new(), false);
-    for position in positions {
-        let place = place_of(position);
-        match held.get(&place).and_then(|progress| progress.start_offset) {
-            Some(start) => is_behind |= start < position.offset,
-            None => missing.push((place, position.offset)),
-        }
-    }
-    if !missing.is_empty() {
-        client.admin().set_share_offsets(group, &missing).await?;
-    }
-    Ok(is_behind.then(|| {
-        Note::new(
-            format!("group {group}"),
-            "it has start offsets on the target already, which were kept although the source's are higher",
-            "its members get some records again, unless you move it on with `ottla group reset`",
-        )
-    }))
 }

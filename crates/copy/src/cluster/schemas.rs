@@ -3,7 +3,7 @@
 //! It reads and writes the topic `_schemas`, so that the target needs no registry listener.
 
 use ottla_client_sdk::{Client, Error as ClientError, Record};
-use ottla_protocol::records::{Batches, DecompressLimit};
+use ottla_protocol::records::{Batch, Batches, DecompressLimit};
 use ottla_registry::{Merge, Registry, TOPIC};
 use ottla_tier::Schemas;
 
@@ -123,17 +123,19 @@ impl StoredSchemas {
 
 /// Takes batches of `_schemas`, and like a broker skips the records that it does not understand.
 pub(crate) fn apply(registry: &mut Registry, batches: &[u8]) {
-    each_record(batches, |offset, key, value| {
+    Batches::new(batches).flatten().for_each(|batch| apply_batch(registry, &batch));
+}
+
+pub(super) fn apply_batch(registry: &mut Registry, batch: &Batch<'_>) {
+    each_record(batch, |offset, key, value| {
         registry.apply(offset, key, value).ok();
     });
 }
 
-fn each_record(batches: &[u8], mut take: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>)) {
-    for batch in Batches::new(batches).flatten() {
-        let Ok(mut records) = batch.records(DecompressLimit::STORED) else { continue };
-        while let Ok(Some(record)) = records.next_record() {
-            take(batch.header().offset_of_delta(record.offset_delta).0, record.key, record.value);
-        }
+fn each_record(batch: &Batch<'_>, mut take: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>)) {
+    let Ok(mut records) = batch.records(DecompressLimit::STORED) else { return };
+    while let Ok(Some(record)) = records.next_record() {
+        take(batch.header().offset_of_delta(record.offset_delta).0, record.key, record.value);
     }
 }
 
@@ -165,13 +167,11 @@ pub(super) async fn read_records(
     mut take: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>),
 ) -> Result<(), Error> {
     let bounds = brokers.bounds(&[topic]).await?[0][0];
-    let mut at = bounds.start;
-    while at < bounds.end {
-        let run = fetch::read(brokers, topic.log(0), at, bounds.end, false).await?;
-        each_record(&run.batches, &mut take);
-        at = run.next;
-    }
-    Ok(())
+    let take_all = |batch: &Batch<'_>| {
+        each_record(batch, &mut take);
+        Ok(())
+    };
+    fetch::each_batch(brokers, topic.log(0), bounds.start..bounds.end, take_all).await
 }
 
 async fn write(target: &Client, records: &[ottla_registry::Record]) -> Result<(), ClientError> {

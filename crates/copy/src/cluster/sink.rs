@@ -1,52 +1,38 @@
 //! An Ottla as the target of a copy.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::{self, Attempts};
 use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 use tokio::sync::mpsc;
 
-use super::append::Appender;
-use super::brokers::{Brokers, KnownTopic, Log, Side};
+use super::brokers::{KnownTopic, Log};
 use super::copies::{self, Action, is_opened};
 use super::held::{has_other_records, held, refusal};
-use super::{access, fetch, positions, settings, source};
-use crate::ends::{Held, Sink};
+use super::opening::{Fork, Opening};
+use super::positions::PositionWriter;
+use super::target::{Claim, Target};
+use super::{access, fetch, settings, source, standing};
+use crate::ends::{Held, Promoted, Sink};
+use crate::engine::tombstones;
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Topic, now_ms};
+use crate::options::Selection;
 use crate::report::Note;
 
-/// Partitions whose leaders are asked for their state at a time.
-const SETTLING_MAX: usize = 16;
-
 pub(crate) struct ClusterSink {
-    brokers: Brokers,
+    target: Target,
     is_migration: bool,
+    syncs_acls: bool,
     /// The ids of all topics, as they were last listed.
     ids: RefCell<BTreeMap<String, Uuid>>,
-    claims: RefCell<BTreeMap<String, Claim>>,
+    /// The times of their last complete rounds, as they were last described.
+    rounds_ms: RefCell<BTreeMap<String, i64>>,
+    positions: PositionWriter,
     /// Those of the last catalog. They are set with the last positions, since a default one would throttle the copy itself.
     quotas: RefCell<Vec<Quota>>,
-}
-
-/// This run's hold on a topic.
-#[derive(Clone, Copy)]
-struct Claim {
-    id: Uuid,
-    epoch: i32,
-}
-
-impl Claim {
-    fn wanted(self) -> WantedCopy {
-        WantedCopy { topic_id: self.id, copy_epoch: self.epoch, ..WantedCopy::default() }
-    }
-
-    fn is_lost(self, copy: &DescribedCopy) -> bool {
-        !copy.closed || copy.copy_epoch != self.epoch
-    }
 }
 
 /// A topic of the catalog that the target has.
@@ -59,33 +45,24 @@ struct Found<'a> {
 impl ClusterSink {
     /// For a restore, which may go to the cluster that the backup was made of.
     pub(crate) fn new(client: &Client) -> Self {
-        let brokers = Brokers::new(client, Side::Target);
         Self {
-            brokers,
+            target: Target::new(client),
             is_migration: false,
+            syncs_acls: false,
             ids: RefCell::default(),
-            claims: RefCell::default(),
+            rounds_ms: RefCell::default(),
+            positions: PositionWriter::default(),
             quotas: RefCell::default(),
         }
     }
 
     /// For a source that is a cluster, and must be another one.
-    pub(crate) fn for_migration(client: &Client) -> Self {
-        Self { is_migration: true, ..Self::new(client) }
+    pub(crate) fn for_migration(client: &Client, selection: &Selection) -> Self {
+        Self { is_migration: true, syncs_acls: selection.syncs_acls, ..Self::new(client) }
     }
 
     fn client(&self) -> &Client {
-        &self.brokers.client
-    }
-
-    fn claim_of(&self, name: &str) -> Option<Claim> {
-        self.claims.borrow().get(name).copied()
-    }
-
-    fn appender<'a>(&'a self, name: &'a str, index: i32) -> Result<Appender<'a>, Error> {
-        let claim = self.claim_of(name).ok_or_else(|| self.brokers.deleted(name))?;
-        let log = KnownTopic { name, id: claim.id, partitions: index + 1 }.log(index);
-        Ok(Appender { brokers: &self.brokers, log, copy_epoch: claim.epoch })
+        self.target.client()
     }
 
     /// The id and the number of partitions of each topic.
@@ -93,31 +70,6 @@ impl ClusterSink {
         let topics = self.client().admin().list_topics().await.map_err(Error::Target)?;
         *self.ids.borrow_mut() = topics.iter().map(|it| (it.name.to_string(), it.id)).collect();
         Ok(topics.iter().map(|it| (it.name.to_string(), (it.id, it.partitions_count()))).collect())
-    }
-
-    /// Asks the controller about topics by their names, and says what a refusal means.
-    async fn alter(
-        &self,
-        action: Action,
-        topics: Vec<(&str, WantedCopy)>,
-    ) -> Result<Vec<DescribedCopy>, Error> {
-        if topics.is_empty() && action != Action::Describe {
-            return Ok(Vec::new());
-        }
-        let (names, wanted): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
-        let error = match copies::alter(self.client(), action, &wanted).await {
-            Ok(described) => return Ok(described),
-            Err(error) => error,
-        };
-        if error.code() == Some(ErrorCode::ProducerFenced) {
-            let now = copies::alter(self.client(), Action::Describe, &wanted).await.map_err(Error::Target)?;
-            let lost = wanted.iter().zip(&now).position(|(wanted, now)| match action {
-                Action::Claim => is_opened(now),
-                _ => now.copy_epoch != wanted.copy_epoch || (is_opened(now) && action != Action::Open),
-            });
-            return Err(Error::TakenOver(names[lost.unwrap_or(0)].to_owned()));
-        }
-        Err(copies::explain(self.client(), error).await)
     }
 
     /// Those of the catalog's topics that the target has. Fails if it takes no copies.
@@ -136,13 +88,16 @@ impl ClusterSink {
         }
         let wanted = |it: &KnownTopic<'_>| WantedCopy { topic_id: it.id, ..WantedCopy::default() };
         let wanted = there.iter().map(|(_, it)| (it.name, wanted(it))).collect();
-        let copies = self.alter(Action::Describe, wanted).await?;
+        let copies = self.target.alter(Action::Describe, wanted).await?;
+        for ((topic, _), copy) in there.iter().zip(&copies).filter(|(_, copy)| copy.round_time_ms >= 0) {
+            self.rounds_ms.borrow_mut().insert(topic.name.clone(), copy.round_time_ms);
+        }
         Ok(there.into_iter().zip(copies).map(|((topic, there), copy)| Found { topic, there, copy }).collect())
     }
 
     /// Like `survey`, but waits until the broker that is asked knows all topics, which were just created.
     async fn survey_all<'a>(&self, catalog: &'a Catalog) -> Result<Vec<Found<'a>>, Error> {
-        let mut attempts = Attempts::new("waiting for new topics", self.brokers.limits.call_max);
+        let mut attempts = Attempts::new("waiting for new topics", self.target.brokers.limits.call_max);
         loop {
             let found = self.survey(catalog).await?;
             let Some(first) = missing(catalog, &found).first().copied() else { return Ok(found) };
@@ -155,7 +110,7 @@ impl ClusterSink {
     /// What the target has of each topic of the catalog, as clients see it.
     async fn examine(&self, catalog: &Catalog, found: &[Found<'_>]) -> Result<Vec<Held>, Error> {
         let there: Vec<_> = found.iter().map(|found| found.there).collect();
-        let bounds = self.brokers.bounds(&there).await?;
+        let bounds = self.target.brokers.bounds(&there).await?;
         judge(catalog, found, bounds)
     }
 
@@ -163,7 +118,7 @@ impl ClusterSink {
     async fn claim<'a>(&self, found: &mut [Found<'a>]) -> Result<Vec<&'a str>, Error> {
         let mut unclaimed = Vec::new();
         for found in found.iter_mut().filter(|found| !is_opened(&found.copy)) {
-            match self.claim_of(found.there.name).filter(|claim| claim.id == found.there.id) {
+            match self.target.claim_of(found.there.name).filter(|claim| claim.id == found.there.id) {
                 Some(claim) if claim.is_lost(&found.copy) => {
                     return Err(Error::TakenOver(found.topic.name.clone()));
                 }
@@ -175,50 +130,61 @@ impl ClusterSink {
             let origin = found.topic.origin.as_str().into();
             (found.there.name, WantedCopy { topic_id: found.there.id, origin, ..WantedCopy::default() })
         });
-        let claimed = self.alter(Action::Claim, wanted.collect()).await?;
+        let claimed = self.target.alter(Action::Claim, wanted.collect()).await?;
         let mut closed_now = Vec::new();
         for (found, copy) in unclaimed.into_iter().zip(claimed) {
             // With a higher epoch, another run may have copied into it since it was looked at.
             if !found.copy.closed && copy.copy_epoch == found.copy.copy_epoch + 1 {
                 closed_now.push(found.there.name);
             }
-            let claim = Claim { id: found.there.id, epoch: copy.copy_epoch };
-            self.claims.borrow_mut().insert(found.topic.name.clone(), claim);
+            self.target.hold(&found.topic.name, &copy);
             found.copy = copy;
         }
         Ok(closed_now)
     }
 
     async fn release(&self, names: &[&str]) -> Result<(), Error> {
-        let claim = |name: &str| self.claims.borrow_mut().remove(name);
+        let claim = |name: &str| self.target.claims.borrow_mut().remove(name);
         let wanted = names.iter().filter_map(|name| Some((*name, claim(name)?.wanted()))).collect();
-        self.alter(Action::Release, wanted).await.map(|_copies| ())
+        self.target.alter(Action::Release, wanted).await.map(|_copies| ())
     }
 
-    /// The bounds of claimed logs once all of each is committed, and it starts at least at the offset beside it. Each comes with the
-    /// beginning of its oldest open transaction.
-    async fn settle<'a>(
-        &self,
-        logs: impl Iterator<Item = (Log<'a>, i64)>,
-    ) -> Result<Vec<(Bounds, Option<i64>)>, Error> {
-        let settled = stream::iter(logs).map(async |(log, start)| {
-            let state = self.appender(log.topic.name, log.index)?.settle(start).await?;
-            let (start, end) = (state.log_start_offset, state.log_end_offset);
-            let open = Some(state.first_open_offset).filter(|offset| *offset >= 0);
-            Ok((Bounds { start, stable: open.unwrap_or(end).max(start), end }, open))
-        });
-        settled.buffered(SETTLING_MAX).try_collect().await
+    /// Adds the catalog's ACLs, and on request removes those that the source has had. Their list is stored first, so that an interruption
+    /// leaves none unlisted.
+    async fn copy_acls(&self, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+        let (source, is_listed) =
+            (&catalog.cluster_id, self.is_migration && self.target.has_standby_level().await?);
+        let Some(present) = catalog.standing.acls.as_ref().filter(|_| is_listed) else {
+            self.check_claims().await?;
+            return access::add_acls(self.client(), &catalog.acls).await;
+        };
+        let mut listed = standing::acls(&self.target, source).await?;
+        listed.extend(catalog.acls.iter().map(access::fingerprint));
+        let mut notes = Vec::from_iter(standing::keep_acls(&self.target, source, &listed).await?);
+        self.check_claims().await?;
+        notes.extend(access::add_acls(self.client(), &catalog.acls).await?);
+        let removed: BTreeSet<u64> = listed.difference(present).copied().collect();
+        if self.syncs_acls && !removed.is_empty() {
+            access::remove_acls(self.client(), &removed).await?;
+            notes.extend(standing::keep_acls(&self.target, source, &(&listed - &removed)).await?);
+        }
+        Ok(notes)
+    }
+
+    /// No claim fences topics' creation, settings and ACLs. So this comes just before them, in case a promotion has begun.
+    async fn check_claims(&self) -> Result<(), Error> {
+        self.taken().await?.pop().map_or(Ok(()), |name| Err(Error::TakenOver(name)))
     }
 
     /// The topics of these cuts, with all partitions that they have on the target.
     async fn claimed<'a>(&self, cuts: &'a ByPartition<Cut>) -> Result<Vec<(KnownTopic<'a>, Claim)>, Error> {
         let mut topics = Vec::new();
         for (name, cuts) in cuts {
-            let claim = self.claim_of(name).ok_or_else(|| self.brokers.deleted(name))?;
+            let claim = self.target.claim_of(name).ok_or_else(|| self.target.brokers.deleted(name))?;
             let partitions = i32::try_from(cuts.len()).expect("a count of the wire");
             topics.push((KnownTopic { name, id: claim.id, partitions }, claim));
         }
-        self.brokers.look_up(&topics.iter().map(|(topic, _)| *topic).collect::<Vec<_>>()).await?;
+        self.target.brokers.look_up(&topics.iter().map(|(topic, _)| *topic).collect::<Vec<_>>()).await?;
         for (topic, _) in &mut topics {
             let cached = internals::cached_topic(self.client(), topic.name);
             topic.partitions = cached.map_or(topic.partitions, |cached| cached.partitions_count());
@@ -236,12 +202,21 @@ impl Sink for ClusterSink {
         let mut notes = settings::check(self.client(), &unfinished(catalog, &held)).await?;
         notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
         notes.extend(access::check(self.client(), catalog).await?);
+        let doubtful = found.iter().filter(|found| found.copy.closed && found.copy.may_lack_tombstones);
+        notes.extend(doubtful.map(|found| tombstones::missed(&found.topic.name)));
+        if self.syncs_acls {
+            self.target.require_standby_level("--sync-acls").await?;
+        }
         Ok((held, notes))
     }
 
     async fn prepare(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let mut found = self.survey(catalog).await?;
         self.examine(catalog, &found).await?;
+        // The engine has left the topics that another run has taken earlier.
+        let is_in_catalog = |name: &String| catalog.topics.binary_search_by(|it| it.name.cmp(name)).is_ok();
+        self.target.claims.borrow_mut().retain(|name, _| is_in_catalog(name));
+        self.check_claims().await?;
         let missing = missing(catalog, &found);
         if !missing.is_empty() {
             settings::create(self.client(), &missing).await?;
@@ -253,11 +228,10 @@ impl Sink for ClusterSink {
 
         let (closed, opened): (Vec<_>, Vec<_>) =
             found.iter().map(|found| (found.there, found.copy.closed)).partition(|(_, closed)| *closed);
-        let logs = || closed.iter().flat_map(|(topic, _)| topic.logs());
-        let mut bounds: BTreeMap<&str, Vec<Bounds>> = BTreeMap::new();
-        for (log, (settled, _)) in logs().zip(self.settle(logs().map(|log| (log, 0))).await?) {
-            bounds.entry(log.topic.name).or_default().push(settled);
-        }
+        let closed: Vec<_> = closed.into_iter().map(|(topic, _)| topic).collect();
+        let settled = self.target.settle_topics(&closed).await?;
+        let mut bounds: BTreeMap<&str, Vec<Bounds>> =
+            closed.iter().map(|topic| topic.name).zip(settled).collect();
         let is_written = |name: &&&str| bounds.get(**name).into_iter().flatten().any(|it| it.end > 0);
         let written: Vec<_> = closed_now.iter().filter(is_written).map(|it| has_other_records(it)).collect();
         if !written.is_empty() {
@@ -265,21 +239,24 @@ impl Sink for ClusterSink {
             return Err(refusal(written));
         }
         let opened: Vec<_> = opened.into_iter().map(|(topic, _)| topic).collect();
-        bounds.extend(opened.iter().map(|topic| topic.name).zip(self.brokers.bounds(&opened).await?));
+        bounds.extend(opened.iter().map(|topic| topic.name).zip(self.target.brokers.bounds(&opened).await?));
         let bounds = found.iter().map(|found| bounds.remove(found.there.name).unwrap_or_default());
         let held = judge(catalog, &found, bounds.collect())?;
 
         let mut notes = settings::align(self.client(), &unfinished(catalog, &held)).await?;
         notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);
-        notes.extend(access::add_acls(self.client(), &catalog.acls).await?);
+        notes.extend(self.copy_acls(catalog).await?);
+        if self.is_migration && self.target.has_standby_level().await? {
+            notes.extend(standing::keep(&self.target, catalog).await?);
+        }
         self.quotas.borrow_mut().clone_from(&catalog.quotas);
         Ok((held, notes))
     }
 
     async fn taken(&self) -> Result<Vec<String>, Error> {
-        let claims = self.claims.borrow().clone();
+        let claims = self.target.claims.borrow().clone();
         let wanted = claims.iter().map(|(name, claim)| (name.as_str(), claim.wanted())).collect();
-        match self.alter(Action::Describe, wanted).await {
+        match self.target.alter(Action::Describe, wanted).await {
             Ok(copies) => {
                 let lost = claims.into_iter().zip(copies).filter(|((_, claim), copy)| claim.is_lost(copy));
                 Ok(lost.map(|((name, _), _)| name).collect())
@@ -290,11 +267,54 @@ impl Sink for ClusterSink {
                 let exists = |name: &String, claim: &mut Claim| {
                     listed.get(name).is_some_and(|(id, _)| *id == claim.id)
                 };
-                self.claims.borrow_mut().retain(exists);
+                self.target.claims.borrow_mut().retain(exists);
                 Ok(Vec::new())
             }
             Err(error) => Err(error),
         }
+    }
+
+    async fn promoted(&self, cluster_id: &str) -> Result<Option<Promoted>, Error> {
+        let mut copies = self.target.describe(|_| true).await?;
+        copies.retain(|it| it.source() == Some(cluster_id) && !it.copy.sealed);
+        let (promoted, others): (Vec<_>, Vec<_>) =
+            copies.into_iter().partition(|it| Opening::of(&it.copy).is_some_and(|it| it.is_promotion));
+        let closed = others.into_iter().filter(|it| it.copy.closed).map(|it| it.name).collect();
+        Ok(promoted.into_iter().next().map(|first| Promoted { topic: first.name, closed }))
+    }
+
+    fn round_ms(&self, topic: &Topic) -> Option<i64> {
+        self.rounds_ms.borrow().get(&topic.name).copied()
+    }
+
+    async fn keep_round(&self, round: &Round) -> Result<Vec<Note>, Error> {
+        if !self.target.has_standby_level().await? {
+            return Ok(vec![Note::new(
+                "the target",
+                "at its ottla.version it neither knows the age of the copy, nor can it be promoted",
+                "if it is to be a standby, run `ottla cluster upgrade` there, and start the mirror again",
+            )]);
+        }
+        let wanted = round.ends.iter().filter_map(|(name, ends)| {
+            let wanted = self.target.claim_of(name)?.wanted();
+            Some((
+                name.as_str(),
+                WantedCopy { round_time_ms: round.time_ms, end_offsets: ends.clone(), ..wanted },
+            ))
+        });
+        match self.target.alter(Action::Round, wanted.collect()).await {
+            // Somebody has deleted one, which `taken` finds out before the next round.
+            Err(Error::Target(error)) if error.code() == Some(ErrorCode::UnknownTopicId) => Ok(Vec::new()),
+            kept => kept.map(|_copies| Vec::new()),
+        }
+    }
+
+    async fn keep_missed_tombstones(&self, topic: &Topic) -> Result<(), Error> {
+        if self.target.has_standby_level().await? {
+            let wanted = WantedCopy { may_lack_tombstones: true, ..self.target.wanted(&topic.name)? };
+            self.target.alter(Action::Round, vec![(&topic.name, wanted)]).await?;
+        }
+        Ok(())
     }
 
     async fn write(
@@ -303,20 +323,21 @@ impl Sink for ClusterSink {
         from: i64,
         runs: mpsc::Receiver<Run>,
     ) -> Result<(), Error> {
-        self.appender(&partition.topic.name, partition.index)?.write(from, runs).await
+        self.target.appender(&partition.topic.name, partition.index)?.write(from, runs).await
     }
 
     async fn read_back(&self, partition: Partition<'_>, from: i64, until: i64) -> Result<Run, Error> {
         let name = &partition.topic.name;
-        let id = self.ids.borrow().get(name).copied().ok_or_else(|| self.brokers.deleted(name))?;
+        let id = self.ids.borrow().get(name).copied().ok_or_else(|| self.target.brokers.deleted(name))?;
         let log = KnownTopic { name, id, partitions: partition.index + 1 }.log(partition.index);
         // A copy ends with a batch, and may be tiered on the target.
-        fetch::read(&self.brokers, log, from, until, true).await
+        fetch::read(&self.target.brokers, log, from, until, true).await
     }
 
     async fn commit(&self, positions: &[Position], is_last: bool) -> Result<Vec<Note>, Error> {
-        let claimed = positions.iter().filter(|position| self.claim_of(&position.topic).is_some());
-        let mut notes = positions::store(self.client(), claimed, is_last).await?;
+        let claimed =
+            positions.iter().filter_map(|it| Some((it, self.target.claim_of(&it.topic)?.is_failback)));
+        let mut notes = self.positions.store(self.client(), claimed, is_last).await?;
         if is_last {
             let quotas = self.quotas.borrow().clone();
             notes.extend(access::add_quotas(self.client(), &quotas).await?);
@@ -328,7 +349,7 @@ impl Sink for ClusterSink {
         let wanted = self.claimed(cuts).await?.into_iter().map(|(topic, claim)| {
             (topic.name, WantedCopy { note: copies::note_of(&cuts[topic.name]), ..claim.wanted() })
         });
-        self.alter(Action::Note, wanted.collect()).await.map(|_copies| ())
+        self.target.alter(Action::Note, wanted.collect()).await.map(|_copies| ())
     }
 
     async fn finish(&self, cuts: &ByPartition<Cut>) -> Result<(), Error> {
@@ -337,7 +358,8 @@ impl Sink for ClusterSink {
         // A partition that was added on the target has no cut, and is empty.
         let cut = |log: Log<'_>| cuts[log.topic.name].get(usize::try_from(log.index).ok()?);
         let end = |log: Log<'_>| cut(log).map_or(0, Cut::tail_end);
-        let settled = self.settle(logs().map(|log| (log, cut(log).map_or(0, |cut| cut.start)))).await?;
+        let settled =
+            self.target.settle(logs().map(|log| (log, cut(log).map_or(0, |cut| cut.start)))).await?;
         for (log, (bounds, open)) in logs().zip(settled) {
             let problem = match open {
                 _ if bounds.end != end(log) => format!("ends at {} instead of {}", bounds.end, end(log)),
@@ -348,16 +370,15 @@ impl Sink for ClusterSink {
                 "{log} {problem} on the target, so no topic was opened: run the command again, or delete the topic there first"
             )));
         }
+        let time_ms = now_ms();
         let wanted = topics.iter().map(|(topic, claim)| {
-            (topic.name, WantedCopy { end_offsets: topic.logs().map(end).collect(), ..claim.wanted() })
+            let with_tails = (0..).zip(&cuts[topic.name]).filter(|(_, cut)| !cut.tail.is_empty());
+            let forks =
+                with_tails.map(|(index, cut)| (index, Fork { cut: cut.clone(), ..Fork::at(cut.tail_end()) }));
+            let note = Opening { time_ms, is_promotion: false, forks: forks.collect() }.note();
+            (*topic, WantedCopy { end_offsets: topic.logs().map(end).collect(), note, ..claim.wanted() })
         });
-        self.alter(Action::Open, wanted.collect()).await?;
-        // Brokers apply decisions in order, so the last partition of each tells of the others.
-        let last: BTreeMap<i32, Log<'_>> =
-            logs().filter_map(|log| Some((self.brokers.leader_of(log)?.0, log))).collect();
-        let appenders = last.into_values().filter_map(|log| self.appender(log.topic.name, log.index).ok());
-        stream::iter(appenders).for_each_concurrent(SETTLING_MAX, Appender::await_opening).await;
-        Ok(())
+        self.target.open(wanted.collect()).await
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct ClusterSource<'a> {
     brokers: Brokers,
     selection: &'a Selection,
     positions: PositionReader,
+    /// The number of partitions of each topic in the last catalog.
+    cataloged: RefCell<BTreeMap<String, i32>>,
     /// What `bounds` has returned last, by origin.
     last_bounds: RefCell<BTreeMap<String, Vec<Bounds>>>,
     /// What could not be read, by origin and partition.
@@ -43,6 +45,7 @@ impl<'a> ClusterSource<'a> {
             brokers,
             selection,
             positions: PositionReader::default(),
+            cataloged: RefCell::default(),
             last_bounds: RefCell::default(),
             skipped: RefCell::default(),
         }
@@ -64,6 +67,8 @@ impl<'a> ClusterSource<'a> {
 impl Source for ClusterSource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
         let mut catalog = catalog::read(&self.brokers.client, self.selection).await?;
+        self.cataloged
+            .replace(catalog.topics.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect());
         if self.selection.skips_damage {
             // This finds the partitions that the catalog, and so the backup, has to name.
             self.bounds(&catalog.topics).await?;
@@ -78,6 +83,12 @@ impl Source for ClusterSource<'_> {
             ));
         }
         Ok(catalog)
+    }
+
+    async fn has_grown(&self) -> Result<bool, Error> {
+        let topics = catalog::selected(&self.brokers.client.admin(), self.selection).await?;
+        let cataloged = self.cataloged.borrow();
+        Ok(topics.iter().any(|topic| cataloged.get(topic.name.as_str()) < Some(&topic.partitions_count())))
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {

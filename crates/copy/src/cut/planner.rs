@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_protocol::records::{Batch, Batches, DecompressLimit};
+use ottla_protocol::records::{Batch, Batches};
 
 use super::producer::{Marker, rank_max};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Cut};
+use crate::outcomes::is_commit;
 
 /// How many producers, open transactions and markers are remembered, together. Each takes less than 150 bytes.
 const ENTRIES_MAX: usize = 500_000;
@@ -170,7 +171,6 @@ impl Planner {
             self.open.entry(key).or_insert(Begun { offset, end: log.next, epoch }).end = log.next;
             return;
         }
-        // For brokers, too, a marker that compaction has emptied ends nothing.
         let Some(is_commit) = is_commit(batch) else { return };
         let begun = self.open.remove(&key);
         let is_bumped = begun.is_some_and(|begun| begun.epoch < epoch);
@@ -276,15 +276,5 @@ impl Planner {
             "more than {} producers and transactions lie around the end of the copy: take fewer topics at a time",
             self.entries_max
         ))
-    }
-}
-
-/// The outcome in a control batch, if it has one.
-fn is_commit(batch: &Batch<'_>) -> Option<bool> {
-    let mut records = batch.records(DecompressLimit::STORED).ok()?;
-    match records.next_record().ok()??.key?.get(2..4)? {
-        [0, 0] => Some(false),
-        [0, 1] => Some(true),
-        _ => None,
     }
 }

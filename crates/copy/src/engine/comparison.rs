@@ -1,19 +1,18 @@
-//! Checks that the sink has the source's records. The source may have lost some to retention and compaction since they were copied.
+//! Checks that the sink has the source's records. Either may have lost some to retention and compaction since they were copied.
 
 use std::collections::BTreeMap;
 
 use bytes::Buf;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_protocol::records::{Batch, BatchError, BatchHeader, Batches, DecompressLimit};
+use ottla_protocol::records::{Batch, BatchHeader, Batches};
 
+use super::compacted::Lacking;
 use super::ledger::Log;
+use super::tombstones::deletions_remain_since_ms;
 use super::{Link, PARTITIONS_AT_ONCE};
 use crate::ends::{Sink, Source};
 use crate::error::Error;
-use crate::model::{Partition, Run, Topic};
-use crate::report::Note;
-
-const OTHER_LEADER: &str = " (if the partition has got another leader on the source, that may only be less compacted: then use --quick)";
+use crate::model::{Partition, Run};
 
 /// Offsets of one partition that both ends have.
 pub(super) struct Stretch<'a> {
@@ -34,6 +33,30 @@ pub(super) async fn compare<S: Source, K: Sink>(
 }
 
 async fn compare_one<S: Source, K: Sink>(link: &Link<'_, S, K>, stretch: &Stretch<'_>) -> Result<(), Error> {
+    let &Stretch { partition, log, until, .. } = stretch;
+    let mut lacking = partition.topic.is_compacted().then(Lacking::default);
+    let mut difference = find_difference(link, stretch, lacking.as_mut()).await?;
+    let first_lacking = |lacking: &Option<Lacking>| lacking.as_ref().and_then(Lacking::first_offset);
+    if difference.is_none() && first_lacking(&lacking).is_some() {
+        // The records that replace them may come later.
+        let rest = Stretch { partition, log, from: until, until: log.end.get() };
+        difference = find_difference(link, &rest, lacking.as_mut()).await?;
+    }
+    let what = match (difference, first_lacking(&lacking)) {
+        (Some(offset), _) => format!("has other records than the source at offset {offset}"),
+        (None, Some(offset)) => {
+            format!("lacks the source's record at offset {offset}, which no later one replaces")
+        }
+        (None, None) => return Ok(()),
+    };
+    Err(differs::<K>(partition, &what))
+}
+
+async fn find_difference<S: Source, K: Sink>(
+    link: &Link<'_, S, K>,
+    stretch: &Stretch<'_>,
+    mut lacking: Option<&mut Lacking>,
+) -> Result<Option<i64>, Error> {
     let &Stretch { partition, log, from: mut at, until } = stretch;
     let mut original = Run { next: at, ..Run::default() };
     let mut copy = original.clone();
@@ -49,20 +72,15 @@ async fn compare_one<S: Source, K: Sink>(link: &Link<'_, S, K>, stretch: &Stretc
         let limit = if next == until { i64::MAX } else { next };
         let (originals, original_bytes) = between(&original.batches, start, limit);
         let (copies, copy_bytes) = between(&copy.batches, start, limit);
-        if let Some(offset) = first_difference(&originals, &copies, partition.topic.is_compacted()) {
-            // Replicas are cleaned independently, so that a new leader may still have what the old one had removed.
-            let may_be_cleaned =
-                partition.topic.is_compacted() && until - stretch.from > 1 && link.source.cuts().is_none();
-            let hint = if may_be_cleaned { OTHER_LEADER } else { "" };
-            let what = format!("has other records than the source at offset {offset}{hint}");
-            return Err(differs::<K>(partition, &what));
+        if let Some(offset) = first_difference(&originals, &copies, lacking.as_deref_mut()) {
+            return Ok(Some(offset));
         }
         original.batches.advance(original_bytes);
         copy.batches.advance(copy_bytes);
         link.meter.compared(log.work(at, next), original_bytes);
         at = next;
     }
-    Ok(())
+    Ok(None)
 }
 
 async fn read_on(is_due: bool, read: impl Future<Output = Result<Run, Error>>) -> Result<Option<Run>, Error> {
@@ -80,51 +98,32 @@ fn between(bytes: &[u8], start: i64, limit: i64) -> (Vec<Batch<'_>>, usize) {
     (batches, size)
 }
 
-fn first_difference(originals: &[Batch<'_>], copies: &[Batch<'_>], is_compacted: bool) -> Option<i64> {
+/// `lacking` is for a compacted log, in which either side may lack batches.
+fn first_difference(
+    originals: &[Batch<'_>],
+    copies: &[Batch<'_>],
+    mut lacking: Option<&mut Lacking>,
+) -> Option<i64> {
+    let identity = |header: &BatchHeader| (header.base_offset, header.last_offset_delta, header.producer_id);
     let offset_of = |batch: &Batch<'_>| batch.header().base_offset.0;
-    let mut copies = copies.iter().peekable();
-    for original in originals {
-        while let Some(removed) = copies.next_if(|copy| offset_of(copy) < offset_of(original)) {
-            if !is_compacted {
-                return Some(offset_of(removed));
+    let (mut originals, mut copies) = (originals.iter().peekable(), copies.iter().peekable());
+    loop {
+        let offset = originals.peek().into_iter().chain(copies.peek()).map(|batch| offset_of(batch)).min()?;
+        let original = originals.next_if(|batch| offset_of(batch) == offset);
+        let copy = copies.next_if(|batch| offset_of(batch) == offset);
+        let is_same = match (original, copy, lacking.as_deref_mut()) {
+            (Some(original), Some(copy), _) if identity(original.header()) != identity(copy.header()) => {
+                false
             }
-        }
-        let is_same = copies.next().is_some_and(|copy| {
-            let (ours, theirs) = (copy.header(), original.header());
-            let identity =
-                |header: &BatchHeader| (header.base_offset, header.last_offset_delta, header.producer_id);
-            identity(ours) == identity(theirs)
-                && (ours.crc == theirs.crc || is_compacted && has_all_of(copy, original).unwrap_or(false))
-        });
+            (Some(original), Some(copy), None) => original.header().crc == copy.header().crc,
+            (Some(original), copy, Some(lacking)) => lacking.compare(original, copy).unwrap_or(false),
+            (None, Some(copy), Some(lacking)) => lacking.pass(copy).is_ok(),
+            (None, _, _) | (_, None, _) => false,
+        };
         if !is_same {
-            return Some(offset_of(original));
+            return Some(offset);
         }
     }
-    copies.next().filter(|_| !is_compacted).map(offset_of)
-}
-
-/// Whether the copy has the records that the cleaner has left of the original.
-fn has_all_of(copy: &Batch<'_>, original: &Batch<'_>) -> Result<bool, BatchError> {
-    let mut copies = copy.records(DecompressLimit::STORED)?;
-    let mut originals = original.records(DecompressLimit::STORED)?;
-    while let Some(theirs) = originals.next_record()? {
-        loop {
-            let Some(ours) = copies.next_record()? else { return Ok(false) };
-            if ours.offset_delta < theirs.offset_delta {
-                continue;
-            }
-            let is_same = (ours.offset_delta, ours.key, ours.value)
-                == (theirs.offset_delta, theirs.key, theirs.value)
-                && ours.headers().eq(theirs.headers())
-                && copy.header().timestamp_of_delta(ours.timestamp_delta)
-                    == original.header().timestamp_of_delta(theirs.timestamp_delta);
-            if !is_same {
-                return Ok(false);
-            }
-            break;
-        }
-    }
-    Ok(true)
 }
 
 /// Fails if a transaction that is open in the sink may never get its marker. The cleaner removes that `delete.retention.ms` after the last
@@ -168,30 +167,6 @@ pub(super) async fn check_markers_remain<S: Source, K: Sink>(
         offset.0
     );
     Err(differs::<K>(partition, &what))
-}
-
-/// Warns if the sink's last batch is so old that the cleaner may have removed tombstones after it. Nothing tells when that batch was
-/// copied, so that this is no reason to refuse.
-pub(super) async fn note_missed_tombstones<S, K: Sink>(
-    link: &Link<'_, S, K>,
-    &Stretch { partition, from, until, .. }: &Stretch<'_>,
-) -> Result<(), Error> {
-    let Some(safe_since_ms) = deletions_remain_since_ms(partition.topic) else { return Ok(()) };
-    let run = link.sink.read_back(partition, from, until).await?;
-    if Batches::new(&run.batches).flatten().all(|batch| batch.header().max_timestamp < safe_since_ms) {
-        link.notes.tell([Note::new(
-            format!("topic {}", partition.topic.name),
-            "its copy goes on after records that are older than its delete.retention.ms: if it has paused for that long, keys that were deleted meanwhile may live on in it",
-            "after such a pause, delete the topic on the target and copy it again; after a shorter one, do nothing",
-        )]);
-    }
-    Ok(())
-}
-
-/// The cleaner has not removed tombstones and markers that were written since then. `None` if it does not clean the topic.
-fn deletions_remain_since_ms(topic: &Topic) -> Option<i64> {
-    let retention_ms: i64 = topic.settings.get("delete.retention.ms")?.value.parse().ok()?;
-    topic.is_compacted().then(|| jiff::Timestamp::now().as_millisecond().saturating_sub(retention_ms))
 }
 
 fn transactional(run: &Run) -> impl Iterator<Item = BatchHeader> {

@@ -32,7 +32,7 @@ pub(super) async fn rehearse<S: Source, K: Sink>(
     let positions = ledger.positions(link).await?;
     let bounds = match link.source.cuts() {
         Some(cuts) => bounds_of(&cuts, Cut::tail_end),
-        None => live_bounds(link, &ledger.copying).await?,
+        None => ledger.bounds(link).await?,
     };
     for job in
         ledger.jobs_up_to::<K>(&bounds)?.iter().chain(&tails::<K>(ledger, &ledger.cut, &ledger.kept_cuts))
@@ -80,7 +80,7 @@ pub(super) async fn finish<S: Source, K: Sink>(
 ) -> Result<usize, Error> {
     let (mut positions, mut cuts) = match link.source.cuts() {
         Some(mut cuts) => {
-            cuts.retain(|name, _| ledger.copying.binary_search_by(|topic| topic.name.cmp(name)).is_ok());
+            cuts.retain(|name, _| ledger.is_copying(name));
             let positions = ledger.positions(link).await?;
             copy_and_compare(link, ledger, &cuts, options).await?;
             (positions, cuts)
@@ -101,8 +101,8 @@ pub(super) async fn finish<S: Source, K: Sink>(
     let topics = [&ledger.copying[..], &ledger.cut[..]].concat();
     copy(link, &tails::<K>(ledger, &topics, &cuts)).await?;
     let mut notes = Vec::new();
-    if !K::IS_CONTINUED && link.source.cuts().is_none() {
-        let bounds = live_bounds(link, &topics).await?;
+    if !K::IS_CONTINUED && link.source.cuts().is_none() && !topics.is_empty() {
+        let bounds = link.source.bounds(&topics).await?;
         notes.extend(topics.iter().filter_map(|topic| note_of_more(topic, &cuts, &bounds)));
     }
     link.sink.finish(&cuts).await?;
@@ -118,7 +118,7 @@ async fn reach_cut<S: Source, K: Sink>(
     options: &Options,
 ) -> Result<(Vec<Position>, ByPartition<Cut>), Error> {
     // The bulk comes first, so that the cut is a recent one.
-    copy(link, &ledger.jobs_up_to::<K>(&live_bounds(link, &ledger.copying).await?)?).await?;
+    copy(link, &ledger.jobs_up_to::<K>(&ledger.bounds(link).await?)?).await?;
     let mut moved = Vec::new();
     for attempt in 1..=CUTS_MAX {
         let mut positions = ledger.positions(link).await?;
@@ -219,13 +219,6 @@ fn tails<'a, K: Sink>(ledger: &'a Ledger, topics: &'a [Topic], cuts: &'a ByParti
         }
     });
     jobs.filter(Job::is_due).collect()
-}
-
-async fn live_bounds<S: Source, K>(
-    link: &Link<'_, S, K>,
-    topics: &[Topic],
-) -> Result<ByPartition<Bounds>, Error> {
-    if topics.is_empty() { Ok(ByPartition::new()) } else { link.source.bounds(topics).await }
 }
 
 fn bounds_of(cuts: &ByPartition<Cut>, end_of: fn(&Cut) -> i64) -> ByPartition<Bounds> {

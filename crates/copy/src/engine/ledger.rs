@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 use super::Link;
-use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare, note_missed_tombstones};
+use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare};
 use super::meter::Work;
+use super::tombstones::note_old_end;
 use super::transfer::Job;
-use crate::ends::{Held, Sink, Source};
+use crate::ends::{Held, Promoted, Sink, Source};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Topic, now_ms};
 use crate::options::Mode;
 use crate::report::{Note, Summary, TopicSummary};
 
@@ -23,6 +24,8 @@ pub(super) struct Log {
     pub end: Cell<i64>,
     /// What lies below was copied by earlier runs, and is not compared yet.
     pub inherited_end: Cell<i64>,
+    /// The last time at which it is known to have had all of a running source, or nothing.
+    pub complete_ms: Cell<Option<i64>>,
     /// When it last got something.
     pub served: Cell<Option<Instant>>,
     pub copied_offsets: Cell<u64>,
@@ -66,6 +69,8 @@ pub(super) struct Ledger {
     pub kept_cuts: ByPartition<Cut>,
     /// Those that an earlier run has opened.
     pub finished: BTreeSet<String>,
+    /// Whether another run has taken over, opened or promoted a topic. A mirror then ends with its last topic.
+    pub is_superseded: bool,
     /// Those that were deleted on the source, or taken over, while they were followed.
     left: BTreeSet<String>,
     /// The origins of the deleted ones. One that is seen again was only unknown to a broker for a while.
@@ -84,6 +89,7 @@ impl Ledger {
             cut: Vec::new(),
             kept_cuts: ByPartition::new(),
             finished: BTreeSet::new(),
+            is_superseded: false,
             left: BTreeSet::new(),
             deleted: BTreeMap::new(),
             logs: ByPartition::new(),
@@ -104,6 +110,11 @@ impl Ledger {
                 self.logs.remove(&topic.name);
             }
         }
+        if link.source.cuts().is_none()
+            && let Some(promoted) = link.sink.promoted(&catalog.cluster_id).await?
+        {
+            link.notes.tell([self.spare_promoted(&mut catalog, &promoted)]);
+        }
         catalog.topics.retain(|topic| !self.left.contains(&topic.name));
         for known in self.copying.iter().chain(&self.cut) {
             let found = catalog.topics.binary_search_by(|topic| topic.name.cmp(&known.name));
@@ -118,6 +129,7 @@ impl Ledger {
         }
         let is_same = |old: &Catalog| {
             (&old.topics, &old.acls, &old.quotas) == (&catalog.topics, &catalog.acls, &catalog.quotas)
+                && old.standing == catalog.standing
                 && (!catalog.has_damage || old.notes == catalog.notes)
         };
         if self.catalog.as_ref().is_some_and(is_same) {
@@ -134,11 +146,55 @@ impl Ledger {
         }
         link.notes.tell(notes);
         let grown = self.enter(&catalog.topics, held)?;
+        if link.source.cuts().is_none() {
+            self.date_new_logs(link.sink, &grown);
+        }
         self.catalog = Some(catalog);
         if !new_topics.is_empty() {
             self.weigh(&bounds, &link.source.sizes(&new_topics).await);
         }
         Ok(grown)
+    }
+
+    /// Clients use the sink now, and the source may be an old primary that has returned. Takes ACLs and quotas out of the
+    /// catalog, and for a mirror all topics that are not closed there.
+    fn spare_promoted(&mut self, catalog: &mut Catalog, promoted: &Promoted) -> Note {
+        (catalog.acls, catalog.quotas, catalog.standing) = (Vec::new(), Vec::new(), Standing::default());
+        if self.mode != Mode::Follow {
+            let problem = format!(
+                "they are not copied, since topics of this source were promoted, such as {}",
+                promoted.topic
+            );
+            return Note::new(
+                "ACLs and quotas",
+                problem,
+                "add those that you need with `ottla acl add` and `ottla quota set`",
+            );
+        }
+        let followed = self.copying.iter().map(|topic| topic.name.clone());
+        for name in followed.filter(|name| !promoted.closed.contains(name)).collect::<Vec<_>>() {
+            self.leave(&name);
+        }
+        self.is_superseded = true;
+        catalog.topics.retain(|topic| promoted.closed.contains(&topic.name));
+        Note::new(
+            "the target",
+            format!(
+                "topics of this source were promoted there, such as {}: only those that are still read-only are mirrored, and no new topic, ACL or quota",
+                promoted.topic
+            ),
+            "to make the source a standby, run `ottla migrate --failback` in the other direction; after a drill, delete the promoted topics on the target, and start the mirror again",
+        )
+    }
+
+    fn date_new_logs(&self, sink: &impl Sink, names: &[String]) {
+        for topic in self.copying.iter().filter(|topic| names.binary_search(&topic.name).is_ok()) {
+            for log in self.logs[&topic.name].iter().filter(|log| log.served.get().is_none()) {
+                let is_empty = log.start.get() == log.end.get();
+                let complete_ms = if is_empty { Some(now_ms()) } else { sink.round_ms(topic) };
+                log.complete_ms.update(|known| known.or(complete_ms));
+            }
+        }
     }
 
     /// Fails if what the sink holds cannot be continued. Changes nothing, and returns the source's bounds.
@@ -205,8 +261,13 @@ impl Ledger {
         }
         compare(link, &seams).await?;
         if !K::IS_CONTINUED && fixed.is_none() {
-            for seam in seams.iter().filter(|seam| seam.until < end_of(seam.partition)) {
-                note_missed_tombstones(link, seam).await?;
+            let is_dated = |partition: Partition<'_>| {
+                link.sink.round_ms(partition.topic).is_some() || self.logs.contains_key(&partition.topic.name)
+            };
+            for seam in
+                seams.iter().filter(|seam| seam.until < end_of(seam.partition) && !is_dated(seam.partition))
+            {
+                note_old_end(link, seam.partition, seam.until).await?;
             }
         }
         for stretch in &undecided {
@@ -234,11 +295,10 @@ impl Ledger {
     /// Of partitions that it has already, this run knows better than `held` how far they are.
     fn enter(&mut self, topics: &[Topic], held: Vec<Held>) -> Result<Vec<String>, Error> {
         let mut grown = Vec::new();
-        let was_copying = |name: &String| self.copying.binary_search_by(|topic| topic.name.cmp(name)).is_ok();
         if let Some((topic, _)) = topics
             .iter()
             .zip(&held)
-            .find(|(topic, held)| !matches!(held, Held::Part(_)) && was_copying(&topic.name))
+            .find(|(topic, held)| !matches!(held, Held::Part(_)) && self.is_copying(&topic.name))
         {
             return Err(Error::TakenOver(topic.name.clone()));
         }
@@ -263,6 +323,7 @@ impl Ledger {
                 Held::Opened { .. } => {
                     self.kept_cuts.remove(&topic.name);
                     self.finished.insert(topic.name.clone());
+                    self.is_superseded = true;
                     Vec::new()
                 }
             };
@@ -305,6 +366,21 @@ impl Ledger {
             .collect()
     }
 
+    pub(super) fn is_copying(&self, name: &str) -> bool {
+        self.copying.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok()
+    }
+
+    /// Dates the logs that have reached the ends that the source had at this time.
+    pub(super) fn date(&self, time_ms: i64, bounds: &ByPartition<Bounds>) {
+        for (name, bounds) in bounds {
+            for (log, bounds) in self.logs.get(name).into_iter().flatten().zip(bounds) {
+                if log.end.get() >= bounds.end {
+                    log.complete_ms.update(|known| known.max(Some(time_ms)));
+                }
+            }
+        }
+    }
+
     /// Stops following a topic. Returns whether it was followed.
     pub(super) fn leave(&mut self, name: &str) -> bool {
         let count = self.copying.len();
@@ -339,6 +415,14 @@ impl Ledger {
         }
         jobs.sort_by(|a, b| b.work().bytes.total_cmp(&a.work().bytes));
         Ok(jobs)
+    }
+
+    /// The source's bounds of the topics that are being copied.
+    pub(super) async fn bounds<S: Source, K>(
+        &self,
+        link: &Link<'_, S, K>,
+    ) -> Result<ByPartition<Bounds>, Error> {
+        if self.copying.is_empty() { Ok(ByPartition::new()) } else { link.source.bounds(&self.copying).await }
     }
 
     /// The positions in the topics that are being copied.

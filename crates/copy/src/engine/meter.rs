@@ -11,6 +11,8 @@ use crate::report::{Observer, Progress, Stage};
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// A shorter time says too little of the speed.
 const MEASURED_MIN: Duration = Duration::from_secs(1);
+/// Longer than a mirror pauses between two looks at its source.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(20);
 
 /// What is to be done. The time depends on the bytes, since offsets differ in size from one partition to another.
 #[derive(Clone, Copy, Debug, Default)]
@@ -104,7 +106,15 @@ impl<'a> Meter<'a> {
             None
         };
         let bytes = if stage == Stage::Comparing { &self.compared_bytes } else { &self.copied_bytes }.get();
-        self.observer.progress(&Progress { stage, bytes, offsets_left: left.offsets, time_left });
+        let unconfirmed = (stage == Stage::Following && left.offsets == 0 && measured > UNCONFIRMED_MAX)
+            .then_some(measured);
+        self.observer.progress(&Progress {
+            stage,
+            bytes,
+            offsets_left: left.offsets,
+            time_left,
+            unconfirmed,
+        });
     }
 
     pub(super) async fn keep_reporting(&self) -> Infallible {

@@ -3,6 +3,7 @@
 //! It keeps nothing between runs: the sink tells how far a copy has come, so that a run may end at any point. `ledger` has that for one
 //! run. `finishing` and `following` have the order of steps, `transfer` and `comparison` do them.
 
+mod compacted;
 mod comparison;
 mod finishing;
 mod following;
@@ -10,8 +11,10 @@ mod ledger;
 mod meter;
 mod notes;
 mod rate;
+mod rounds;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod tombstones;
 mod transfer;
 
 use self::ledger::Ledger;

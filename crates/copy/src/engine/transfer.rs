@@ -1,5 +1,5 @@
 //! Moves batches: for each partition a reader and a writer, joined by a short channel. Only tails, rate limits and
-//! the gaps that matter to a backup make it look into a run.
+//! the gaps that may have had tombstones make it look into a run.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::ledger::Log;
 use super::meter::Work;
-use super::{Link, PARTITIONS_AT_ONCE};
+use super::{Link, PARTITIONS_AT_ONCE, tombstones};
 use crate::ends::{Sink, Source};
 use crate::error::Error;
 use crate::model::{Cut, Partition, Run};
@@ -135,6 +135,15 @@ async fn feed<S: Source, K: Sink>(
             && !link.source.has_skipped(job.partition, at..run.next)
         {
             return Ok(Sent { has_met_gap: true, ..sent });
+        }
+        if !K::IS_CONTINUED
+            && tombstones::is_at_risk(job.partition, job.log, &run, sent.end)
+            && has_gap(&run, at.max(run.log_start))
+        {
+            // First: after the write, nothing would show the gap again.
+            link.sink.keep_missed_tombstones(job.partition.topic).await?;
+            link.notes.tell([tombstones::missed(&job.partition.topic.name)]);
+            job.log.complete_ms.set(None);
         }
         loop {
             let mut piece = split_off(&mut run, link.rate.piece_bytes());

@@ -12,6 +12,8 @@ use crate::model::{Bounds, Run};
 pub(crate) enum Entry {
     /// Two records, the first of so many bytes.
     Plain(usize),
+    /// One record with this key.
+    Keyed(u8),
     /// Two records of a producer with an epoch.
     Data(i64, i16),
     Commit(i64, i16),
@@ -38,6 +40,7 @@ impl MemoryLog {
         let of = |id, epoch| builder.clone().producer(ProducerId(id), epoch, 0).transactional();
         let (mut builder, key, value_bytes) = match entry {
             Entry::Plain(bytes) => (builder.clone(), [9; 4], bytes),
+            Entry::Keyed(key) => (builder.clone(), [key; 4], 1),
             Entry::Data(id, epoch) => (of(id, epoch), [9; 4], 1),
             Entry::Commit(id, epoch) => (of(id, epoch).control(), [0, 0, 0, 1], 6),
             Entry::Abort(id, epoch) => (of(id, epoch).control(), [0; 4], 6),

@@ -13,7 +13,7 @@ use super::logs::{MemoryLog, header};
 use super::support::simulate;
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Setting, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Setting, Topic};
 use crate::options::{Mode, Options, Selection};
 use crate::report::{Note, Observer, Progress, Summary};
 
@@ -31,6 +31,8 @@ pub(super) struct MemorySource<'a> {
     pub read_time: Duration,
     pub read_bytes: Cell<usize>,
     pub is_down: Cell<bool>,
+    /// The number of partitions in the last catalog.
+    pub cataloged_count: Cell<usize>,
     /// Happens whenever a partition is looked at.
     pub step: RefCell<Option<Step<'a>>>,
 }
@@ -56,6 +58,7 @@ impl MemorySource<'_> {
 
 impl Source for MemorySource<'_> {
     async fn catalog(&self) -> Result<Catalog, Error> {
+        self.cataloged_count.set(self.logs.borrow().values().flatten().count());
         let policy = if self.is_compacted { "compact" } else { "delete" };
         let settings = [("cleanup.policy", policy), ("delete.retention.ms", "86400000")]
             .map(|(name, value)| (name.to_owned(), Setting { value: value.to_owned(), is_own: true }));
@@ -73,6 +76,10 @@ impl Source for MemorySource<'_> {
             notes: vec![Note::new("user alice", "has a password", "")],
             ..Catalog::default()
         })
+    }
+
+    async fn has_grown(&self) -> Result<bool, Error> {
+        Ok(self.logs.borrow().values().flatten().count() > self.cataloged_count.get())
     }
 
     async fn positions(&self, topics: &[Topic]) -> Result<(Vec<Position>, Vec<Note>), Error> {
@@ -121,6 +128,8 @@ pub(crate) struct Stored {
     pub epochs: BTreeMap<String, i32>,
     pub positions: BTreeMap<(String, String, i32), i64>,
     pub committed_count: usize,
+    pub round: Option<Round>,
+    pub missed_tombstones: BTreeSet<String>,
 }
 
 pub(crate) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
@@ -201,6 +210,18 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
 
     async fn taken(&self) -> Result<Vec<String>, Error> {
         Ok(self.claims.borrow().keys().filter(|name| self.is_taken(name)).cloned().collect())
+    }
+
+    fn round_ms(&self, _: &Topic) -> Option<i64> {
+        self.stored.borrow().round.as_ref().map(|round| round.time_ms)
+    }
+
+    async fn keep_round(&self, round: &Round) -> Result<Vec<Note>, Error> {
+        self.change(|stored| stored.round = Some(round.clone())).map(|()| Vec::new())
+    }
+
+    async fn keep_missed_tombstones(&self, topic: &Topic) -> Result<(), Error> {
+        self.change(|stored| stored.missed_tombstones.extend([topic.name.clone()]))
     }
 
     async fn write(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_protocol::records::{DecompressLimit, HEADER_BYTES, Retained};
 use tokio::time::Instant;
 
-use super::logs::Entry::{Abort, Commit, Data, Plain};
+use super::logs::Entry::{Abort, Commit, Data, Keyed, Plain};
 use super::logs::{Entry, MemoryLog, header};
 use super::memory::{Heard, MemorySink, MemorySource, Stored, options, position, run};
 use super::support::simulate;
@@ -132,13 +132,15 @@ async fn refusals_come_before_any_change() {
 #[tokio::test(start_paused = true)]
 async fn the_comparison_finds_what_earlier_runs_got_wrong_unless_it_is_quick() {
     for is_compacted in [false, true] {
-        let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[Plain(1); 9])])]) };
+        let source = MemorySource {
+            is_compacted,
+            ..source(&[("a", &[log(&[0, 1, 2, 3, 4, 5, 6, 7, 8].map(Keyed))])])
+        };
         let stored = followed(&source).await;
         let whole = stored.borrow().clone();
         stored.borrow_mut().logs.get_mut("a").unwrap()[0].batches.remove(&6);
         let error = copy(&source, &stored, Mode::Finish).await.unwrap_err();
         assert!(matches!(&error, Error::Differs(text) if text.contains("at offset 6")), "{error}");
-        assert_eq!(error.to_string().contains("--quick"), is_compacted);
 
         *stored.borrow_mut() = whole;
         edit(&source, 0, |all| all.batches.insert(2, log(&[Plain(1), Plain(2)]).batches[&2].clone()));
@@ -170,6 +172,87 @@ async fn the_comparison_tolerates_retention_and_only_in_compacted_topics_the_cle
             log.trim((log.start + 3).min(45));
         }));
         assert_eq!(copy(&source, &stored, Mode::Finish).await.is_ok(), is_compacted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_copy_may_lack_only_records_that_are_replaced_or_aborted() {
+    for (entries, is_accepted) in [
+        ([Keyed(1), Keyed(2), Keyed(1)], true),
+        ([Keyed(1), Keyed(2), Keyed(3)], false),
+        ([Data(7, 0), Abort(7, 0), Keyed(3)], true),
+        ([Data(7, 0), Commit(7, 0), Keyed(3)], false),
+    ] {
+        // The last entry may also come after the run that has copied the others.
+        for count in [2, 3] {
+            let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&entries[..count])])]) };
+            let stored = followed(&source).await;
+            edit(&source, 0, |all| *all = log(&entries));
+            stored.borrow_mut().logs.get_mut("a").unwrap()[0].batches.remove(&0);
+            assert_eq!(copy(&source, &stored, Mode::Finish).await.is_ok(), is_accepted, "{entries:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn positions_wait_for_the_markers_in_every_partition() {
+    let source = source(&[("a", &[log(&[Plain(1); 3]), log(&[Data(7, 0)])])]);
+    *source.positions.borrow_mut() = vec![position("a", 0, 4)];
+    let stored = RefCell::<Stored>::default();
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(5 * SECOND).await;
+        assert_eq!(stored.borrow().logs, *source.logs.borrow());
+        assert_eq!((stored.borrow().positions.len(), &stored.borrow().round), (0, &None));
+        // The next transaction holds up only the next round.
+        edit(&source, 1, |log| [Commit(7, 0), Data(7, 0)].map(|entry| log.push(entry, 0)));
+        source.positions.borrow_mut()[0].offset = 6;
+        simulate(5 * SECOND).await;
+        assert!(stored.borrow().positions.values().eq(&[4]));
+        assert_eq!(stored.borrow().round.as_ref().unwrap().ends["a"], [6, 2]);
+        edit(&source, 1, |log| log.push(Commit(7, 0), 0));
+        simulate(SECOND).await;
+        assert!(stored.borrow().positions.values().eq(&[6]));
+        assert_eq!(stored.borrow().round.as_ref().unwrap().ends["a"], [6, 6]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn positions_wait_for_output_in_a_topic_that_is_new() {
+    let (source, stored) = (source(&[("a", &[log(&[Plain(1)])])]), RefCell::<Stored>::default());
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(SECOND).await;
+        source.logs.borrow_mut().insert("out".to_owned(), vec![log(&[Data(7, 0)])]);
+        *source.positions.borrow_mut() = vec![position("a", 0, 2)];
+        simulate(SECOND).await;
+        assert_eq!((stored.borrow().logs.len(), stored.borrow().positions.len()), (2, 0));
+        source.logs.borrow_mut().get_mut("out").unwrap()[0].push(Commit(7, 0), 0);
+        simulate(SECOND).await;
+        assert_eq!(stored.borrow().positions.len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_after_a_pause_beyond_delete_retention_is_remembered() {
+    const DAY_MS: i64 = 86_400_000;
+    for (pause_ms, has_gap, is_missed) in
+        [(2 * DAY_MS, true, true), (2 * DAY_MS, false, false), (DAY_MS / 2, true, false)]
+    {
+        let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Keyed(1)])])]) };
+        let (stored, heard) = (followed(&source).await, Heard::default());
+        stored.borrow_mut().round.as_mut().unwrap().time_ms -= pause_ms;
+        edit(&source, 0, |log| {
+            let [removed, _] = [Keyed(1), Keyed(2)].map(|entry| log.push(entry, 0));
+            log.batches.retain(|offset, _| !has_gap || *offset != removed);
+        });
+        follow(&source, &sink(&stored), &heard, simulate(SECOND)).await;
+        assert_eq!(stored.borrow().logs, *source.logs.borrow());
+        assert_eq!(stored.borrow().missed_tombstones.contains("a"), is_missed);
+        assert_eq!(
+            heard.notes.borrow().iter().any(|note| note.problem.contains("delete.retention.ms")),
+            is_missed
+        );
     }
 }
 
@@ -295,13 +378,14 @@ async fn a_backup_leaves_out_a_topic_that_is_deleted_at_any_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_compacted_topic_that_goes_on_after_old_records_gets_a_note() {
+async fn a_compacted_topic_without_a_round_that_goes_on_after_old_records_gets_a_note() {
     let now_ms = jiff::Timestamp::now().as_millisecond();
     for (is_compacted, time_ms, is_noted) in [(true, 1000, true), (true, now_ms, false), (false, 1000, false)]
     {
         let source = MemorySource { is_compacted, ..source(&[("a", &[log(&[])])]) };
         edit(&source, 0, |log| log.push(Plain(1), time_ms));
         let stored = followed(&source).await;
+        stored.borrow_mut().round = None;
         edit(&source, 0, |log| log.push(Plain(1), now_ms));
         let notes = copy(&source, &stored, Mode::Once).await.unwrap().notes;
         assert_eq!(notes.iter().any(|note| note.problem.contains("delete.retention.ms")), is_noted);
@@ -335,7 +419,7 @@ async fn the_rate_holds_from_the_first_second_and_the_time_left_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn huge_partitions_hold_up_neither_others_nor_positions_nor_the_lag() {
+async fn huge_partitions_hold_up_positions_but_neither_others_nor_the_lag() {
     let mut logs = vec![log(&[Plain(1); 200]); 9];
     logs.push(log(&[]));
     let source = MemorySource { read_time: SECOND / 2, ..source(&[("a", &logs)]) };
@@ -351,7 +435,7 @@ async fn huge_partitions_hold_up_neither_others_nor_positions_nor_the_lag() {
     .await;
     let stored = stored.borrow();
     assert!(stored.logs["a"].iter().all(|log| log.end > 0));
-    assert!(stored.positions.values().all(|offset| *offset > 0) && stored.positions.len() == 1);
+    assert!(stored.positions.is_empty() && stored.round.is_none());
     assert!(heard.progress.borrow().last().unwrap().1.offsets_left > 4400);
 }
 

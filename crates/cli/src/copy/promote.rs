@@ -1,0 +1,141 @@
+//! `ottla migrate --promote`: opens a standby's topics without their source.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use ottla_admin::units::duration_text;
+use ottla_client_sdk::Client;
+use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
+use serde_json::{Value, json};
+
+use super::matching::{self, Ending, Names};
+use super::reporter::Reporter;
+use super::{CopyArgs, failed, until_stopped};
+use crate::output::{Column, OutputWriter};
+use crate::session::{demand_consent, interrupted};
+
+/// Transactions that people are shown. JSON has all.
+const SHOWN_MAX: usize = 50;
+
+pub async fn run(
+    standby: &Client,
+    copy: &CopyArgs,
+    is_agreed: bool,
+    out: &mut OutputWriter,
+) -> Result<ExitCode> {
+    let selection = copy.options(None, false)?.selection;
+    let names = Names::of_cluster(standby, copy).await?;
+    drop(Reporter::with_notes(out, &matching::check(copy, &names, Ending::Opening)?));
+    if copy.dry_run || !is_agreed {
+        let planned = match ottla_copy::promote(standby, &selection, true).await {
+            Ok(planned) => planned,
+            Err(error) => return failed(error),
+        };
+        show(&planned, true, out)?;
+        if copy.dry_run || planned.was_done {
+            return Ok(ExitCode::SUCCESS);
+        }
+        demand_consent(
+            "What the source has got since is not copied afterwards. Promote these topics?",
+            false,
+        )?;
+    }
+    match until_stopped(ottla_copy::promote(standby, &selection, false)).await {
+        Some(Ok(promotion)) => show(&promotion, false, out).map(|()| ExitCode::SUCCESS),
+        Some(Err(error)) => failed(error),
+        None => Ok(interrupted(
+            "the topics may still be read-only, and no longer mirrored: run the command again",
+        )),
+    }
+}
+
+fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Result<()> {
+    let is_planned = is_planned && !promotion.was_done;
+    let now_ms = ottla_admin::times::now_ms();
+    let age_ms = |topic: &PromotedTopic| topic.complete_ms.map(|ms| now_ms.saturating_sub(ms).max(0));
+    let result = match (promotion.was_done, is_planned) {
+        (true, _) => "promoted earlier",
+        (false, true) => "would be promoted",
+        (false, false) => "promoted",
+    };
+    let promoted = promotion.topics.iter().map(|topic| {
+        json!({
+            "kind": "topic", "topic": topic.name, "partitions": topic.forks.len(), "forks": topic.forks,
+            "complete_ms": topic.complete_ms, "age_ms": age_ms(topic), "result": result,
+        })
+    });
+    let result = if is_planned { "its failback would be undone" } else { "its failback is undone" };
+    let released =
+        promotion.released.iter().map(|name| json!({"kind": "topic", "topic": name, "result": result}));
+    let columns = [
+        Column::new("topic", "TOPIC"),
+        Column::new("partitions", "PARTITIONS"),
+        Column::new("complete_ms", "COMPLETE UNTIL").time(),
+        Column::new("age_ms", "AGE").duration(),
+        Column::new("result", "RESULT"),
+    ];
+    out.rows(&columns, &Vec::from_iter(promoted.chain(released)), "no topics")?;
+    show_transactions(&promotion.transactions, is_planned, out)?;
+    drop(Reporter::with_notes(out, &promotion.notes));
+
+    let age_ms =
+        promotion.topics.iter().map(age_ms).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
+    let aborted = promotion.transactions.iter().filter(|it| it.committed_ms.is_none()).count();
+    let partial = promotion.transactions.len() - aborted;
+    let (topics, quotas) = (promotion.topics.len() + promotion.released.len(), promotion.quotas);
+    let skipped = if promotion.skips_schema_ids { SKIPPED_SCHEMA_IDS } else { 0 };
+    let totals = json!({
+        "kind": "summary", "topics": topics, "age_ms": age_ms, "aborted": aborted, "possibly_partial": partial, "quotas": quotas,
+        "skipped_schema_ids": skipped, "notes": promotion.notes.len(), "is_dry_run": is_planned,
+    });
+    let sentence = format!(
+        "topics {topics}, parts of transactions aborted {aborted}, possibly partial {partial}, quotas {quotas}, schema ids skipped {skipped}"
+    );
+    out.done(&totals, &sentence)?;
+    match age_ms {
+        Some(ms) => out.line(&format!(
+            "the copy is {} old: it may lack what the source has got since",
+            duration_text(ms)
+        ))?,
+        None if promotion.topics.is_empty() => {}
+        None => out.line("the age of the copy is unknown: read the notes above")?,
+    }
+    out.line(if is_planned { "nothing has been changed" } else { "the topics are open to clients" })?;
+    Ok(out.flush()?)
+}
+
+fn show_transactions(transactions: &[Transaction], is_planned: bool, out: &mut OutputWriter) -> Result<()> {
+    if transactions.is_empty() {
+        return Ok(());
+    }
+    let row = |it: &Transaction| {
+        let result = match (it.committed_ms, is_planned) {
+            (Some(_), _) => "possibly partial",
+            (None, true) => "would be aborted",
+            (None, false) => "aborted",
+        };
+        json!({
+            "kind": "transaction", "producer_id": it.producer_id, "producer_epoch": it.producer_epoch, "topic": it.topic,
+            "partition": it.partition, "offset": it.offset, "committed_ms": it.committed_ms, "result": result,
+        })
+    };
+    let columns = [
+        Column::new("producer_id", "PRODUCER"),
+        Column::new("topic", "TOPIC"),
+        Column::new("partition", "PARTITION"),
+        Column::new("offset", "OFFSET"),
+        Column::new("committed_ms", "COMMITTED").time(),
+        Column::new("result", "TRANSACTION"),
+    ];
+    let shown = if out.is_json() { transactions.len() } else { transactions.len().min(SHOWN_MAX) };
+    let rows: Vec<Value> = transactions[..shown].iter().map(row).collect();
+    out.line("")?;
+    out.rows(&columns, &rows, "")?;
+    if shown < transactions.len() {
+        out.line(&format!(
+            "and {} more: the same command with --output json lists all",
+            transactions.len() - shown
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,355 @@
+//! Opens closed topics without their source. Each step can be repeated:
+//!
+//! 1. A claim fences the mirror, and the logs settle.
+//! 2. The forks become the topics' notes. From here on no mirror takes a topic again, and a repeated run finds the same forks.
+//! 3. Behind each fork comes an abort marker for each open transaction, and in `_schemas` a batch that skips ids. Their offsets follow from
+//!    the note, and a leader skips what it has.
+//! 4. The quotas are applied, and the topics are opened.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::Client;
+use ottla_protocol::generated::alter_copies::WantedCopy;
+use ottla_protocol::ids::{Offset, ProducerId};
+use ottla_protocol::records::{Builder, Compression};
+use ottla_registry::Registry;
+use ottla_tier::Crossing;
+use tokio::sync::mpsc;
+
+use super::brokers::Log;
+use super::copies::{Action, cuts_of, is_opened};
+use super::opening::{Fork, Opening};
+use super::target::{Described, SETTLING_MAX, Target};
+use super::{access, fetch, schemas, standing};
+use crate::error::Error;
+use crate::model::{Bounds, Run, now_ms};
+use crate::options::Selection;
+use crate::outcomes::{Begun, Outcomes};
+use crate::report::Note;
+use crate::{SCHEMAS_TOPIC, salvage};
+
+/// The source may have given schema ids that were never copied, and producers may still use those. So many are skipped in each context.
+pub const SKIPPED_SCHEMA_IDS: i32 = 100_000;
+/// Of one partition. A round is usually complete within a second, so that there are far fewer.
+const LISTED_MAX: usize = 10_000;
+
+/// What a promotion has done, or would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Promotion {
+    pub topics: Vec<PromotedTopic>,
+    /// Topics that an unfinished failback had closed, and that take writes again.
+    pub released: Vec<String>,
+    pub transactions: Vec<Transaction>,
+    /// The quotas of the source.
+    pub quotas: usize,
+    pub skips_schema_ids: bool,
+    /// Whether an earlier run has done all of it.
+    pub was_done: bool,
+    pub notes: Vec<Note>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PromotedTopic {
+    pub name: String,
+    /// Where the copy of each partition ends.
+    pub forks: Vec<i64>,
+    /// It has all that its source had at this time. `None` if no mirror has completed a round.
+    pub complete_ms: Option<i64>,
+}
+
+/// The part of a transaction in one partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Transaction {
+    /// When it was committed, which is after the last complete round, so that other partitions may lack their parts. `None` if it was open,
+    /// and is aborted.
+    pub committed_ms: Option<i64>,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub topic: String,
+    pub partition: i32,
+    /// Of its commit marker, or else of its first record.
+    pub offset: i64,
+}
+
+/// One topic, with what was found in its logs.
+struct Forked {
+    topic: Described,
+    opening: Opening,
+    bounds: Vec<Bounds>,
+}
+
+impl Forked {
+    fn forks(&self) -> impl Iterator<Item = (Log<'_>, Fork)> {
+        let logs = self.topic.known().logs().zip(&self.bounds);
+        logs.map(|(log, bounds)| (log, self.opening.fork(log.index, bounds.end)))
+    }
+}
+
+/// Opens the selected topics that are closed. If there are none, it tells again what the promotion of the others has done.
+///
+/// # Errors
+/// See [`Error`].
+pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -> Result<Promotion, Error> {
+    let target = Target::new(client);
+    let all = target.describe(|name| selection.has_topic(name)).await?;
+    let (sealed, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.copy.sealed);
+    let was_done = sealed.is_empty() && !all.iter().any(|it| it.copy.closed);
+    let was_promoted =
+        |it: &Described| is_opened(&it.copy) && Opening::of(&it.copy).is_some_and(|it| it.is_promotion);
+    let mut topics: Vec<_> =
+        all.into_iter().filter(|it| if was_done { was_promoted(it) } else { it.copy.closed }).collect();
+    if was_done && topics.is_empty() {
+        return Err(Error::NotFound(
+            "no selected topic is a read-only copy, so there is nothing to promote: check that the address is the standby's".to_owned(),
+        ));
+    }
+    target.require_standby_level("a promotion").await?;
+    let mut promotion = Promotion { was_done, ..Promotion::default() };
+    let mut quotas = Vec::new();
+    for source in topics.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {
+        if !selection.skips_quotas {
+            quotas.extend(standing::quotas(&target, source).await?);
+        }
+    }
+    promotion.quotas = quotas.len();
+    promotion.released = sealed.iter().map(|it| it.name.clone()).collect();
+
+    let acts = !is_dry_run && !was_done;
+    if acts {
+        claim(&target, &mut topics).await?;
+    }
+    let known: Vec<_> = topics.iter().map(Described::known).collect();
+    let bounds =
+        if acts { target.settle_topics(&known).await? } else { target.brokers.bounds(&known).await? };
+    let forked = stream::iter(topics.into_iter().zip(bounds))
+        .map(|(topic, bounds)| find_forks(&target, topic, bounds));
+    let found: Vec<_> = forked.buffered(SETTLING_MAX).try_collect().await?;
+    let (topics, transactions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+    describe(&mut promotion, &topics, transactions);
+    if acts {
+        open(&target, &topics, async || {
+            promotion.notes.extend(access::add_quotas(client, &quotas).await?);
+            Ok(())
+        })
+        .await?;
+        let wanted = sealed.iter().map(|it| {
+            let copy = WantedCopy {
+                topic_id: it.copy.topic_id,
+                copy_epoch: it.copy.copy_epoch,
+                ..Default::default()
+            };
+            (it.name.as_str(), copy)
+        });
+        target.alter(Action::Release, wanted.collect()).await?;
+    }
+    Ok(promotion)
+}
+
+async fn claim(target: &Target, topics: &mut [Described]) -> Result<(), Error> {
+    let wanted = topics.iter().map(|it| {
+        let copy =
+            WantedCopy { topic_id: it.copy.topic_id, origin: it.copy.origin.clone(), ..Default::default() };
+        (it.name.as_str(), copy)
+    });
+    let claimed = target.alter(Action::Claim, wanted.collect()).await?;
+    // The mirror may have added partitions until now.
+    let listed = target.client().admin().list_topics().await.map_err(Error::Target)?;
+    for (topic, copy) in topics.iter_mut().zip(claimed) {
+        target.hold(&topic.name, &copy);
+        topic.copy = copy;
+        if let Ok(at) = listed.binary_search_by(|it| it.name.as_str().cmp(&topic.name)) {
+            topic.partitions = topic.partitions.max(listed[at].partitions_count());
+        }
+    }
+    Ok(())
+}
+
+/// Also returns, for each partition, the transactions that were committed after the last complete round.
+async fn find_forks(
+    target: &Target,
+    topic: Described,
+    mut bounds: Vec<Bounds>,
+) -> Result<(Forked, Vec<Vec<Transaction>>), Error> {
+    let copy = &topic.copy;
+    if is_opened(copy) {
+        bounds.truncate(copy.end_offsets.len());
+        bounds
+            .iter_mut()
+            .zip(&copy.end_offsets)
+            .for_each(|(bounds, end)| (bounds.stable, bounds.end) = (*end, *end));
+    }
+    let stored = Opening::of(copy);
+    // A run that was interrupted while it finished may have written a part of a tail.
+    let cuts = cuts_of(&copy.note).unwrap_or_default();
+    let scans = stream::iter(topic.known().logs().zip(&bounds)).map(async |(log, bounds)| {
+        let stored = stored.as_ref().map(|opening| opening.fork(log.index, bounds.end));
+        let end = stored.as_ref().map_or(bounds.end, |fork| fork.end);
+        let round_end = copy.round_offsets.get(log.index as usize).copied().unwrap_or(0);
+        let round_end = if copy.round_time_ms < 0 { end } else { round_end };
+        let (open, committed) =
+            scan(target, log, bounds.start.max(round_end.min(bounds.stable)), round_end, end).await?;
+        let cut = cuts.get(log.index as usize).filter(|cut| cut.end < end).cloned();
+        let fork =
+            stored.unwrap_or_else(|| Fork { cut: cut.unwrap_or(Fork::at(end).cut), end, aborted: open });
+        Ok::<_, Error>((fork, committed))
+    });
+    let scans: Vec<_> = scans.buffered(SETTLING_MAX).try_collect().await?;
+    let (forks, transactions): (Vec<Fork>, Vec<_>) = scans.into_iter().unzip();
+    let is_special = |(index, fork): &(i32, Fork)| {
+        *fork != Fork::at(fork.end) || (topic.name == SCHEMAS_TOPIC && *index == 0)
+    };
+    let opening = stored.unwrap_or_else(|| Opening {
+        time_ms: now_ms(),
+        is_promotion: true,
+        forks: (0..).zip(forks).filter(is_special).collect(),
+    });
+    Ok((Forked { topic, opening, bounds }, transactions))
+}
+
+/// The transactions that are open at `end`, and those with a commit marker from `round_end` on.
+async fn scan(
+    target: &Target,
+    log: Log<'_>,
+    from: i64,
+    round_end: i64,
+    end: i64,
+) -> Result<(Vec<Begun>, Vec<Transaction>), Error> {
+    let (mut outcomes, mut committed) = (Outcomes::default(), Vec::new());
+    fetch::each_batch(&target.brokers, log, from..end, |batch| {
+        let ended = outcomes.feed(batch).filter(|it| it.is_commit && it.marker_offset >= round_end);
+        if let Some(ended) = ended.filter(|_| committed.len() < LISTED_MAX) {
+            let committed_ms = Some(ended.time_ms);
+            committed.push(Transaction {
+                committed_ms,
+                offset: ended.marker_offset,
+                ..transaction(log, &ended.begun)
+            });
+        }
+        Ok(())
+    })
+    .await?;
+    Ok((outcomes.open(), committed))
+}
+
+fn transaction(log: Log<'_>, begun: &Begun) -> Transaction {
+    Transaction {
+        committed_ms: None,
+        producer_id: begun.producer_id,
+        producer_epoch: begun.producer_epoch,
+        topic: log.topic.name.to_owned(),
+        partition: log.index,
+        offset: begun.first_offset,
+    }
+}
+
+fn describe(promotion: &mut Promotion, topics: &[Forked], committed: Vec<Vec<Vec<Transaction>>>) {
+    for (forked, committed) in topics.iter().zip(committed) {
+        let Described { name, copy, .. } = &forked.topic;
+        let complete_ms = Some(copy.round_time_ms).filter(|ms| *ms >= 0);
+        let forks = forked.forks().map(|(_, fork)| fork.end).collect();
+        promotion.topics.push(PromotedTopic { name: name.clone(), forks, complete_ms });
+        promotion.skips_schema_ids |= name == SCHEMAS_TOPIC;
+        for (log, fork) in forked.forks() {
+            promotion.transactions.extend(fork.aborted.iter().map(|begun| transaction(log, begun)));
+        }
+        let mut note = |problem: &str, advice: &str| {
+            promotion.notes.push(Note::new(format!("topic {name}"), problem, advice))
+        };
+        if complete_ms.is_none() {
+            note(
+                "no mirror has completed a round for it: it may lack any number of records, parts of transactions, and groups' offsets",
+                "check where its groups read with `ottla group describe`; a failback saves the records that it lacks",
+            );
+        }
+        if copy.may_lack_tombstones {
+            note(
+                "its mirror was behind for longer than its delete.retention.ms: keys that were deleted on the source may live on in it",
+                "have the application delete those keys again",
+            );
+        }
+        if committed.iter().any(|of_log| of_log.len() == LISTED_MAX) {
+            note(
+                &format!(
+                    "only the first {LISTED_MAX} possibly partial transactions of each partition are listed"
+                ),
+                "take all later ones as possibly partial, too",
+            );
+        }
+        promotion.transactions.extend(committed.into_iter().flatten());
+    }
+    promotion.transactions.sort();
+}
+
+/// Steps 2 to 4. `before_opening` is called when nothing is left to append.
+async fn open(
+    target: &Target,
+    topics: &[Forked],
+    before_opening: impl AsyncFnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
+    let noted = |forked: &Forked| {
+        Ok::<_, Error>(WantedCopy { note: forked.opening.note(), ..target.wanted(&forked.topic.name)? })
+    };
+    let wanted = topics.iter().map(|forked| Ok((forked.topic.name.as_str(), noted(forked)?)));
+    target.alter(Action::Note, wanted.collect::<Result<_, Error>>()?).await?;
+
+    let logs = topics.iter().flat_map(|forked| forked.forks().zip(&forked.bounds));
+    let ends = stream::iter(logs).map(|((log, fork), bounds)| append(target, log, fork, bounds));
+    let ends: Vec<i64> = ends.buffered(SETTLING_MAX).try_collect().await?;
+    before_opening().await?;
+
+    let mut ends = ends.into_iter();
+    let wanted = topics.iter().map(|forked| {
+        let end_offsets = ends.by_ref().take(forked.bounds.len()).collect();
+        Ok((forked.topic.known(), WantedCopy { end_offsets, ..noted(forked)? }))
+    });
+    target.open(wanted.collect::<Result<_, Error>>()?).await
+}
+
+/// Appends what belongs behind the fork, and returns the log's end.
+async fn append(target: &Target, log: Log<'_>, fork: Fork, bounds: &Bounds) -> Result<i64, Error> {
+    let (mut batches, mut next, time_ms) = (Vec::new(), fork.end, now_ms());
+    for begun in &fork.aborted {
+        let crossing = Crossing {
+            producer_id: ProducerId(begun.producer_id),
+            producer_epoch: begun.producer_epoch,
+            coordinator_epoch: 0,
+            first_offset: Offset(begun.first_offset),
+            is_aborted: true,
+        };
+        batches.extend(salvage::marker(&crossing, next, time_ms));
+        next += 1;
+    }
+    if log.topic.name == SCHEMAS_TOPIC && log.index == 0 && bounds.end <= next {
+        let mut registry = Registry::default();
+        let take = |batch: &ottla_protocol::records::Batch<'_>| {
+            schemas::apply_batch(&mut registry, batch);
+            Ok(())
+        };
+        fetch::each_batch(&target.brokers, log, bounds.start..fork.end, take).await?;
+        let mut builder = Builder::new(Compression::None).base_offset(Offset(next));
+        for record in registry.skip_ids(SKIPPED_SCHEMA_IDS) {
+            builder.append(time_ms, Some(&record.key), record.value.as_deref(), &[]).expect("they are small");
+            next += 1;
+        }
+        // It has no record if all ids are used up.
+        batches.extend(builder.finish().unwrap_or_default());
+    }
+    if next <= bounds.end {
+        return Ok(bounds.end);
+    }
+    let (sender, runs) = mpsc::channel(1);
+    let run = Run { batches: Bytes::from(batches), next, log_start: 0 };
+    sender.try_send(run).expect("the channel has room for one");
+    drop(sender);
+    let appender = target.appender(log.topic.name, log.index)?;
+    appender.write(fork.end, runs).await?;
+    let state = appender.settle(0).await?;
+    if state.log_end_offset != next || state.first_open_offset >= 0 {
+        return Err(Error::Differs(format!(
+            "{log} does not end with the abort markers that were appended, so no topic was opened: run the command again, or leave the topic out"
+        )));
+    }
+    Ok(next)
+}

@@ -1,0 +1,204 @@
+//! The copies on an Ottla, and this run's claims on them: what a sink, a promotion and a failback share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_client_sdk::internals::Attempts;
+use ottla_client_sdk::{Client, ErrorCode, Uuid};
+use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
+
+use super::append::Appender;
+use super::brokers::{Brokers, KnownTopic, Log, Side};
+use super::catalog::BROKERS_TOPICS;
+use super::copies::{self, Action, is_opened};
+use crate::error::Error;
+use crate::model::Bounds;
+
+/// Partitions whose leaders are asked for their state at a time.
+pub(super) const SETTLING_MAX: usize = 16;
+/// The `ottla.version` from which a cluster keeps rounds, shared notes and forks, and takes the steps of a failback.
+const STANDBY_LEVEL: i16 = 10;
+
+pub(super) struct Target {
+    pub brokers: Brokers,
+    pub claims: RefCell<BTreeMap<String, Claim>>,
+    has_standby_level: Cell<bool>,
+}
+
+/// This run's hold on a topic.
+#[derive(Clone, Copy)]
+pub(super) struct Claim {
+    pub id: Uuid,
+    pub epoch: i32,
+    pub is_failback: bool,
+}
+
+impl Claim {
+    pub(super) fn wanted(self) -> WantedCopy {
+        WantedCopy { topic_id: self.id, copy_epoch: self.epoch, ..WantedCopy::default() }
+    }
+
+    pub(super) fn is_lost(self, copy: &DescribedCopy) -> bool {
+        !copy.closed || copy.copy_epoch != self.epoch
+    }
+}
+
+/// A topic of a cluster, with what is known of a copy into it.
+#[derive(Clone, Debug)]
+pub(super) struct Described {
+    pub name: String,
+    pub partitions: i32,
+    pub copy: DescribedCopy,
+}
+
+impl Described {
+    pub(super) fn known(&self) -> KnownTopic<'_> {
+        KnownTopic { name: &self.name, id: self.copy.topic_id, partitions: self.partitions }
+    }
+
+    /// The id of the cluster that it was copied from.
+    pub(super) fn source(&self) -> Option<&str> {
+        self.copy.origin.rsplit_once('/').map(|(cluster_id, _)| cluster_id)
+    }
+}
+
+impl Target {
+    pub(super) fn new(client: &Client) -> Self {
+        let brokers = Brokers::new(client, Side::Target);
+        Self { brokers, claims: RefCell::default(), has_standby_level: Cell::new(false) }
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        &self.brokers.client
+    }
+
+    pub(super) async fn has_standby_level(&self) -> Result<bool, Error> {
+        if !self.has_standby_level.get() {
+            let features = self.client().admin().describe_features().await.map_err(Error::Target)?;
+            let has_it =
+                features.iter().any(|it| it.name == "ottla.version" && it.finalized >= Some(STANDBY_LEVEL));
+            self.has_standby_level.set(has_it);
+        }
+        Ok(self.has_standby_level.get())
+    }
+
+    /// `what` begins the sentence of the refusal.
+    pub(super) async fn require_standby_level(&self, what: &str) -> Result<(), Error> {
+        if self.has_standby_level().await? {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "{what} needs ottla.version {STANDBY_LEVEL}: upgrade the nodes of this cluster, and run `ottla cluster upgrade`"
+        )))
+    }
+
+    pub(super) fn claim_of(&self, name: &str) -> Option<Claim> {
+        self.claims.borrow().get(name).copied()
+    }
+
+    pub(super) fn wanted(&self, name: &str) -> Result<WantedCopy, Error> {
+        self.claim_of(name).map(Claim::wanted).ok_or_else(|| self.brokers.deleted(name))
+    }
+
+    /// Takes the answer to a claim or a sealing.
+    pub(super) fn hold(&self, name: &str, copy: &DescribedCopy) {
+        let claim = Claim { id: copy.topic_id, epoch: copy.copy_epoch, is_failback: copy.is_failback };
+        self.claims.borrow_mut().insert(name.to_owned(), claim);
+    }
+
+    pub(super) fn appender<'a>(&'a self, name: &'a str, index: i32) -> Result<Appender<'a>, Error> {
+        let claim = self.claim_of(name).ok_or_else(|| self.brokers.deleted(name))?;
+        let log = KnownTopic { name, id: claim.id, partitions: index + 1 }.log(index);
+        Ok(Appender { brokers: &self.brokers, log, copy_epoch: claim.epoch })
+    }
+
+    /// Asks the controller about topics by their names, and says what a refusal means.
+    pub(super) async fn alter(
+        &self,
+        action: Action,
+        topics: Vec<(&str, WantedCopy)>,
+    ) -> Result<Vec<DescribedCopy>, Error> {
+        if topics.is_empty() && action != Action::Describe {
+            return Ok(Vec::new());
+        }
+        let (names, wanted): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+        let error = match copies::alter(self.client(), action, &wanted).await {
+            Ok(described) => return Ok(described),
+            Err(error) => error,
+        };
+        if error.code() == Some(ErrorCode::ProducerFenced) {
+            let now = copies::alter(self.client(), Action::Describe, &wanted).await.map_err(Error::Target)?;
+            let lost = wanted.iter().zip(&now).position(|(wanted, now)| match action {
+                Action::Claim => is_opened(now),
+                _ => now.copy_epoch != wanted.copy_epoch || (is_opened(now) && action != Action::Open),
+            });
+            return Err(Error::TakenOver(names[lost.unwrap_or(0)].to_owned()));
+        }
+        Err(copies::explain(self.client(), error).await)
+    }
+
+    /// The topics with such names, ordered by name. Fails if the cluster takes no copies.
+    pub(super) async fn describe(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Described>, Error> {
+        let mut attempts = Attempts::new("topics", self.brokers.limits.call_max);
+        loop {
+            let mut topics = self.client().admin().list_topics().await.map_err(Error::Target)?;
+            topics.retain(|it| {
+                !it.is_internal && !BROKERS_TOPICS.contains(&it.name.as_str()) && is_wanted(&it.name)
+            });
+            let wanted = topics
+                .iter()
+                .map(|it| (it.name.as_str(), WantedCopy { topic_id: it.id, ..Default::default() }));
+            match self.alter(Action::Describe, wanted.collect()).await {
+                // One was deleted, which the broker that has listed it will hear of.
+                Err(Error::Target(error)) if error.code() == Some(ErrorCode::UnknownTopicId) => {
+                    attempts.pause(error).await.map_err(Error::Target)?;
+                }
+                copies => {
+                    let described = topics.iter().zip(copies?).map(|(it, copy)| Described {
+                        name: it.name.to_string(),
+                        partitions: it.partitions_count(),
+                        copy,
+                    });
+                    return Ok(described.collect());
+                }
+            }
+        }
+    }
+
+    /// The bounds of claimed logs once all of each is committed, and it starts at least at the offset beside it. Each comes with the
+    /// beginning of its oldest open transaction.
+    pub(super) async fn settle<'a>(
+        &self,
+        logs: impl Iterator<Item = (Log<'a>, i64)>,
+    ) -> Result<Vec<(Bounds, Option<i64>)>, Error> {
+        let settled = stream::iter(logs).map(async |(log, start)| {
+            let state = self.appender(log.topic.name, log.index)?.settle(start).await?;
+            let (start, end) = (state.log_start_offset, state.log_end_offset);
+            let open = Some(state.first_open_offset).filter(|offset| *offset >= 0);
+            Ok((Bounds { start, stable: open.unwrap_or(end).max(start), end }, open))
+        });
+        settled.buffered(SETTLING_MAX).try_collect().await
+    }
+
+    /// The bounds of each partition of each of these claimed topics, once all of it is committed.
+    pub(super) async fn settle_topics(&self, topics: &[KnownTopic<'_>]) -> Result<Vec<Vec<Bounds>>, Error> {
+        self.brokers.look_up(topics).await?;
+        let logs = topics.iter().flat_map(|topic| topic.logs()).map(|log| (log, 0));
+        let mut settled = self.settle(logs).await?.into_iter().map(|(bounds, _)| bounds);
+        Ok(topics.iter().map(|topic| settled.by_ref().take(topic.logs().count()).collect()).collect())
+    }
+
+    /// Opens claimed topics, each with the ends and the note beside it, and waits a while for their leaders to learn of it.
+    pub(super) async fn open(&self, topics: Vec<(KnownTopic<'_>, WantedCopy)>) -> Result<(), Error> {
+        let (topics, wanted): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+        self.alter(Action::Open, topics.iter().map(|topic| topic.name).zip(wanted).collect()).await?;
+        // Brokers apply decisions in order, so the last partition of each tells of the others.
+        let logs = topics.iter().flat_map(|topic| topic.logs());
+        let last: BTreeMap<i32, Log<'_>> =
+            logs.filter_map(|log| Some((self.brokers.leader_of(log)?.0, log))).collect();
+        let appenders = last.into_values().filter_map(|log| self.appender(log.topic.name, log.index).ok());
+        stream::iter(appenders).for_each_concurrent(SETTLING_MAX, Appender::await_opening).await;
+        Ok(())
+    }
+}

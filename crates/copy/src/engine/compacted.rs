@@ -1,0 +1,113 @@
+//! Compares the copy of a compacted log with its source. Both are cleaned, each at its own times, so the copy may lack what a cleaner
+//! removes: a record that a later one of its key replaces, one without a key, an aborted one, a tombstone, a marker.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+
+use ottla_protocol::records::{Batch, BatchError, DecompressLimit};
+
+use crate::outcomes::is_commit;
+
+/// Keys that are remembered, in about 50 bytes each. Beyond that, further records that the copy lacks are taken to be replaced.
+const KEYS_MAX: usize = 1 << 20;
+
+/// The records of the source that the copy lacks, and that nothing has replaced so far.
+#[derive(Default)]
+pub(super) struct Lacking {
+    hasher: RandomState,
+    /// By the hash of the key.
+    offsets: HashMap<u64, i64>,
+    /// Those of open transactions, by producer.
+    undecided: HashMap<i64, Vec<(u64, i64)>>,
+    undecided_count: usize,
+}
+
+impl Lacking {
+    pub(super) fn first_offset(&self) -> Option<i64> {
+        self.offsets.values().min().copied()
+    }
+
+    /// Takes the source's next batch, and the copy's at its offset. Returns whether the records that both have are the same.
+    pub(super) fn compare(
+        &mut self,
+        original: &Batch<'_>,
+        copy: Option<&Batch<'_>>,
+    ) -> Result<bool, BatchError> {
+        let header = original.header();
+        let is_identical = copy.is_some_and(|copy| copy.header().crc == header.crc);
+        if header.attributes.is_control() {
+            self.end_transaction(original);
+            return Ok(copy.is_none_or(|copy| is_commit(copy) == is_commit(original)));
+        }
+        if is_identical {
+            return self.pass(original).map(|()| true);
+        }
+        let mut copies = copy.map(|copy| copy.records(DecompressLimit::STORED)).transpose()?;
+        // The copy's record that was read last: its offset, and the hash of all else.
+        let mut ours: Option<(i32, u64)> = None;
+        let mut originals = original.records(DecompressLimit::STORED)?;
+        while let Some(theirs) = originals.next_record()? {
+            while ours.is_none_or(|(delta, _)| delta < theirs.offset_delta)
+                && let (Some(copy), Some(copies)) = (copy, &mut copies)
+                && let Some(record) = copies.next_record()?
+            {
+                ours = Some((record.offset_delta, self.content(copy, &record)));
+            }
+            let offset = header.offset_of_delta(theirs.offset_delta).0;
+            let key = theirs.key.map(|key| self.hasher.hash_one(key));
+            key.into_iter().for_each(|key| self.replace(key, offset));
+            match (ours.filter(|(delta, _)| *delta == theirs.offset_delta), key) {
+                (Some((_, content)), _) if content != self.content(original, &theirs) => return Ok(false),
+                (None, Some(key)) if theirs.value.is_some() => self.lack(original, key, offset),
+                _ => {}
+            }
+        }
+        copy.map_or(Ok(()), |copy| self.pass(copy)).map(|()| true)
+    }
+
+    /// Takes a batch that the copy has.
+    pub(super) fn pass(&mut self, batch: &Batch<'_>) -> Result<(), BatchError> {
+        if batch.header().attributes.is_control() {
+            self.end_transaction(batch);
+        } else if !self.offsets.is_empty() {
+            let mut records = batch.records(DecompressLimit::STORED)?;
+            while let Some(record) = records.next_record()? {
+                let offset = batch.header().offset_of_delta(record.offset_delta).0;
+                record.key.into_iter().for_each(|key| self.replace(self.hasher.hash_one(key), offset));
+            }
+        }
+        Ok(())
+    }
+
+    fn content(&self, batch: &Batch<'_>, record: &ottla_protocol::records::Record<'_>) -> u64 {
+        let headers: Vec<_> = record.headers().map(|header| (header.key, header.value)).collect();
+        let timestamp = batch.header().timestamp_of_delta(record.timestamp_delta);
+        self.hasher.hash_one((record.key, record.value, headers, timestamp))
+    }
+
+    fn replace(&mut self, key: u64, offset: i64) {
+        if self.offsets.get(&key).is_some_and(|lacking| *lacking < offset) {
+            self.offsets.remove(&key);
+        }
+    }
+
+    fn lack(&mut self, batch: &Batch<'_>, key: u64, offset: i64) {
+        if self.offsets.len().max(self.undecided_count) >= KEYS_MAX {
+            return;
+        }
+        self.offsets.insert(key, offset);
+        if batch.header().attributes.is_transactional() {
+            self.undecided.entry(batch.header().producer_id.0).or_default().push((key, offset));
+            self.undecided_count += 1;
+        }
+    }
+
+    fn end_transaction(&mut self, marker: &Batch<'_>) {
+        let Some(is_commit) = is_commit(marker) else { return };
+        let records = self.undecided.remove(&marker.header().producer_id.0).unwrap_or_default();
+        self.undecided_count -= records.len();
+        for (key, offset) in records.into_iter().filter(|_| !is_commit) {
+            self.replace(key, offset + 1);
+        }
+    }
+}
