@@ -127,6 +127,22 @@ pub fn rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
     said(asked, &with_json).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
+/// `ottla migrate --follow`, which is killed when this is dropped.
+pub struct Mirror(pub Child);
+
+impl Mirror {
+    pub fn start(source: &impl ClusterAddress, target: &impl ClusterAddress, more: &[&str]) -> Self {
+        let mut command = command(target, &["migrate", "--from", &source.addresses(), "--follow"]);
+        Self(command.args(more).stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().expect("ottla starts"))
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).expect("a child of this process");
+    }
+}
+
 pub fn quick_groups() -> Broker {
     BrokerOptions::default().set("group.initial.rebalance.delay.ms", 0).start()
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod consume;
+mod failover;
 mod group_types;
 mod habits;
 mod journal;

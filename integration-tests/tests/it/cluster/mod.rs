@@ -1,4 +1,5 @@
-//! Clusters of processes: what they refuse at the start, and their schema registry.
+//! Clusters of processes: what they refuse at the start, their schema registry, and a standby.
 
 mod refusals;
 mod registry;
+mod standby;
