@@ -58,6 +58,22 @@ pub fn flood_with(
     value: &[u8],
     settings: &[(&str, &str)],
 ) -> [f64; 2] {
+    produce(side, topic, length, value, settings, f64::INFINITY)
+}
+
+/// [`flood`] at no more than this rate.
+pub fn paced(side: &Side, topic: &str, length: Duration, bytes_per_s: f64) -> [f64; 2] {
+    produce(side, topic, length, &VALUE, &[], bytes_per_s)
+}
+
+fn produce(
+    side: &Side,
+    topic: &str,
+    length: Duration,
+    value: &[u8],
+    settings: &[(&str, &str)],
+    bytes_per_s: f64,
+) -> [f64; 2] {
     let topic: &str = &side.topic(topic);
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", side.address.to_string()).set("enable.idempotence", "true");
@@ -90,6 +106,10 @@ pub fn flood_with(
     while began.elapsed() < length {
         (0..STEP).for_each(|_| send());
         count += STEP;
+        let due = Duration::from_secs_f64((count * value.len()) as f64 / bytes_per_s);
+        if let Some(ahead) = due.checked_sub(began.elapsed()) {
+            let_pass(ahead);
+        }
     }
     flush();
     assert_eq!(producer.context().0.load(Ordering::Relaxed), 0, "no record failed");

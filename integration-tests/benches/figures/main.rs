@@ -32,6 +32,7 @@ mod simulated_broker;
 mod slow_disk;
 mod slow_store;
 mod slow_sync;
+mod standby;
 mod starvation;
 mod steady;
 mod tiering;
@@ -54,7 +55,7 @@ use crate::report::Report;
 type Part = (&'static str, usize, fn(&Options, &mut Report));
 
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 22] = [
+const PAGE_PARTS: [Part; 23] = [
     ("produce", 1, produce::figures),
     ("sustained", 1, produce::sustained),
     ("partitions", 1, partitions::figures),
@@ -71,6 +72,7 @@ const PAGE_PARTS: [Part; 22] = [
     ("recovery", 0, recovery::figures),
     ("slow-disk", 0, slow_disk::figures),
     ("shared", 0, shared::figures),
+    ("standby", 0, standby::figures),
     ("tiering", 0, tiering::figures),
     ("registry-lookups", 0, registry::lookups),
     ("registry-load", 0, registry::loading),
