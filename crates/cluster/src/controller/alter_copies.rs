@@ -264,6 +264,13 @@ fn changed(
         }
         CopyAction::Reclaim | CopyAction::Replace if is_sealer => {
             let origin = checked_origin(name, &wanted.origin)?;
+            // The caller may have asked a broker that lags, and would give up the partitions that it has not seen.
+            let (count, seen) = (topic.partitions.len(), wanted.end_offsets.len());
+            if seen > 0 && seen != count {
+                return Err(invalid(format!(
+                    "The topic {name} has {count} partition(s), not {seen}: repeat the failback."
+                )));
+            }
             Ok(TopicCopy {
                 origin,
                 epoch: old.epoch,

@@ -82,7 +82,7 @@ pub struct WantedCopy {
     pub copy_epoch: i32,
     /// For storing a note, which only the copying program reads. Opening replaces it by this one; below ottla.version 10 by none. (versions 0+)
     pub note: Bytes,
-    /// For opening: the log end of each partition. No batch below makes producer state. For a round: its ends. (versions 0+)
+    /// For opening: the log end of each partition. No batch below makes producer state. For a round: its ends. For actions 7 and 8, if given: one for each partition that the caller has looked at, which have to be all. (versions 0+)
     pub end_offsets: Vec<i64>,
     /// For a round: the copy has all that the other log had at this time. With -1 the stored round stays. (versions 0+, tag 0)
     pub round_time_ms: i64,

@@ -201,6 +201,10 @@ fn a_sealed_topic_is_replaced_in_one_decision_by_a_closed_one_like_it() {
     s.assert_copies_begin("replace p partitions=-1", "INVALID_PARTITIONS");
     s.assert_copies_begin("replace p partitions=2000000", "POLICY_VIOLATION");
     s.assert_copies_begin("replace p partitions=3 epoch=0", "PRODUCER_FENCED");
+    s.assert_copies_begin(
+        "replace p partitions=3 ends=7",
+        "INVALID_REQUEST: The topic p has 2 partition(s), not 1",
+    );
     assert_eq!(like(&s), before);
     s.check_copies("> replace p partitions=3 origin=new\nclosed \"new\" 1 b\"\" [] failback");
     let after = like(&s);
