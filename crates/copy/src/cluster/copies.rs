@@ -98,11 +98,15 @@ pub(super) async fn explain(client: &Client, error: ClientError) -> Error {
         ClientError::Refused { code: ErrorCode::UnsupportedVersion, message: Some(message), .. } => {
             Error::Refused(format!("the target takes no copies yet: {message}"))
         }
-        ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. } => Error::Refused(
-            "copying into the target needs the right Alter on the cluster: log in as a user who has it, or ask the operator for it".to_owned(),
-        ),
+        ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. } => lack_of_alter(),
         error => Error::Target(error),
     }
+}
+
+pub(super) fn lack_of_alter() -> Error {
+    Error::Refused(
+        "copying into the target needs the right Alter on the cluster: log in as a user who has it, or ask the operator for it".to_owned(),
+    )
 }
 
 pub(super) fn is_opened(copy: &DescribedCopy) -> bool {

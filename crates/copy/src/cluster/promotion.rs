@@ -106,6 +106,7 @@ pub async fn promote(client: &Client, selection: &Selection, is_dry_run: bool) -
         ));
     }
     target.require_standby_level("a promotion").await?;
+    target.require_alter().await?;
     let mut promotion = Promotion { was_done, ..Promotion::default() };
     let mut quotas = Vec::new();
     for source in topics.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {

@@ -198,6 +198,7 @@ impl Sink for ClusterSink {
 
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let found = self.survey(catalog).await?;
+        self.target.require_alter().await?;
         let held = self.examine(catalog, &found).await?;
         let mut notes = settings::check(self.client(), &unfinished(catalog, &held)).await?;
         notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::Attempts;
-use ottla_client_sdk::{Client, ErrorCode, Uuid};
+use ottla_client_sdk::{Client, ErrorCode, Operation, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 
 use super::append::Appender;
@@ -91,6 +91,15 @@ impl Target {
         Err(Error::Refused(format!(
             "{what} needs ottla.version {STANDBY_LEVEL}: upgrade the nodes of this cluster, and run `ottla cluster upgrade`"
         )))
+    }
+
+    /// Copies are described to more users than may change them. Without this, a dry run would pass, and a real one create topics first.
+    pub(super) async fn require_alter(&self) -> Result<(), Error> {
+        if !self.claims.borrow().is_empty() {
+            return Ok(());
+        }
+        let allowed = self.client().admin().cluster_authorized_operations().await.map_err(Error::Target)?;
+        if allowed.contains(&Operation::Alter) { Ok(()) } else { Err(copies::lack_of_alter()) }
     }
 
     pub(super) fn claim_of(&self, name: &str) -> Option<Claim> {

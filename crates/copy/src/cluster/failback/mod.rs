@@ -95,6 +95,12 @@ pub async fn fail_back(
         return Ok(failback);
     }
     target.require_standby_level("a failback to this cluster").await?;
+    target.require_alter().await?;
+    // What the new primary has removed of the ACLs that it once got from here, `--sync-acls` removes here, too.
+    let mut acls = match selection.skips_acls {
+        true => BTreeSet::new(),
+        false => standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?,
+    };
     let bounds = if archive.is_some() {
         seal(&target, &mut pairs).await?;
         let known: Vec<_> = pairs.iter().map(|pair| pair.old.known()).collect();
@@ -106,8 +112,6 @@ pub async fn fail_back(
     failback.topics = steps.iter().map(Step::summary).collect();
     let Some(archive) = archive else { return Ok(failback) };
 
-    // What the new primary has removed of the ACLs that it once got from here, `--sync-acls` removes here, too.
-    let mut acls = standing::acls(&Target::new(new), &old_id).await.map_err(Error::of_source)?;
     acls.extend(standing::acls(&target, &new_id).await?);
     failback.notes.extend(standing::keep_acls(&target, &new_id, &acls).await?);
     reclaim(&target, &steps).await?;

@@ -83,7 +83,7 @@ impl Relations {
         let old_topics = old.describe(|name| selection.has_topic(name)).await?;
         let new_topics = Target::new(new).describe(|_| true).await.map_err(|error| match error {
             Error::Refused(_) => Error::Refused(
-                "the cluster of --from does not tell where it has left this one: it has to be the Ottla that was promoted, and its user needs Alter on that cluster".to_owned(),
+                "the cluster of --from does not tell where it has left this one: it has to be the Ottla that was promoted, and its user needs Describe on that cluster".to_owned(),
             ),
             error => error.of_source(),
         })?;
