@@ -6,6 +6,7 @@ pub mod acl;
 pub mod error_response;
 pub mod frame;
 pub mod generated;
+pub mod history;
 pub mod ids;
 pub mod records;
 pub mod sasl;

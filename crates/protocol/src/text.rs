@@ -94,9 +94,10 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotTex
 }
 
 /// Whether a terminal or an editor acts on this character instead of showing it: control characters, separators of lines, and
-/// those that reverse the direction of the text behind them.
+/// all that set the direction of the text around them (Unicode's Bidi_Control).
 pub fn is_unprintable(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// `text` as one line for a terminal, a log or a label, with a blank for each [unprintable](is_unprintable) character.
@@ -161,6 +162,7 @@ mod tests {
     #[test]
     fn what_a_terminal_would_act_on_becomes_a_blank() {
         assert_eq!(printable("a\x1b[2J\r\n\u{9b}b\u{202e}c"), "a [2J   b c");
+        assert_eq!(printable("a\u{61c}b\u{200e}c\u{200f}d\u{2067}e"), "a b c d e");
         assert_eq!(escaped("ä\x7f\u{9b}\u{202e}\n"), r"ä\u007f\u009b\u202e\u000a");
         assert_eq!(printable("Grüße 😀"), "Grüße 😀");
     }

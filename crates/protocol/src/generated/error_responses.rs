@@ -1865,6 +1865,14 @@ impl Failable for explain_broker::ExplainBrokerRequest {
         for value in &self.written_topics {
             named.topic(value);
         }
+        if let Some(entry) = &self.history {
+            for value in &entry.topics {
+                named.topic(value);
+            }
+            for value in &entry.group_ids {
+                named.group(value);
+            }
+        }
     }
 }
 

@@ -296,7 +296,7 @@ pub enum ApiKey {
     AlterCopies = 1014,
     /// Stores a group's offsets from another cluster, for topics that AlterCopies has closed. The group may have members, and offsets that its clients have committed are kept.
     CommitCopiedOffsets = 1015,
-    /// Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.
+    /// Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, the last hour of topics, groups and clients, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.
     ExplainBroker = 1016,
     /// Carries a request of the schema registry's REST API, with the rights of the connection's principal. Brokers also use it to forward writes to the leader of `_schemas`, and to read that topic there.
     CallRegistry = 1017,

@@ -36,13 +36,24 @@ static WANTED_ERRORS: StructSchema = StructSchema {
     ],
 };
 
+static WANTED_HISTORY: StructSchema = StructSchema {
+name: "WantedHistory",
+fields: &[
+FieldSchema::new("Kinds", Type::Int8, 0, i16::MAX).about("The sum of the kinds of series that are wanted: 1 topics, 2 partitions, 4 groups, 8 groups' partitions, 16 clients."),
+FieldSchema::new("Topics", Type::Str, 0, i16::MAX).array().is("topicName").about("Only series of these topics; empty for all. Those that the broker leads are returned even if they are idle."),
+FieldSchema::new("GroupIds", Type::Str, 0, i16::MAX).array().is("groupId").about("Only series of these groups; empty for all. Those that the broker coordinates are returned even if they are idle."),
+FieldSchema::new("AgeMsMax", Type::Int64, 0, i16::MAX).about("How far back, at most an hour."),
+FieldSchema::new("StepMs", Type::Int32, 0, i16::MAX).about("Intervals are joined until they are this long; 0 for the finest."),
+],
+};
+
 pub(super) static EXPLAIN_BROKER_REQUEST: Schema = Schema {
 name: "ExplainBrokerRequest",
 kind: Kind::Request,
 key: Some(1016),
 versions: Versions { min: 0, max: 0 },
 flexible_since: Some(0),
-description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
+description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, the last hour of topics, groups and clients, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
 fields: &[
 FieldSchema::new("Errors", Type::Struct(&WANTED_ERRORS), 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Null for no errors. All conditions have to hold; one that is null or empty holds always."),
 FieldSchema::new("WrittenTopics", Type::Str, 0, i16::MAX).array().is("topicName").about("The topics whose writers are returned."),
@@ -50,6 +61,7 @@ FieldSchema::new("IncludeBudgets", Type::Bool, 0, i16::MAX),
 FieldSchema::new("IncludeClosedTopics", Type::Bool, 0, i16::MAX),
 FieldSchema::new("CheckRemoteStorage", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("Whether the broker tries its bucket, which takes some seconds if that hangs. Needs Describe on the cluster."),
 FieldSchema::new("IncludeProblems", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("Needs Describe on the cluster."),
+FieldSchema::new("History", Type::Struct(&WANTED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("Null for no history. What the caller may not describe is left out; the clients of other users need Describe on the cluster."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
@@ -140,13 +152,47 @@ static EXPLAINED_PROBLEM: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_CURVE: StructSchema = StructSchema {
+name: "ExplainedCurve",
+fields: &[
+FieldSchema::new("Measure", Type::Int8, 0, i16::MAX).about("Counts: 0 records in, 1 bytes in, 2 batches in, 3 offsets out, 4 bytes out, 5 new connections, 6 new producer ids, 7 throttled milliseconds, 8 joins, 9 leaves, 10 commits, 11 offsets advanced, 12 offsets rewound. Levels: 32 log start offset, 33 high watermark, 34 committed offset, 35 members."),
+FieldSchema::new("Values", Type::Int64, 0, i16::MAX).array().about("One for each interval: what was counted in it, or the level at its end, which is -1 if it is unknown."),
+],
+};
+
+static EXPLAINED_SERIES: StructSchema = StructSchema {
+name: "ExplainedSeries",
+fields: &[
+FieldSchema::new("Kind", Type::Int8, 0, i16::MAX),
+FieldSchema::new("GroupId", Type::Str, 0, i16::MAX).is("groupId"),
+FieldSchema::new("Topic", Type::Str, 0, i16::MAX).is("topicName"),
+FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+FieldSchema::new("ClientId", Type::Str, 0, i16::MAX),
+FieldSchema::new("Principal", Type::Str, 0, i16::MAX),
+FieldSchema::new("Host", Type::Str, 0, i16::MAX),
+FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX).about("Before this time its curves may be incomplete, since the broker was not running, or not its leader or coordinator."),
+FieldSchema::new("Curves", Type::Struct(&EXPLAINED_CURVE), 0, i16::MAX).array().about("A count that is 0 throughout has none."),
+],
+};
+
+static EXPLAINED_HISTORY: StructSchema = StructSchema {
+name: "ExplainedHistory",
+fields: &[
+FieldSchema::new("TimesMs", Type::Int64, 0, i16::MAX).array().about("The bounds of the intervals, ascending. The last is now, and the first may be the broker's start. All others are multiples of the intervals' length, so that brokers have the same."),
+FieldSchema::new("SinceMs", Type::Int64, 0, i16::MAX).about("The first of those."),
+FieldSchema::new("Incomplete", Type::Bool, 0, i16::MAX).about("Whether series were forgotten or left out for lack of room, the least active first."),
+FieldSchema::new("OwnOnly", Type::Bool, 0, i16::MAX).about("Whether the clients of other users are left out."),
+FieldSchema::new("Series", Type::Struct(&EXPLAINED_SERIES), 0, i16::MAX).array(),
+],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
 key: Some(1016),
 versions: Versions { min: 0, max: 0 },
 flexible_since: Some(0),
-description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
+description: "Tells what one broker remembers and holds: the errors that it has answered, who writes to topics, the last hour of topics, groups and clients, how full its budgets are, and which topics a copy has closed. Times are in milliseconds since 1970 by the broker's clock.",
 fields: &[
 FieldSchema::new("ThrottleTimeMs", Type::Int32, 0, i16::MAX).ignorable().about("How long the client has to pause because of a quota, in milliseconds."),
 FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success. Budgets need Describe on the cluster, and writers Describe on their topics."),
@@ -163,6 +209,7 @@ FieldSchema::new("RemoteStorage", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).
 FieldSchema::new("RemoteStorageProblem", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(1, 0, i16::MAX).default("null").about("Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage."),
 FieldSchema::new("RemoteStorageWarning", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("What the bucket is not protected from; null without CheckRemoteStorage."),
 FieldSchema::new("Problems", Type::Struct(&EXPLAINED_PROBLEM), 0, i16::MAX).array().tag(3, 0, i16::MAX).about("What the broker knows to be wrong with its storage."),
+FieldSchema::new("History", Type::Struct(&EXPLAINED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(4, 0, i16::MAX).default("null").about("Null if none was asked for."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,
