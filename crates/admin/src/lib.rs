@@ -10,6 +10,7 @@ pub mod configs;
 pub mod copies;
 pub mod error;
 pub mod health;
+pub mod history;
 pub mod lag;
 pub mod lookups;
 pub mod moves;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
 
+pub use crate::admin::explain_broker::explain_history;
 pub use crate::admin::findings::evidence::commit_patience_ms;
 pub use crate::admin::findings::wording::{command, option};
 use crate::connection::{Connection, api_key};

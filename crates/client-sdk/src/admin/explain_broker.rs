@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_protocol::generated::explain_broker::{
-    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, WantedErrors,
+    ExplainBrokerRequest, ExplainBrokerResponse, ExplainedError, ExplainedHistory, WantedErrors,
+    WantedHistory,
 };
 use ottla_protocol::wire::Str;
 
@@ -175,6 +176,18 @@ pub struct StorageProblem {
     pub kind: String,
     /// What is wrong and what to do, for people.
     pub text: String,
+}
+
+/// The history of each broker, with its id; `None` from one of 0.1.0.
+///
+/// # Errors
+/// As for [`Admin::list_errors`].
+pub async fn explain_history(
+    admin: &Admin,
+    wanted: WantedHistory,
+) -> Result<Report<(i32, Option<ExplainedHistory>)>, Error> {
+    let request = ExplainBrokerRequest { history: Some(wanted), ..Default::default() };
+    admin.report(&request, |broker, said| std::iter::once((broker, said.history))).await
 }
 
 impl Admin {

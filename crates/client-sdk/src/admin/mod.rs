@@ -4,7 +4,7 @@ mod acls;
 mod configs;
 mod directories;
 mod explain;
-mod explain_broker;
+pub(crate) mod explain_broker;
 mod faults;
 pub(crate) mod findings;
 mod group_types;
