@@ -1,13 +1,20 @@
 //! Why a [`group`] gets nothing, and why nothing arrives in a [`topic`]. The command and the console show the same answers.
 
 mod aborted;
+mod course;
 pub mod group;
 pub mod progress;
+mod shapes;
+pub mod stuck;
 pub mod topic;
 
 use ottla_protocol::settings::typed::{distance, letters};
 
 use crate::times::ago;
+
+const EVIDENCE_LINES_MAX: usize = 6;
+/// If brokers know less than this of a group or a topic, that is said.
+const SHORT_HISTORY_MS: i64 = 300_000;
 
 /// Something that is wrong with a group or a topic, as in [`ottla_client_sdk::Finding`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,11 +30,29 @@ pub struct Finding {
     pub is_hint: bool,
 }
 
+impl Finding {
+    fn new(cause: &'static str, text: String, mut evidence: Vec<String>, remedy: String) -> Finding {
+        if evidence.len() > EVIDENCE_LINES_MAX {
+            let more = evidence.split_off(EVIDENCE_LINES_MAX - 1).len();
+            evidence.push(format!("and {more} more"));
+        }
+        Finding { cause, text, evidence, remedy, topic: None, is_hint: false }
+    }
+
+    fn hint(self) -> Finding {
+        Finding { is_hint: true, ..self }
+    }
+}
+
 impl From<ottla_client_sdk::Finding> for Finding {
     fn from(found: ottla_client_sdk::Finding) -> Finding {
         let ottla_client_sdk::Finding { cause, text, evidence, remedy, topic, is_hint, .. } = found;
         Finding { cause: cause.name(), text, evidence, remedy, topic, is_hint }
     }
+}
+
+fn span(ms: i64) -> String {
+    crate::units::duration_in_sentence(std::time::Duration::from_secs(ms.max(0).unsigned_abs() / 1000))
 }
 
 /// Whether one topic may be meant by the name of another: a third of the letters differ at most, or one lacks a prefix or a suffix.

@@ -14,7 +14,7 @@ use crate::refusals::{Related, Subject};
 const EXAMINED_TOPICS_MAX: usize = 3;
 const WRITTEN_TOPICS_MAX: usize = 100;
 
-/// All findings on a group, the most pressing first. The group need not exist.
+/// The findings on the present state of a group, the most pressing first; [`Why::revise`] adds those of its history. It need not exist.
 ///
 /// # Errors
 /// The lack of the right to describe the group; errors that keep its coordinator from answering.

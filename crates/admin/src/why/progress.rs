@@ -1,25 +1,27 @@
-//! Whether each partition of a group makes progress. Uses the broker's own explanations, or, if there are none, what every broker reports.
+//! Whether each partition of a group makes progress. Progress is an offset that advances, never a commit as such. The brokers' history
+//! shows that at once; without one, offsets have to be watched.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_client_sdk::internals::{commit_patience_ms, option};
 use ottla_client_sdk::{
-    Admin, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation, Position,
+    Admin, Cause, DescribedGroup, Error, GroupExplanation, GroupType, Isolation, PartitionExplanation,
+    Position,
 };
 use tokio::time::Instant;
 
+use super::course::{Course, Wait};
+use super::{Finding, SHORT_HISTORY_MS, span};
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
 use crate::times::now_ms;
 use crate::units::duration_in_sentence;
 
-/// Clients commit every 5 seconds by default. Partitions whose last commit is older are watched for this long.
+/// Clients commit every 5 seconds by default. Where no history tells, partitions are watched for this long.
 pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
 /// How often committed offsets are checked meanwhile.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Programs that commit without joining do so rarely: Flink at its checkpoints, Spark after its batches.
-const OUTSIDE_COMMITS_APART_MAX: Duration = Duration::from_secs(60);
 /// How long a partition may wait for its turn while its reader has no backlog elsewhere.
 const TURN_MAX: Duration = Duration::from_secs(300);
 
@@ -51,6 +53,18 @@ pub struct Why {
     /// `None` if the broker keeps no explanations.
     pub explanation: Option<GroupExplanation>,
     pub partitions: Vec<WatchedPartition>,
+    /// `None` if the brokers keep no history.
+    course: Option<Course>,
+}
+
+/// What the history says of a group, besides findings.
+pub struct Outlook {
+    /// Since when the brokers know the group and its partitions.
+    pub known_since_ms: i64,
+    /// How long it will take to read its backlog, if it is catching up.
+    pub catch_up_ms: Option<i64>,
+    /// Both for people, as far as they are worth saying.
+    pub sentences: Vec<String>,
 }
 
 impl Why {
@@ -65,11 +79,37 @@ impl Why {
         let group = admin.describe_group(id).await?;
         let now_ms = now_ms();
         let consumed = lag::of_group(lookups, &group).await?;
-        let mut why = Why::new(group, explanation, consumed, now_ms);
-        // Boxed, since unoptimized builds copy this large future onto the stack of each caller.
+        // Boxed, since unoptimized builds copy these large futures onto the stack of each caller.
+        let course = Box::pin(Course::ask(admin, &group, &consumed)).await;
+        let mut why = Why::new(group, explanation, consumed, course, now_ms);
         Box::pin(why.find_old_records(admin, now_ms)).await;
         why.find_turns();
         Ok(why)
+    }
+
+    /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Problems that were
+    /// there stay the first.
+    pub fn revise(&self, findings: &mut Vec<Finding>) {
+        if self.has_moved() {
+            findings.retain(|finding| finding.cause != Cause::NobodyReads.name());
+        }
+        if let Some(course) = &self.course {
+            course.revise(findings);
+        }
+    }
+
+    /// `None` if the brokers keep no history.
+    pub fn outlook(&self) -> Option<Outlook> {
+        let course = self.course.as_ref()?;
+        let (catch_up_ms, known_ms) = (course.catch_up_ms(), course.now_ms - course.since_ms);
+        let catches_up = catch_up_ms.map(|ms| {
+            format!("The group is catching up: at this pace it takes about {}.", span(ms.max(1000)))
+        });
+        let is_new = (known_ms < SHORT_HISTORY_MS).then(|| {
+            format!("The brokers know only the last {} of this group and its partitions.", span(known_ms))
+        });
+        let sentences = catches_up.into_iter().chain(is_new).collect();
+        Some(Outlook { known_since_ms: course.since_ms, catch_up_ms, sentences })
     }
 
     /// Looks them up by time, which takes no right to read. It stays unknown where no leader answers soon.
@@ -92,12 +132,13 @@ impl Why {
         group: DescribedGroup,
         explanation: Option<GroupExplanation>,
         consumed: Vec<ConsumedPartition>,
+        course: Option<Course>,
         now_ms: i64,
     ) -> Why {
         let (told, events) =
             explanation.as_ref().map_or((&[][..], &[][..]), |it| (&it.partitions, &it.events));
         let left_ms = events.iter().rfind(|event| event.member_id.is_some()).map(|event| event.timestamp_ms);
-        let patience = Duration::from_millis(commit_patience_ms(&group.id, Some(&group)).unsigned_abs());
+        let usual_patience_ms = commit_patience_ms(&group.id, Some(&group));
         let partitions = consumed.into_iter().map(|consumed| {
             let told = told.iter().find(|told| told.place == consumed.place).cloned();
             let commit_ms = told.as_ref().and_then(|told| told.commit_timestamp_ms);
@@ -106,7 +147,14 @@ impl Why {
                 && group.group_type != GroupType::Share
                 && consumed.committed > Some(0)
                 && (commit_ms.is_none() || commit_ms > left_ms);
+            let seen = course.as_ref().and_then(|course| Some((course, course.track(&consumed.place)?)));
+            let patience_ms = seen.map_or(usual_patience_ms, |(course, track)| course.patience_ms(track));
+            let advanced_ms = seen.and_then(|(course, track)| Some(course.now_ms - track.advanced_ms()?));
+            let wait = seen.and_then(|(course, track)| course.wait(track));
             WatchedPartition {
+                advanced_ago: advanced_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
+                // A history that has just begun says too little.
+                wait: wait.filter(|wait| !wait.is_longer || wait.ms > patience_ms),
                 // The clocks of the two machines may differ in either direction.
                 committed_ago: commit_ms.map(|at| Duration::from_millis(now_ms.abs_diff(at))),
                 told: told.filter(|told| told.since_generation >= 0),
@@ -115,12 +163,12 @@ impl Why {
                 is_read_outside,
                 is_watched: false,
                 has_moved: false,
-                patience,
+                patience: Duration::from_millis(patience_ms.unsigned_abs()),
                 has_old_records: None,
                 turn: Turn::None,
             }
         });
-        Why { partitions: partitions.collect(), group, explanation }
+        Why { partitions: partitions.collect(), group, explanation, course }
     }
 
     /// A reader that is getting on with one partition may leave its others for later: for long only if it has a backlog there.
@@ -134,11 +182,11 @@ impl Why {
         let has_members = !self.group.members.is_empty();
         for partition in &mut self.partitions {
             let reader = reader(partition);
-            let is_recent = partition.committed_ago.is_some_and(|ago| ago <= TURN_MAX)
+            let is_recent = partition.advanced_ago.is_some_and(|ago| ago <= TURN_MAX)
                 || partition.has_old_records == Some(false);
             partition.turn = if reader.is_some() != has_members || !busy.contains(&reader) {
                 Turn::None
-            } else if is_recent || behind.contains(&reader) {
+            } else if (is_recent && !partition.is_overdue()) || behind.contains(&reader) {
                 Turn::Awaited
             } else {
                 Turn::Overdue
@@ -152,7 +200,7 @@ impl Why {
     }
 
     /// Whether [`Why::watch`] has seen an offset move.
-    pub fn has_moved(&self) -> bool {
+    fn has_moved(&self) -> bool {
         self.partitions.iter().any(|partition| partition.has_moved)
     }
 
@@ -205,10 +253,13 @@ pub struct WatchedPartition {
     /// When and how long ago its offset was committed, if the broker reports that.
     pub commit_ms: Option<i64>,
     committed_ago: Option<Duration>,
+    /// How long ago its offset last went forward, and how long its records have waited, if the history shows that.
+    advanced_ago: Option<Duration>,
+    wait: Option<Wait>,
     /// Whether its offset may be that of a program that reads without joining: no member has left since the commit.
     is_read_outside: bool,
     is_watched: bool,
-    /// Whether its offset was committed while it was watched.
+    /// Whether its offset advanced while it was watched.
     has_moved: bool,
     /// How long a healthy reader of its group may go without a commit.
     patience: Duration,
@@ -229,6 +280,7 @@ enum Turn {
 impl WatchedPartition {
     fn is_done(&self) -> bool {
         self.consumed.share_lag == Some(0)
+            || self.wait.is_some_and(|wait| wait.count == 0)
             || self.consumed.end.is_some_and(|end| self.consumed.committed.unwrap_or(0) >= end)
     }
 
@@ -244,23 +296,26 @@ impl WatchedPartition {
     }
 
     fn awaits_rare_commit(&self) -> bool {
-        self.commits_rarely() && self.has_old_records == Some(false)
+        self.wait.is_none() && self.commits_rarely() && self.has_old_records == Some(false)
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.wait.is_some_and(|wait| u128::from(wait.ms.unsigned_abs()) > self.patience.as_millis())
     }
 
     fn moves(&self) -> bool {
-        let is_within = |limit| self.committed_ago.is_some_and(|ago| ago <= limit);
-        self.has_moved
-            || (self.consumed.member.is_some() && is_within(COMMITS_APART_MAX))
-            || (self.commits_rarely() && is_within(self.patience))
-            || (self.is_read_outside && is_within(OUTSIDE_COMMITS_APART_MAX))
+        let is_read = self.consumed.member.is_some() || self.is_read_outside;
+        self.has_moved || (is_read && self.advanced_ago.is_some_and(|ago| ago <= self.patience))
     }
 
     fn may_be_stuck(&self) -> bool {
-        let may_be_read =
-            self.consumed.member.is_some() || (self.is_read_outside && self.committed_ago.is_none());
+        let may_be_read = self.consumed.member.is_some()
+            || (self.is_read_outside
+                && self.advanced_ago.is_none()
+                && self.committed_ago.is_none_or(|ago| ago <= self.patience));
         let is_well =
             self.is_done() || self.moves() || self.turn == Turn::Awaited || self.awaits_rare_commit();
-        may_be_read && self.consumed.end.is_some() && !is_well
+        may_be_read && self.wait.is_none() && self.consumed.end.is_some() && !is_well
     }
 }
 
@@ -289,23 +344,32 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         return (Progress::Done, "all that is there has been read".to_owned());
     }
     let is_shared = group_type == GroupType::Share;
-    if partition.has_moved && is_shared {
+    if partition.moves() && is_shared {
         return (Progress::Moving, "its records are being acknowledged".to_owned());
-    }
-    if partition.has_moved {
-        return (Progress::Moving, "its committed offset is moving".to_owned());
     }
     let ago =
         partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
     if partition.moves() {
         let why = match &consumed.member {
-            Some(member) if partition.commits_rarely() => format!("{} committed last{ago}", member.client_id),
-            Some(member) => format!("{} committed just now", member.client_id),
-            None => format!(
+            None if !partition.has_moved => format!(
                 "it was committed without a member{ago}: by a program that does not join, such as Flink or Spark, or by a reset"
             ),
+            _ => "its committed offset is moving".to_owned(),
         };
         return (Progress::Moving, why);
+    }
+    if let Some(wait) = partition.wait.filter(|_| consumed.member.is_some() && !partition.is_overdue()) {
+        return (
+            Progress::Moving,
+            format!("no commit is due yet: its records have waited for {}", span(wait.ms)),
+        );
+    }
+    let standing = partition
+        .wait
+        .zip(consumed.committed)
+        .map(|(wait, offset)| format!("at offset {offset} {}", wait.text()));
+    if let Some(standing) = standing.as_ref().filter(|_| partition.wait.is_some_and(|it| it.restarts > 0)) {
+        return (Progress::Stuck, format!("{standing}: its members start, get no further, and go"));
     }
     if partition.awaits_rare_commit() {
         let why = "its records are new, and Kafka Streams and Kafka Connect commit rarely";
@@ -359,7 +423,8 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     } else {
         "no record has arrived since it started, or its program hangs or does not commit"
     };
-    (Progress::Stuck, format!("{} has it and {last}: {why}", member.client_id))
+    let standing = standing.map(|text| format!("; {text}")).unwrap_or_default();
+    (Progress::Stuck, format!("{} has it and {last}: {why}{standing}", member.client_id))
 }
 
 #[cfg(test)]
@@ -390,6 +455,8 @@ mod tests {
             told: None,
             commit_ms: None,
             committed_ago: None,
+            advanced_ago: None,
+            wait: None,
             is_read_outside: false,
             is_watched: true,
             has_moved: false,
@@ -458,14 +525,15 @@ mod tests {
             "stuck: the group has no members: start one",
             "it has just left"
         );
-        partition.is_read_outside = true;
+        (partition.is_read_outside, partition.patience) = (true, Duration::from_secs(60));
         for (seconds, expected) in
             [(59, "moving: it was committed without a member, 59 s ago"), (61, "stuck: ")]
         {
             partition.committed_ago = Some(Duration::from_secs(seconds));
+            partition.advanced_ago = partition.committed_ago;
             assert!(judged("Empty", &partition).starts_with(expected), "{}", judged("Empty", &partition));
         }
-        partition.committed_ago = None;
+        (partition.committed_ago, partition.advanced_ago) = (None, None);
         assert!(partition.may_be_stuck(), "Kafka tells no time, so it is watched");
         partition.observe(6, None);
         assert!(judged("Empty", &partition).starts_with("moving"));
@@ -481,12 +549,12 @@ mod tests {
         let mut group = DescribedGroup::default();
         (group.state, group.members) = ("Stable".to_owned(), vec![GroupMember::default()]);
         let all = vec![consumed("a", 1), consumed("a", 1), consumed("b", 9), consumed("b", 1)];
-        let mut why = Why::new(group, None, all, 0);
+        let mut why = Why::new(group, None, all, None, 0);
         let verdicts =
             |why: &Why| why.partitions.iter().map(|it| why.verdict(it).0.name()).collect::<Vec<_>>();
         assert_eq!(verdicts(&why), ["unknown", "unknown", "done", "unknown"]);
         why.partitions[0].observe(2, None);
-        why.partitions[2].committed_ago = Some(Duration::ZERO);
+        why.partitions[2].advanced_ago = Some(Duration::ZERO);
         why.partitions[3].committed_ago = Some(Duration::from_secs(13));
         why.partitions[3].has_old_records = Some(true);
         why.partitions[1].has_old_records = Some(true);
@@ -494,7 +562,8 @@ mod tests {
             [(false, 300, "moving"), (true, 301, "moving"), (false, 301, "stuck")]
         {
             why.partitions[0].has_old_records = Some(has_backlog);
-            why.partitions[1].committed_ago = Some(Duration::from_secs(waited_s));
+            why.partitions[1].advanced_ago = Some(Duration::from_secs(waited_s));
+            why.partitions[1].committed_ago = why.partitions[1].advanced_ago;
             why.find_turns();
             assert_eq!(verdicts(&why), ["moving", expected, "done", "stuck"], "{has_backlog} {waited_s}");
         }
@@ -515,6 +584,7 @@ mod tests {
                 is_watched: false,
                 patience: Duration::from_secs(patience_s),
                 committed_ago: Some(Duration::from_secs(committed_s)),
+                advanced_ago: Some(Duration::from_secs(committed_s)),
                 has_old_records,
                 ..partition(Some(5), Some(9), true)
             };
@@ -524,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_moves_while_its_member_commits() {
+    fn a_partition_moves_while_its_offset_advances() {
         let mut partition = partition(Some(5), Some(1005), true);
         partition.committed_ago = Some(Duration::from_secs(3600));
         let expected = "stuck: app has it and committed 5 last, 60 min ago, 1000 behind: its program hangs";
@@ -533,6 +603,8 @@ mod tests {
         assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
         partition.has_moved = false;
         partition.committed_ago = Some(Duration::from_secs(4));
-        assert_eq!(judged("Stable", &partition), "moving: app committed just now");
+        assert!(judged("Stable", &partition).starts_with("stuck"), "a commit alone is no progress");
+        partition.advanced_ago = partition.committed_ago;
+        assert_eq!(judged("Stable", &partition), "moving: its committed offset is moving");
     }
 }

@@ -2,6 +2,7 @@
 //! may remain unanswered, and then leads to fewer findings.
 
 mod rules;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,7 @@ use ottla_client_sdk::{
 };
 use ottla_protocol::settings::typed::distance;
 
+use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, is_near};
 use crate::copies;
@@ -41,7 +43,10 @@ impl TopicWhy {
     /// # Errors
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
     pub async fn ask(client: &Client, name: &str) -> Result<TopicWhy, Error> {
-        let evidence = Evidence::gather(client, name).await?;
+        let mut evidence = Evidence::gather(client, name).await?;
+        if evidence.missing.is_none() {
+            evidence.traffic = Box::pin(Traffic::ask(&client.admin(), name)).await;
+        }
         let subject = Subject {
             topics: [name].into(),
             writers: evidence.writers.as_deref().unwrap_or_default(),
@@ -93,6 +98,8 @@ pub(super) struct Evidence {
     retention: Vec<String>,
     /// The nearest first.
     near: Vec<Near>,
+    /// Only if the topic itself is asked about.
+    traffic: Option<Traffic>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -214,11 +221,19 @@ impl Evidence {
             && self.logs.values().any(|log| log.end > 0)
     }
 
+    fn offsets_count(&self) -> i64 {
+        self.logs.values().map(|log| log.end - log.start).fold(0, i64::saturating_add)
+    }
+
     fn summary(&self) -> String {
-        let offsets = self.logs.values().map(|log| log.end - log.start).fold(0, i64::saturating_add);
+        let (offsets, rates) = (self.offsets_count(), self.traffic.as_ref().map(Traffic::summary));
         let least = if self.is_known() { "" } else { "at least " };
         let written = self.written_ms.map(|ms| format!(", last written to {}", ago(ms))).unwrap_or_default();
-        format!("partitions {}, offsets in use {least}{offsets}{written}", self.partitions_count)
+        format!(
+            "partitions {}, offsets in use {least}{offsets}{written}{}",
+            self.partitions_count,
+            rates.unwrap_or_default()
+        )
     }
 }
 

@@ -5,7 +5,7 @@ use anyhow::Result;
 use ottla_admin::lookups::Lookups;
 use ottla_admin::times::time_text;
 use ottla_admin::why::group::{self, Surroundings};
-use ottla_admin::why::progress::{COMMITS_APART_MAX, Why, state_meaning};
+use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Why, state_meaning};
 use ottla_client_sdk::{Admin, Cause, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
 use serde::Serialize;
 
@@ -25,6 +25,14 @@ struct EventRow<'a> {
     member_id: Option<&'a str>,
     client_id: Option<&'a str>,
     text: &'a str,
+}
+
+#[derive(Serialize)]
+struct OutlookRow<'a> {
+    kind: &'static str,
+    group: &'a str,
+    known_since_ms: i64,
+    catch_up_ms: Option<i64>,
 }
 
 /// A partition.
@@ -52,27 +60,30 @@ struct PartitionRow<'a> {
 pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     let admin = session.admin();
     // These come first also because a group that does not exist may have some.
-    let found = group::findings(&admin, id).await?;
-    // Where the cluster tells no times of commits, only a watch shows whether somebody reads.
-    let (doubtful, mut found): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|finding| finding.cause == Cause::NobodyReads.name());
-    findings::show("finding", Some(id), &found, &mut session.out)?;
+    let mut found = group::findings(&admin, id).await?;
+    let shown = found.iter().take_while(|finding| !finding.is_hint).count();
+    findings::show("finding", Some(id), &found[..shown], &mut session.out)?;
     let mut why = Why::ask(&mut Lookups::complete(&admin), id).await;
-    if !doubtful.is_empty() {
-        if let Ok(why) = &mut why {
+    if let Ok(why) = &mut why {
+        // Where the cluster has no history, only a watch shows whether somebody reads.
+        if found.iter().any(|finding| finding.cause == Cause::NobodyReads.name()) {
             watch(why, &admin).await?;
         }
-        if !why.as_ref().is_ok_and(Why::has_moved) {
-            findings::show("finding", Some(id), &doubtful, &mut session.out)?;
-            found.extend(doubtful);
-        }
+        why.revise(&mut found);
     }
+    findings::show("finding", Some(id), &found[shown..], &mut session.out)?;
     let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
     findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
     errors::show_related(&around.errors, &mut session.out)?;
     let mut why = why?;
     watch(&mut why, &admin).await?;
     headline(&why.group, why.explanation.as_ref(), session)?;
+    if let Some(Outlook { known_since_ms, catch_up_ms, sentences }) = why.outlook() {
+        if session.out.is_json() {
+            session.out.json(&OutlookRow { kind: "outlook", group: id, known_since_ms, catch_up_ms })?;
+        }
+        sentences.iter().try_for_each(|sentence| session.out.paragraph("", sentence))?;
+    }
     if let Some(explanation) = &why.explanation {
         events(id, &explanation.events, session)?;
         session.out.line("")?;

@@ -15,8 +15,17 @@ use crate::why::with_code;
 
 const EVENTS_MAX: usize = 10;
 
-/// What stands above a group without problems. It is green only if the group is known to be well.
+/// What stands above a group's findings.
 pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
+    let sentences = why.outlook().map(|outlook| outlook.sentences).unwrap_or_default();
+    html! {
+        (verdict(why, findings, around))
+        @if !sentences.is_empty() { p.muted { (sentences.join(" ")) } }
+    }
+}
+
+/// For a group without problems. It is green only if the group is known to be well.
+fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     let verdicts: Vec<_> = why.partitions.iter().map(|partition| why.verdict(partition)).collect();
     let with =
         |wanted| verdicts.iter().filter(move |(progress, _)| *progress == wanted).map(|(_, reason)| reason);

@@ -1,14 +1,13 @@
-//! The findings on a topic. One that gets records has none, so a rule that lacks evidence says nothing.
+//! The findings on a topic. A healthy one has none, so a rule that lacks evidence says nothing.
 
 use ottla_client_sdk::internals::{command, option};
 use ottla_client_sdk::{ErrorCode, OpenTransaction};
 
-use super::{Evidence, Near};
+use super::{Evidence, Near, Traffic};
 use crate::health::Trouble;
 use crate::refusals::{self, Related, Tie};
 use crate::why::{Finding, ago, differ_by_affix};
 
-const EVIDENCE_LINES_MAX: usize = 6;
 /// Transactions of healthy programs are open all the time, each for a moment.
 const TRANSACTION_MS_MIN: i64 = 2_000;
 /// Words in the names of topics that stay empty while all is well.
@@ -34,6 +33,10 @@ impl Evidence {
         if findings.is_empty() {
             findings.extend(self.nobody_writes());
         }
+        if let Some(traffic) = &self.traffic {
+            let writers = self.writers.as_deref().unwrap_or_default();
+            findings.extend(traffic.findings(self.partitions_count, self.offsets_count(), writers));
+        }
         findings.sort_by_key(|finding| finding.is_hint);
         findings
     }
@@ -41,7 +44,7 @@ impl Evidence {
     /// Those that a group's own findings lack. A topic that is merely idle is no fault of a group.
     pub(in crate::why) fn findings_for_readers(&self) -> Vec<Finding> {
         let found = [
-            self.closed_by_copy().map(hint),
+            self.closed_by_copy().map(Finding::hint),
             self.too_few_replicas(),
             self.only_aborted(),
             self.records_deleted(),
@@ -50,18 +53,8 @@ impl Evidence {
         found.into_iter().flatten().collect()
     }
 
-    fn finding(
-        &self,
-        cause: &'static str,
-        text: String,
-        mut evidence: Vec<String>,
-        remedy: String,
-    ) -> Finding {
-        if evidence.len() > EVIDENCE_LINES_MAX {
-            let more = evidence.split_off(EVIDENCE_LINES_MAX - 1).len();
-            evidence.push(format!("and {more} more"));
-        }
-        Finding { cause, text, evidence, remedy, topic: Some(self.name.clone()), is_hint: false }
+    fn finding(&self, cause: &'static str, text: String, evidence: Vec<String>, remedy: String) -> Finding {
+        Finding { topic: Some(self.name.clone()), ..Finding::new(cause, text, evidence, remedy) }
     }
 
     fn topic_missing(&self) -> Option<Finding> {
@@ -214,7 +207,7 @@ impl Evidence {
             self.retention.clone(),
             "Unless it was purged, raise `retention.ms`. It counts from a record's own timestamp, so old ones, and seconds in place of milliseconds, expire at once.".to_owned(),
         );
-        self.is_emptied().then(|| hint(finding))
+        self.is_emptied().then(|| finding.hint())
     }
 
     fn is_unused(&self) -> bool {
@@ -248,12 +241,12 @@ impl Evidence {
                 writer.unwrap_or_default()
             ))
         });
-        Some(hint(self.finding(
+        Some(self.finding(
             "similar-topic",
             format!("Records go to topic {}, not to {}.", busy.first()?.name, self.name),
             lines.collect(),
             "Give producers and consumers the same name. With `auto.create.topics.enable`, a misspelled name becomes a topic.".to_owned(),
-        )))
+        ).hint())
     }
 
     fn nobody_writes(&self) -> Option<Finding> {
@@ -265,12 +258,9 @@ impl Evidence {
             "Check that the producer runs, connects to this cluster, and flushes before it ends. Run `ottla doctor {}` on its host, with its address and login.",
             option("topic", &self.name)
         );
-        self.is_silent().then(|| hint(self.finding("nobody-writes", text, Vec::new(), remedy)))
+        let lines = Vec::from_iter(self.traffic.as_ref().and_then(Traffic::former_rate));
+        self.is_silent().then(|| self.finding("nobody-writes", text, lines, remedy).hint())
     }
-}
-
-fn hint(finding: Finding) -> Finding {
-    Finding { is_hint: true, ..finding }
 }
 
 #[cfg(test)]

@@ -75,15 +75,22 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
     let mut lines = vec![silence];
     lines.extend(waiting.map(|(place, log)| format!("{} records wait in {place}", log.waiting())));
     let count = logs().map(|log| log.waiting().max(0)).fold(0, i64::saturating_add);
-    let finding = Finding::new(
-        Cause::NobodyReads,
-        format!("Nobody seems to read: the group has no members, and is {count} behind."),
-        lines,
-        format!(
+    let is_attempt = |event: &&GroupEvent| {
+        event.kind == "joined"
+            && Some(event.timestamp_ms) > commit_ms
+            && evidence.age_ms(event.timestamp_ms) <= REBALANCES_MS
+    };
+    let remedy = match evidence.events.iter().filter(is_attempt).count() {
+        attempts @ 2.. => format!(
+            "Members have joined {attempts} times and left without a commit: look in their logs for the reason."
+        ),
+        _ => format!(
             "Start its consumers, or delete the group if it is not needed: {}. A program that does not join may be running: Flink commits only at checkpoints.",
             command("group delete", &evidence.id, "")
         ),
-    );
+    };
+    let text = format!("Nobody seems to read: the group has no members, and is {count} behind.");
+    let finding = Finding::new(Cause::NobodyReads, text, lines, remedy);
     (count > 0).then(|| finding.hint_if(true))
 }
 

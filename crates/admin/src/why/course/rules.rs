@@ -1,0 +1,351 @@
+//! The findings that come from the shapes of a group's curves. A healthy group has none, so a rule that lacks evidence says nothing.
+
+use ottla_client_sdk::Cause;
+use ottla_client_sdk::internals::{command, option};
+
+use super::{Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
+use crate::units::{compact_text, count_text};
+use crate::why::shapes::{LASTING_MS, lopsided};
+use crate::why::{Finding, span};
+
+/// One jump is a finding for this long, if it is over this many offsets. A rebalance may repeat a few records.
+pub(super) const JUMP_AGE_MS_MAX: i64 = 600_000;
+pub(super) const JUMP_MIN: i64 = 20;
+/// Retention is about to overtake a group that gets nowhere if it will within this time.
+const OVERTAKEN_IN_MS_MAX: f64 = 3_600_000.0;
+/// The default of `max.poll.interval.ms`. Until then a member may be busy with a record.
+const BUSY_MS_MAX: i64 = 300_000;
+/// These say why an offset stands still, and no record is to blame.
+const HINDRANCES: [Cause; 4] =
+    [Cause::GroupDenied, Cause::TopicDenied, Cause::NoLeader, Cause::OpenTransaction];
+
+impl Wait {
+    /// `for 6 min, 98 restarts`
+    pub fn text(&self) -> String {
+        let least = if self.is_longer { "at least " } else { "" };
+        let attempts = match (self.restarts, self.recommits) {
+            (0, 0) => String::new(),
+            (0, count) => format!(", committed {} times over", count_text(count)),
+            (count, _) => format!(", {} restarts", count_text(count)),
+        };
+        format!("for {least}{}{attempts}", span(self.ms))
+    }
+}
+
+impl Track {
+    fn standing(&self, wait: &Wait) -> String {
+        match self.offset {
+            Some(offset) => format!("at offset {offset} of {} {}", self.place, wait.text()),
+            None => format!("without a committed offset in {} {}", self.place, wait.text()),
+        }
+    }
+}
+
+impl Course {
+    /// Adds its findings to those about the present, and removes what it refutes. Problems stay before hints.
+    pub fn revise(&self, findings: &mut Vec<Finding>) {
+        let has = |cause: Cause| findings.iter().any(|it| it.cause == cause.name());
+        let is_hindered = |topic: &str| {
+            let concerns = |it: &&Finding| !it.is_hint && it.topic.as_deref().is_none_or(|own| own == topic);
+            findings.iter().filter(concerns).any(|it| HINDRANCES.iter().any(|cause| cause.name() == it.cause))
+        };
+        let mut standing = self.standstills();
+        standing.retain(|(track, _)| {
+            !is_hindered(&track.place.topic) && (track.offset.is_some() || !has(Cause::NotCommitting))
+        });
+        let mut found = Vec::from_iter(self.restarts_without_offsets().filter(|_| standing.is_empty()));
+        for tracks in self.topics() {
+            let topic = &tracks[0].place.topic;
+            let own: Vec<_> = standing.iter().filter(|(it, _)| it.place.topic == *topic).copied().collect();
+            let stands = |track: &Track| own.iter().any(|(it, _)| it.place == track.place);
+            let moving: Vec<&Track> = tracks.iter().filter(|it| !stands(it)).collect();
+            let (loops, falls_behind) =
+                (self.goes_back_and_forth(tracks), self.falls_behind(&moving, tracks));
+            let jump =
+                if loops.is_some() { None } else { self.skipped(tracks).or_else(|| self.went_back(tracks)) };
+            let retention = self.retention_nears(tracks, |it| stands(it) || falls_behind.is_some());
+            let all =
+                [self.stands_still(&own), loops, falls_behind, retention, jump, self.redelivered(tracks)];
+            found
+                .extend(all.into_iter().flatten().map(|it| Finding { topic: Some(topic.to_string()), ..it }));
+        }
+        if !standing.is_empty() || self.keeps_its_rhythm() {
+            findings.retain(|it| it.cause != Cause::NobodyReads.name());
+        }
+        findings.extend(found);
+        findings.sort_by_key(|finding| finding.is_hint);
+    }
+
+    /// Why it is stuck, in a few words.
+    pub fn stuck_reason(&self) -> Option<String> {
+        match self.standstills().first() {
+            Some((track, wait)) => Some(track.standing(wait)),
+            None => {
+                self.failed_starts().map(|(ms, count)| format!("{count} restarts in {}, no commit", span(ms)))
+            }
+        }
+    }
+
+    fn ago(&self, ms: i64) -> String {
+        format!("{} ago", span(self.now_ms - ms))
+    }
+
+    fn reset(&self, track: &Track, offset: i64) -> String {
+        let (topic, index) = (option("topic", &track.place.topic), track.place.partition);
+        command("group reset", &self.id, &format!("{topic} --partitions {index} --to {offset}"))
+    }
+
+    fn show_and_skip(&self, track: &Track, offset: i64) -> String {
+        let options =
+            format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
+        format!(
+            "{} shows the record. To skip it, stop all members, since a reset needs an empty group, and run {}.",
+            command("consume", &track.place.topic, &options),
+            self.reset(track, offset + 1)
+        )
+    }
+
+    fn stands_still(&self, standing: &[(&Track, Wait)]) -> Option<Finding> {
+        let (track, wait) = standing.first()?;
+        let lines = standing.iter().map(|(track, wait)| {
+            format!("{}; {} records wait", track.standing(wait), count_text(wait.count))
+        });
+        let mut lines: Vec<String> = lines.collect();
+        let moving = self.tracks.iter().filter(|it| it.advanced_ms() > Some(self.now_ms - wait.ms / 2));
+        if let count @ 1.. = moving.filter(|it| it.place != track.place).count() {
+            lines.insert(1, format!("meanwhile the group has advanced in {count} other partitions"));
+        }
+        let guess = match (wait.restarts, wait.recommits) {
+            (1.., _) => "Its members start, get no further, and go: their logs say what they fail at.",
+            _ if self.is_share => "Its members hold that record, release it, or have stopped to fetch.",
+            (_, 1..) => "Its program runs, and tries a record again and again, or has paused the partition.",
+            _ => "Its program hangs or is busy at a record, has paused the partition, or does not commit.",
+        };
+        let commands = match (track.offset, track.start.last()) {
+            (Some(offset), _) => format!(
+                " It fails at the first uncommitted record, or at a later one if it commits in batches. {}",
+                self.show_and_skip(track, offset)
+            ),
+            (None, Some(start)) => format!(
+                " With `auto.offset.reset=earliest` it has begun at offset {start}. {}",
+                self.show_and_skip(track, start)
+            ),
+            (None, None) => String::new(),
+        };
+        let text = format!("The group gets nowhere: it has been {}.", track.standing(wait));
+        let finding = Finding::new("stands-still", text, lines, format!("{guess}{commands}"));
+        Some(Finding { is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX, ..finding })
+    }
+
+    /// For how long and how often members have come and gone, in a group that has never committed.
+    fn failed_starts(&self) -> Option<(i64, i64)> {
+        let is_empty = !self.tracks.is_empty() && self.tracks.iter().all(|it| it.stable == 0);
+        if is_empty || self.tracks.iter().any(|it| it.offset.is_some()) {
+            return None;
+        }
+        let (first_ms, count) = self.restarts(0)?;
+        (self.now_ms - first_ms >= FAILING_MS).then_some((self.now_ms - first_ms, count))
+    }
+
+    fn restarts_without_offsets(&self) -> Option<Finding> {
+        let (ms, count) = self.failed_starts()?;
+        let finding = Finding::new(
+            "restarts-without-commit",
+            format!("The group has had {} restarts in {}, and has never committed an offset.", count_text(count), span(ms)),
+            Vec::new(),
+            "Each start reads the same records again, or with `auto.offset.reset=latest` misses some. Let the program commit, or look in its log for what it fails at.".to_owned(),
+        );
+        Some(finding.hint())
+    }
+
+    fn goes_back_and_forth(&self, tracks: &[Track]) -> Option<Finding> {
+        let after_ms = self.now_ms - JUMP_AGE_MS_MAX;
+        let looping = tracks.iter().filter_map(|track| {
+            let steps: Vec<_> = track.rewound.counted(after_ms).collect();
+            let (first, last) = (steps.first()?, steps.last()?);
+            let distance_ms = (last.end_ms - first.end_ms) / (steps.len().max(2) - 1) as i64;
+            let goes_on = self.now_ms - last.end_ms <= 2 * distance_ms + FAILING_MS / 2;
+            let levels = track.committed.0.iter().filter(|it| it.end_ms >= first.end_ms).map(|it| it.value);
+            let line = format!(
+                "in {} it went back at least {} times in {}, by {} offsets in all, and was between offset {} and {}",
+                track.place,
+                steps.len(),
+                span(self.now_ms - first.begin_ms),
+                count_text(track.rewound.total(after_ms)),
+                levels.clone().min()?,
+                levels.max()?,
+            );
+            (goes_on && steps.len() >= REPEATS_MIN).then_some(line)
+        });
+        let lines = Some(looping.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
+        Some(Finding::new(
+            "offset-goes-back",
+            format!("The group's offset in topic {} goes back again and again, so records are read repeatedly.", tracks[0].place.topic),
+            lines,
+            "Either two programs commit with this `group.id`, for example with `assign`: give each its own. Or one seeks back after a failure, or commits out of order.".to_owned(),
+        ))
+    }
+
+    fn went_back(&self, tracks: &[Track]) -> Option<Finding> {
+        let lines = tracks.iter().filter_map(|track| {
+            let step =
+                track.rewound.counted(self.now_ms - JUMP_AGE_MS_MAX).rfind(|it| it.value >= JUMP_MIN)?;
+            let (place, from) = (&track.place, track.committed.around(step.begin_ms)?);
+            // To come back from beyond the end is a repair.
+            track.end.last().filter(|end| from.max(step.value) <= *end)?;
+            let (count, ago) = (count_text(step.value), self.ago(step.end_ms));
+            Some(format!("in {place} it went back by {count} from about offset {from}, {ago}"))
+        });
+        let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
+        let finding = Finding::new(
+            "offset-rewound",
+            format!("The group's offset in topic {} has jumped back, so it reads records again.", tracks[0].place.topic),
+            lines,
+            "Unless somebody has reset it on purpose, look for a seek, an old checkpoint, or another program with this `group.id`.".to_owned(),
+        );
+        Some(finding.hint())
+    }
+
+    fn skipped(&self, tracks: &[Track]) -> Option<Finding> {
+        let topic = &tracks[0].place.topic;
+        // Compaction leaves offsets without records.
+        self.retention.get(topic.as_str()).filter(|it| !it.is_compacted)?;
+        let skips: Vec<_> = tracks.iter().filter_map(|it| Some((it, self.skip(it)?))).collect();
+        let (track, first) = skips.first()?;
+        let lines = skips.iter().map(|(track, it)| {
+            format!(
+                "in {} it jumped from offset {} to {}, {}",
+                track.place,
+                it.from,
+                it.to,
+                self.ago(it.at_ms)
+            )
+        });
+        let count = count_text(skips.iter().map(|(_, it)| it.count).sum());
+        if skips.iter().any(|(_, it)| it.is_deleted) {
+            return Some(Finding::new(
+                "overtaken-by-retention",
+                format!("The group has lost at least {count} records of topic {topic}: they were deleted before it read them."),
+                lines.collect(),
+                "Raise `retention.ms` or `retention.bytes`, or read faster. With `auto.offset.reset=none` a consumer fails instead of skipping.".to_owned(),
+            ));
+        }
+        let finding = Finding::new(
+            "records-skipped",
+            format!(
+                "The group has skipped at least {count} records of topic {topic}, which no broker had sent to it."
+            ),
+            lines.collect(),
+            format!(
+                "Unless that was a reset on purpose, look for a seek to the end, or another program with this `group.id`. To read them, stop all members and run {}.",
+                self.reset(track, first.from)
+            ),
+        );
+        Some(finding.hint())
+    }
+
+    fn falls_behind(&self, moving: &[&Track], all: &[Track]) -> Option<Finding> {
+        let whole = self.trend(moving);
+        if whole.is_some_and(|it| !it.is_growing()) {
+            return None;
+        }
+        let each = moving.iter().filter_map(|it| Some((*it, self.trend(&[it]).filter(Trend::is_growing)?)));
+        let mut each: Vec<_> = each.collect();
+        each.sort_by_key(|(_, trend)| -trend.to.1);
+        let trend = whole.or(each.first().map(|(_, trend)| *trend))?;
+        let rates = |it: &Trend| {
+            format!(
+                "reads {} records a second while {} are written",
+                compact_text(it.read),
+                compact_text(it.written)
+            )
+        };
+        let lines = each.iter().map(|(track, it)| {
+            let (lag, delay) = (count_text(track.stable - track.offset.unwrap_or(0)), span(track.delay_ms()));
+            format!("in {} it {}, and is {lag} records or {delay} behind", track.place, rates(it))
+        });
+        let mut lines: Vec<String> = lines.collect();
+        let written: Vec<f64> =
+            all.iter().map(|it| it.written.sum(self.now_ms - LASTING_MS, self.now_ms)).collect();
+        let remedy = if let Some((index, share)) = lopsided(&written, all.len()) {
+            lines.insert(0, format!("{} gets {:.0} % of the records", all[index].place, share * 100.0));
+            "More members do not help with one hot partition: let the producers spread their keys, or process faster."
+        } else if !each.is_empty() && each.len() * 2 <= moving.len() {
+            "The other partitions keep up: look at the members that have these, and at their records."
+        } else {
+            "Process faster, or add members. Each partition is read by only one, so that may take more partitions."
+        };
+        let topic = &all[0].place.topic;
+        let text = format!(
+            "The group falls behind in topic {topic}: it {}. Its lag has grown from {} to {} in {}.",
+            rates(&trend),
+            count_text(trend.from.1),
+            count_text(trend.to.1),
+            span(trend.to.0 - trend.from.0)
+        );
+        Some(Finding::new("falls-behind", text, lines, remedy.to_owned()))
+    }
+
+    /// `loses_ground` is whether a partition stands still or falls behind.
+    fn retention_nears(&self, tracks: &[Track], loses_ground: impl Fn(&Track) -> bool) -> Option<Finding> {
+        let topic = &tracks[0].place.topic;
+        let retention = self.retention.get(topic.as_str());
+        let lines = tracks.iter().filter(|it| self.is_behind(it) && !it.is_overtaken()).filter_map(|track| {
+            let (offset, trend) = (track.offset?, self.trend(&[track]));
+            if trend.is_some_and(|it| !it.is_growing()) {
+                return None;
+            }
+            let read = trend.map_or(0.0, |it| it.read);
+            let by_age =
+                retention.and_then(|it| it.ms).zip(track.arrival(offset)).map(|(ms, (arrived_ms, _))| {
+                    let ageing = trend.map_or(1.0, |it| 1.0 - it.read / it.written);
+                    (ms - (self.now_ms - arrived_ms)).max(0) as f64 / ageing
+                });
+            // Whole segments are deleted, so the pace of the log's start shows between two deletions.
+            let mut deletions = track.start.rises().map(|(_, step)| step);
+            let by_start = deletions.next().zip(deletions.next_back()).and_then(|(first, last)| {
+                let gain =
+                    (last.value - first.value) as f64 / (last.end_ms - first.end_ms) as f64 - read / 1000.0;
+                (gain > 0.0).then(|| (offset - last.value) as f64 / gain)
+            });
+            let left_ms = by_age.into_iter().chain(by_start).reduce(f64::min);
+            let when = match left_ms.filter(|ms| loses_ground(track) && *ms <= OVERTAKEN_IN_MS_MAX) {
+                Some(ms) if ms < 1000.0 => "may be deleted at any moment".to_owned(),
+                Some(ms) => format!("may be deleted in about {}", span(ms as i64)),
+                None if retention?.expiring.contains(&track.place.partition) => {
+                    format!("have had three quarters of their {}", span(retention?.ms?))
+                }
+                None => return None,
+            };
+            Some(format!("unread records of {}, where the group is at offset {offset}, {when}", track.place))
+        });
+        let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
+        let alter = command("topic alter", topic, "--config retention.ms=-1 --config retention.bytes=-1");
+        Some(Finding::new(
+            "retention-nears",
+            format!("Retention is about to delete records of topic {topic} that the group has not read."),
+            lines,
+            format!(
+                "Raise the retention until the group has caught up. If the disks have room, {alter} keeps everything."
+            ),
+        ))
+    }
+
+    /// A share group gives up a record after some deliveries, so its start offset advances although nothing is processed.
+    fn redelivered(&self, tracks: &[Track]) -> Option<Finding> {
+        let topic = &tracks[0].place.topic;
+        let settled =
+            self.retention.get(topic.as_str()).filter(|_| self.is_share && self.has_members)?.advanced_by_all;
+        let sent =
+            [0, 1, 2].map(|third| tracks.iter().map(|it| it.sent.thirds(self.now_ms)[third]).sum::<f64>());
+        let repeats = sent.iter().zip(settled).all(|(sent, settled)| *sent >= 10.0 && *sent >= 3.0 * settled);
+        let [sent, settled] = [sent, settled].map(|thirds| count_text(thirds.iter().sum::<f64>() as i64));
+        let finding = Finding::new(
+            "redelivered",
+            format!("Records of topic {topic} are delivered again and again."),
+            vec![format!("in {} brokers have sent {sent} records, and all groups have finished {settled}", span(LASTING_MS))],
+            "Its members release them or let their locks expire, unless others read without a group. After `share.delivery.count.limit` deliveries a record is given up.".to_owned(),
+        );
+        repeats.then(|| finding.hint())
+    }
+}
