@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::CHANGED_NOTHING;
-use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::client::{ClientError, TOKEN_USER};
 
 use crate::coordinator::Key;
+
+/// The APIs from this key on are not Kafka's.
+const OWN_API_KEY_MIN: i16 = 1000;
 
 /// Why a batch could not be encoded or decoded.
 type Reason = Arc<dyn std::error::Error + Send + Sync>;
@@ -65,10 +68,7 @@ pub enum Error {
         last: Box<Error>,
     },
     /// The broker and this crate have no version of an API in common.
-    #[error(
-        "broker {broker} {}, but this client needs one of {} to {}: upgrade the older side",
-        serves(api, *served), needed.0, needed.1
-    )]
+    #[error("broker {broker} {}", unsupported(api, *needed, *served))]
     Unsupported {
         /// Host and port.
         broker: Arc<str>,
@@ -449,12 +449,19 @@ fn diverges(at: Option<i64>) -> String {
     at.map(|offset| format!(" from {offset} on")).unwrap_or_default()
 }
 
-fn serves(api: &str, served: Option<(i16, i16)>) -> String {
+fn unsupported(api: &str, (needed_min, needed_max): (i16, i16), served: Option<(i16, i16)>) -> String {
     let api = api.trim_end_matches("Request");
-    match served {
+    let is_ours = ApiKey::ALL.iter().any(|key| key.name() == api && key.code() >= OWN_API_KEY_MIN);
+    let serves = match served {
+        None if is_ours => {
+            return format!(
+                "does not support {api}: only Ottla has this, and an older release of Ottla may lack it too"
+            );
+        }
         None => format!("does not support {api}"),
         Some((first, last)) => format!("supports {api} in versions {first} to {last}"),
-    }
+    };
+    format!("{serves}, but this client needs one of {needed_min} to {needed_max}: upgrade the older side")
 }
 
 /// The text for an error code: our advice, the broker's message, or both.
@@ -634,6 +641,25 @@ mod tests {
             let error = Error::Topic { topic: "t".to_owned(), code, message: said.map(str::to_owned) };
             assert_eq!(error.to_string(), expected);
         }
+    }
+
+    #[test]
+    fn nobody_is_told_to_upgrade_kafka_for_an_api_of_ottla() {
+        let said = |api, served| {
+            Error::Unsupported { broker: "db1:9092".into(), api, needed: (1, 2), served }.to_string()
+        };
+        assert_eq!(
+            said("ExplainGroupsRequest", None),
+            "broker db1:9092 does not support ExplainGroups: only Ottla has this, and an older release of Ottla may lack it too"
+        );
+        assert_eq!(
+            said("ExplainGroupsRequest", Some((0, 0))),
+            "broker db1:9092 supports ExplainGroups in versions 0 to 0, but this client needs one of 1 to 2: upgrade the older side"
+        );
+        assert_eq!(
+            said("ShareFetchRequest", None),
+            "broker db1:9092 does not support ShareFetch, but this client needs one of 1 to 2: upgrade the older side"
+        );
     }
 
     #[test]
