@@ -4,6 +4,7 @@
 //! [`balance`] would change, and how [`moves`] are carried out. So are the forms of [`units`] and [`times`]. Callers only present the
 //! results; nothing here prints. Texts contain names that clients have chosen, which are not escaped for a terminal or a page.
 
+pub mod activity;
 pub mod balance;
 pub mod brokers;
 pub mod configs;
